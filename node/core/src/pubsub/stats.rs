@@ -156,7 +156,7 @@ pub struct Stats {
     pub throttled: usize,
     /// How long publishers were paused, added up over all of them, until the last tick.
     pub throttled_time: Time,
-    /// Messages on topics that were not listed when they arrived; see [`super::TopicStats`].
+    /// Messages on topics that were not among the busiest at the time; see [`super::TopicStats`].
     pub other_topics: u64,
     /// Distinct prefixes of this node's clients.
     pub prefixes: usize,

@@ -35,7 +35,7 @@ pub(crate) fn subject(topic: &[u8]) -> &[u8] {
     }
 }
 
-/// Marks a message as special.
+/// A prefix in front of a message's topic, by which nodes recognize trace and acked messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// A trace message: each node on its way reports it.
@@ -44,7 +44,7 @@ pub(crate) enum Mark {
     Acked(u128),
 }
 
-/// The mark and the topic of a marked message.
+/// Splits the first frame of an acked or trace message into its mark and its topic.
 #[inline]
 pub(crate) fn marked(topic: &[u8]) -> Option<(Mark, &[u8])> {
     if topic.first() != Some(&b'$') {
@@ -139,7 +139,8 @@ pub(crate) fn ready(prefix: &[u8]) -> Segment {
     message(&[READY_TOPIC, prefix])
 }
 
-/// A message that says that the term with this number begins, or that the last one has ended.
+/// The `$zmesh.term` message, which tells a named client that this node begins to deliver in the
+/// term `number`, or with `None` that it has stopped.
 pub(crate) fn term(number: Option<u64>) -> Segment {
     let number = number.map(|it| it.to_string()).unwrap_or_default();
     message(&[TERM_TOPIC, number.as_bytes()])

@@ -135,7 +135,7 @@ impl CatchingUp {
         readings.for_each(|(_, it)| it.reader.handle_session(node));
     }
 
-    /// Whether a client may have read the partition at another node.
+    /// Whether a client's current read of a partition's last values may repeat an earlier read.
     fn reads_again(&self, client: ClientId, partition: u16, topic: &[u8]) -> bool {
         let Some(readings) = self.clients.get(&client) else {
             return false;
@@ -145,7 +145,7 @@ impl CatchingUp {
     }
 
     /// Whether a client gets a new message, because one of its subscriptions has read the
-    /// partition. `subscribes` says whether it subscribes to a prefix.
+    /// partition's last values. `subscribes` says whether it subscribes to a prefix.
     fn has_read(
         &self,
         client: ClientId,
@@ -345,7 +345,7 @@ pub(crate) fn has_read_other(
     has_read_except(context, client, topic.partition, subject, Some(prefix))
 }
 
-/// Whether a subscriber of a topic has read its partition.
+/// Whether a subscriber has finished its first read of last values in a topic's partition.
 pub(crate) fn has_read(context: &Context, client: ClientId, partition: u16, topic: &[u8]) -> bool {
     has_read_except(context, client, partition, topic, None)
 }

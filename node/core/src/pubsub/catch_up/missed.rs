@@ -31,7 +31,7 @@ const WHOLE_AT_ONCE: usize = 64;
 /// A partition, and the name of a topic in it.
 pub(crate) type Key = (u16, Digest);
 
-/// The number of topics that are remembered for all subscribers.
+/// The number of topics with missed values, summed over all subscribers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Count(Rc<Cell<usize>>);
 

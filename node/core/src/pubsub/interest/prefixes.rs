@@ -119,7 +119,7 @@ impl PrefixIndex {
         &self.sets[set.0 as usize]
     }
 
-    /// Number of changes so far.
+    /// The number of changes to the index so far, which serves as its version.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }

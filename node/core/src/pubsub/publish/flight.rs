@@ -76,7 +76,7 @@ pub(crate) struct Tally {
     pub(crate) bytes: usize,
     /// The node is stalled: the batch does not count towards publishers' budgets.
     pub(crate) exempt: bool,
-    /// The node is considered dead: answers to publishers do not wait for it.
+    /// The receiving node is considered dead, so acks to publishers do not wait for this batch.
     pub(crate) excused: bool,
     /// The link is slow, so the batch counts towards the limit of its queue policy, and not towards
     /// publishers' budgets.

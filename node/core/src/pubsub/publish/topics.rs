@@ -17,7 +17,7 @@ const EXACT_A_TICK: u32 = 2000;
 /// How many topics are remembered. More are only counted together.
 const REMEMBERED: usize = 4096;
 
-/// How many topics are listed.
+/// How many of the busiest topics are listed.
 pub(crate) const LISTED: usize = 20;
 
 /// Bytes of a key that are remembered.
@@ -200,7 +200,7 @@ impl Topics {
         listed
     }
 
-    /// Messages on topics that were not listed when they arrived.
+    /// Messages on topics that were not among the busiest at the time.
     pub(crate) fn others(&self) -> u64 {
         self.others
     }

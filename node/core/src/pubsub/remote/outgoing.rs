@@ -43,7 +43,7 @@ pub(crate) struct Outgoing {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tail(u64, u64);
 
-/// What to update when a message is acked or lost.
+/// The state to update when a message is acked or lost.
 #[derive(Debug, Default)]
 pub(crate) enum OnAck {
     /// Nothing waits for this message's ack.
@@ -219,7 +219,7 @@ impl Outgoing {
         self.main.first().is_none() && self.backlog.first().is_none()
     }
 
-    /// Whether the link may be waiting for messages.
+    /// Whether the link may have run out of messages, so that a new message must wake it.
     pub(crate) fn may_be_idle(&self) -> bool {
         self.main.first().is_none()
     }

@@ -33,7 +33,7 @@ impl Told {
         }
     }
 
-    /// The peer's policy for a topic, and its number.
+    /// The peer's queue policy for a topic, and the policy's position in the peer's list.
     pub(crate) fn policy_of(&self, topic: &[u8]) -> Option<(usize, &Rc<Policy>)> {
         let matching = self.policies.iter().enumerate();
         let matching = matching.filter(|(_, it)| topic.starts_with(&it.prefix));

@@ -62,7 +62,7 @@ pub(crate) enum Verdict {
     Dropped,
 }
 
-/// What a node knows about its slow links.
+/// The state of this node's slow links.
 ///
 /// Invariant: no dropped batch is left here between two inputs.
 #[derive(Debug, Default)]
@@ -208,8 +208,8 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     }
 }
 
-/// A number that is equal for two topics if all slow peers have one policy for both. Only such
-/// messages may share a record, because a record is dropped as a whole.
+/// A number that is equal for two topics if all slow peers have the same queue policy for both.
+/// Only such messages may share a record, because a record is dropped as a whole.
 pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
     let slow = context.peers.iter().filter(|peer| peer.traffic.is_slow());
     let numbers = slow.filter_map(|peer| peer.traffic.told.policy_of(topic));

@@ -1,4 +1,4 @@
-//! What the core knows about one topic, for `zmesh explain`.
+//! Describes one topic for `zmesh explain`.
 
 use super::Router;
 use crate::mesh::{ClientId, Instance, Time};

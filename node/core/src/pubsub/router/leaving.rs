@@ -1,4 +1,4 @@
-//! What a draining node waits for in publish/subscribe, while its clients go on.
+//! The conditions of publish/subscribe that a draining node waits for, while its clients go on.
 
 use super::Router;
 use crate::mesh::{ClientId, Time};

@@ -103,7 +103,8 @@ impl Router {
             || self.may_read(client)
     }
 
-    /// Publishes what has waited for the current subscriptions, once they are known.
+    /// Publishes the messages that were held after a pause or for a flush, once the subscriptions
+    /// of all members are known.
     pub(super) fn resume(&mut self) {
         let flush = self.members.joining.flush();
         let has_passed = flush.is_some_and(|it| self.has_passed(it) != Some(false));

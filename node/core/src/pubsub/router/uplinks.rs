@@ -1,4 +1,4 @@
-//! What uplinks need of publish/subscribe, beyond what any client can do.
+//! The functions of publish/subscribe that only uplinks use.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;

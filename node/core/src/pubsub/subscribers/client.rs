@@ -44,7 +44,7 @@ pub(crate) struct Client {
     share: Option<Box<str>>,
 }
 
-/// What the caller of a push has to do.
+/// The action that must follow a push into a client's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Nothing,
@@ -140,7 +140,8 @@ impl Client {
     pub(super) fn subscribe(&mut self, prefix: &[u8]) -> bool {
         let is_new = self.subscribed.insert(prefix);
         if is_new && names::asks_for(DROPPED_TOPIC, prefix) {
-            // Messages dropped before this subscription appear only in the total.
+            // `$zmesh.dropped` does not report earlier drops one by one, but includes them in its
+            // total.
             self.reported = self.queue.dropped() - self.queue.unreported();
         }
         is_new

@@ -61,7 +61,7 @@ struct Pass {
     complete_at: Option<u64>,
     /// Whether a subscriber had room when the page arrived.
     has_room: BTreeMap<ClientId, bool>,
-    /// Subscribers that have got all they lacked of some partition.
+    /// The subscribers that have received all their missed values of some partition from this page.
     served: BTreeSet<ClientId>,
 }
 

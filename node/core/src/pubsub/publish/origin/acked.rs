@@ -130,8 +130,8 @@ impl Origin {
         }
     }
 
-    /// Sends an acked message to all interested nodes, or to the owner of its topic. It may already
-    /// be done when this returns.
+    /// Sends an acked message to all interested nodes, or to the owner of its topic. The message
+    /// may already be done when this returns.
     fn send_acked(
         &mut self,
         context: &mut Context,
