@@ -50,8 +50,8 @@ impl Router {
         }
     }
 
-    /// Sends messages that this node owns to all interested nodes. `Inner::MarkDelivered` follows when they
-    /// have them.
+    /// Sends messages that this node owns to all interested nodes. `Inner::MarkDelivered` follows
+    /// when they have them.
     pub fn handle_replicated(
         &mut self,
         origin: Instance,
