@@ -25,7 +25,7 @@ pub enum Output {
     Link(Instance),
     /// An ack is due on the link that the peer dialed.
     Accepted(Instance),
-    /// A member's record that another node sent, for gossip.
+    /// Another node has sent a member's record, which the driver must pass to gossip.
     Learned(Bytes),
     /// Every member now knows a subscription, this long after the client has subscribed.
     SubscriptionReady(Time),
@@ -93,7 +93,7 @@ pub enum Output {
     Outage(Bytes, Time),
     /// The disk must take a batch: see [`crate::core::Core::take_batch`].
     Disk,
-    /// The node begins to merge what its disk has.
+    /// The node begins to merge the data from its disk into the mesh.
     Restoring {
         /// The number of tasks on the disk.
         tasks: usize,

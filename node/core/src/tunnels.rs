@@ -1,6 +1,6 @@
 //! Tunnels: whole connections of programs, carried byte for byte in the sessions between nodes.
 //!
-//! A session loses nothing while it lasts, also if its link breaks or moves to a relay. When a
+//! A session loses nothing while it lasts, even if its link breaks or moves to a relay. When a
 //! session in either direction ends, its connections close. So no program ever sees a gap.
 
 mod connection;

@@ -32,7 +32,7 @@ const KEYED: &[u8] = b"$zmesh.http ";
 
 /// The clients with a permission rule. All others may do everything.
 ///
-/// Invariant: the router has only the permitted parts of a restricted client's subscriptions, also
+/// Invariant: the router has only the permitted parts of a restricted client's subscriptions, even
 /// after its rule has changed.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {

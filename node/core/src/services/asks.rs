@@ -152,7 +152,7 @@ impl Asks {
     pub(super) fn ask_all(&mut self, context: &mut Context, client: ClientId, request: Request) {
         let body = request.body.clone();
         let (number, is_greedy) = self.add(context, client, request, false);
-        // Some workers may be healthy although the breaker is open.
+        // The circuit breaker is skipped, because some workers may be healthy although it is open.
         if self.admit(context, number, is_greedy, false) {
             self.begin_survey(context, number, &body);
         }
@@ -389,8 +389,8 @@ impl Asks {
         Some(ask)
     }
 
-    /// A worker has failed a request. That is an answer, so there is no retry, and it closes the
-    /// breaker.
+    /// A worker has failed a request. That counts as an answer, so the request is not retried, and
+    /// the circuit breaker closes.
     pub(super) fn handle_failed(
         &mut self,
         context: &mut Context,
@@ -413,7 +413,8 @@ impl Asks {
             && let Form::Majordomo(format) = &ask.reply.form
             && format.version == Version::V2
         {
-            // A retry would repeat the part.
+            // The request is no longer retried, because a retry would repeat the part that the
+            // client has got.
             self.retry_bytes -= ask.retry_body.take().map_or(0, |body| body.len());
             context.write(ask.client, &ask.reply.head(false), body);
         }

@@ -176,7 +176,7 @@ impl Context {
         }
     }
 
-    /// Sends a message about waiting requests.
+    /// Sends a message about requests that have no deadline or remain unanswered.
     pub(super) fn tell(&mut self, to: Instance, waiting: Waiting) {
         self.send(to, Message::Waiting(waiting));
     }
@@ -226,7 +226,7 @@ impl Context {
         }
     }
 
-    /// Remembers a step of a request.
+    /// Records a step of a request, so that an operator can trace the request by its id.
     pub(super) fn note(&mut self, id: RequestId, step: Step) {
         if self.steps.len() >= REMEMBERED {
             self.steps.pop_front();

@@ -81,7 +81,7 @@ pub(super) struct Gets {
 }
 
 impl Open {
-    /// Whether the client gets a single reply.
+    /// Whether the client gets all values in one reply, as a REQ socket needs.
     fn is_paged(&self) -> bool {
         self.reply.delimiter
     }
@@ -195,7 +195,7 @@ impl Gets {
         }
     }
 
-    /// Asks for the next messages, if there is room for them.
+    /// Fetches the next values for the get at index `at`, if its client has room for them.
     fn advance(&mut self, context: &mut Context, at: usize) {
         let open = &mut self.open[at];
         let client = context.clients.get(&open.client);
@@ -263,8 +263,8 @@ impl Gets {
         }
     }
 
-    /// The members or the ring have changed. Asks the new owners at once for what the former ones
-    /// did not send.
+    /// The members or the ring have changed. Asks the new owners at once for the partitions that
+    /// the former owners did not send.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
         self.owners = Owners::default();
         let live = context

@@ -112,7 +112,8 @@ impl Links {
         self.links.keys().copied()
     }
 
-    /// Removes messages that are replaced, or take another way.
+    /// Removes the messages for `peer` that `is_old` selects, because they are replaced or
+    /// rerouted.
     pub(super) fn remove(&mut self, peer: Instance, mut is_old: impl FnMut(&Message) -> bool) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.waiting.retain(|(_, message)| !is_old(message));

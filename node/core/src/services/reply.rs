@@ -140,7 +140,8 @@ impl Context {
             _ => text.into(),
         };
         let (mut frames, id) = match &reply.form {
-            // The requester's own id replaces that of the mesh.
+            // The error carries the requester's own id instead of the id that the mesh has
+            // assigned.
             Form::Named(name) => (reply.envelope(), &name[..]),
             Form::Plain | Form::Majordomo(_) | Form::Unchanged { .. } => {
                 (reply.head(true), id.as_bytes())

@@ -23,7 +23,8 @@ pub(super) struct Request {
     pub(super) body: Bytes,
     /// The requester's deadline, if it has chosen one.
     pub(super) deadline: Option<Time>,
-    /// The second meaning of an ambiguous message, which applies if this service has no worker.
+    /// The other reading of an ambiguous message from a proxy. It is tried if `service` has no
+    /// worker.
     pub(super) otherwise: Option<Box<Request>>,
 }
 
@@ -175,7 +176,7 @@ fn is_of_workers(first: &[u8]) -> bool {
     ) || id::is_like(first)
 }
 
-/// Whether a command has exactly one answer.
+/// Whether a command has exactly one answer, so that a REQ socket can send it.
 fn is_for_req_sockets(first: &[u8]) -> bool {
     matches!(
         first,
@@ -189,7 +190,8 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
     let is_command = first.starts_with(b"$zmesh.");
     // A worker may answer an error as if it were a request. Further errors would cause a loop.
     let is_error = first == "$zmesh.error";
-    // This includes replies of a worker that has reconnected, and has not registered yet.
+    // A message that begins with a request id is a reply even if its worker has reconnected and not
+    // yet registered.
     let answers = !is_command && (sender == Sender::Worker || id::is_like(&first));
     if !reply.delimiter && (is_error || answers) {
         let body = message.from(1);

@@ -263,7 +263,8 @@ impl Workers {
         served.credit = credit;
         if before != Some(credit) && !self.is_retiring {
             let registration = served.registration(client, &service);
-            // The registration includes the free credit.
+            // The registration includes the free credit, so a separate report would count that
+            // credit twice.
             self.free.remove(&(served.owner, service.clone(), client));
             context.send(served.owner, Message::Registration(registration));
         }

@@ -18,7 +18,8 @@ use crate::wire::pubsub::Message;
 const MIN_BYTES: usize = 4 << 10;
 const MAX_BYTES: usize = 8 << 20;
 
-/// Tunnels may have one unacked byte for this many of other messages: a fifth of a full link.
+/// Tunnels may always have one unacked byte for this many unacked bytes of other messages. That is
+/// a fifth of a full link.
 const SHARE_DIVISOR: usize = 4;
 
 /// The congestion window of the tunnels on one link.

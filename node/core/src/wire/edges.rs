@@ -34,7 +34,8 @@ pub(crate) const MAX_ITEMS: usize = 8192;
 /// The stamp of a write that counts only if the hub has lost every trace of its topic.
 pub(crate) const IF_LOST: u64 = 0;
 
-/// This bit of a stamp says that the write must not be deferred, because the edge could lose it.
+/// This bit of a stamp forbids the hub to defer an edge's write, because the edge drains or has no
+/// disk.
 pub(crate) const URGENT: u64 = 1 << 63;
 
 /// The code of a write that has failed with `timeout` while the hub's data may be missing.
@@ -95,7 +96,7 @@ pub(crate) enum Packet {
 }
 
 impl Packet {
-    /// The data of a session stays in its buffer.
+    /// Decodes a packet without copying the data of a session.
     pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
         const SESSION: u8 = 6;
         const DATA: u8 = 3;
@@ -211,7 +212,7 @@ pub(crate) enum Frame {
     Reply(Bytes, Result<Bytes, Failure>),
     Push(Bytes, #[serde(deserialize_with = "list")] Vec<OutboxTask>),
     Pushed(#[serde(deserialize_with = "list")] Vec<OutboxId>),
-    /// Messages for a worker. `Delivered` counts their bytes.
+    /// Tasks for a worker at the edge. The edge confirms their bytes with `Delivered`.
     Tasks(Bytes),
     Delivered(u64),
     /// The client takes no more tasks of these queues. `Idle` follows when the client has finished.
@@ -257,7 +258,7 @@ pub(crate) enum Frame {
 }
 
 impl Frame {
-    /// Messages stay in their buffer.
+    /// Decodes a frame without copying clients' messages.
     pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
         const MESSAGES: u8 = 0;
         match postcard::from_bytes(encoded) {
@@ -354,7 +355,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("its lengths are known")
 }
 
-/// Appends a value to a buffer.
+/// Encodes a value at the end of a buffer.
 pub(crate) fn encode_into(buffer: &mut impl BufMut, value: &impl Serialize) {
     struct Append<B>(B);
 

@@ -132,7 +132,7 @@ pub struct Restored {
     pub name: Vec<u8>,
     /// The stamp with which subscribers have got the resend.
     pub resend: u64,
-    /// The lower stamp of the current value.
+    /// The stamp of the restored value, which is lower than the stamp of the resend.
     pub current: u64,
 }
 
@@ -151,7 +151,8 @@ pub struct KnownMember {
     pub silent_ms: u32,
 }
 
-/// A part of a message.
+/// One part of a large link message that was cut up, so that small messages need not wait for all
+/// of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// Whether it is the last part.
@@ -173,7 +174,8 @@ impl<Context> Decode<Context> for Part {
     }
 }
 
-/// The messages that an origin numbers together: those of a partition, or [`super::batch::DIRECT`].
+/// Identifies a sequence of numbered messages: the origin, and a partition or
+/// [`super::batch::DIRECT`].
 pub(crate) type Stream = (Instance, u16);
 
 /// A position in a stream, as one client sees it.

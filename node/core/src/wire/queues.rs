@@ -99,13 +99,13 @@ pub enum FailureKind {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Change {
-    /// Starts the replica again from the beginning.
+    /// A new transfer of the whole queue to the replica begins.
     Reset,
-    /// The replica is complete. The list is empty.
+    /// The replica has received the whole queue. The list is always empty.
     Seen(Vec<(u64, u64)>),
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Add(Retired),
-    /// Tasks that the owner has forgotten.
+    /// Tasks that the owner has dropped without finishing them.
     Gone(Vec<TaskId>),
     /// The attempts of a task have changed.
     Attempt {
@@ -255,7 +255,7 @@ pub enum Message {
         /// The tasks and ids that are handed off.
         piece: Piece,
     },
-    /// Reports of progress, and the search for tasks.
+    /// A message about long jobs: reports of progress, and the search for reported tasks.
     Job(Job),
     /// Node with parked tasks or a waiting hand-off → owner: asks for [`Message::FinishedIds`].
     AskFinished {

@@ -234,12 +234,13 @@ pub enum Message {
     Granted(u64, PartitionSet),
     /// Owner → other nodes: operations wait for the copies of these partitions, or for their sync.
     Hurry(PartitionSet),
-    /// New owner → other nodes: a reader of this prefix waits for the claim with this term.
+    /// New owner → other nodes: asks which partitions of the claim with this term have no topic
+    /// with this prefix. A reader need not wait for those.
     Search(u64, Vec<u8>),
     /// Answers [`Message::Search`]: the sender's copies of these partitions have no topic with the
     /// prefix.
     Searched(u64, Vec<u8>, PartitionSet),
-    /// A [`Message::Synced`] that does not count for these partitions.
+    /// Like [`Message::Synced`], but these partitions are not on the disk yet.
     SyncedExcept(u64, PartitionSet),
 }
 

@@ -59,7 +59,7 @@ impl Counts {
         }
     }
 
-    /// Counts an outcome that tells something about the service.
+    /// Counts an outcome, both for the statistics and for judging the service's health.
     fn add(&mut self, failed: Option<Code>, now: Time) {
         self.count(failed, now);
         self.sample.add(failed, now);
@@ -79,7 +79,8 @@ impl Counts {
     }
 
     fn trouble(&self, has_rule: bool, now: Time) -> Option<Trouble> {
-        // A hung owner causes timeouts for any name, but says `no_worker` once it is back.
+        // Timeouts do not prove that a service exists: a hung owner causes them for any name, and
+        // says `no_worker` once it is back.
         let has_replied = self.answered + self.failed[Code::Failed as usize] > 0;
         if !has_rule && !has_replied && self.last_code == Some(Code::NoWorker) {
             return self.unreplied?.is_current(now).then_some(Trouble::Unknown);

@@ -31,7 +31,8 @@ impl Asks {
             };
             let text = format!("no answer within {seconds} s: {where_it_is}");
             if ask.survey.is_none() && !ask.is_hasty {
-                // Each timeout counts, whenever its request was sent.
+                // The current time stands for the time of sending, so that the breaker counts each
+                // timeout separately.
                 self.count_failure(context, &ask.service.clone(), number, context.now);
             }
             self.end(context, number, Err((Code::Timeout, text)));

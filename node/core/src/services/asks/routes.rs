@@ -47,7 +47,7 @@ enum Route {
 }
 
 impl Routes {
-    /// A request is no longer open.
+    /// Removes a finished request from the routing state.
     pub(super) fn forget(&mut self, ask: &Ask) {
         self.take_held(&ask.service, ask.id.number);
         if let Some(host) = ask.host {
@@ -127,7 +127,7 @@ impl Asks {
             return Route::Hub;
         }
         let owner = context.cached_owner_of(subject);
-        // As the owner, this node prefers its idle workers anyway.
+        // If this node is the owner, the owner's choice prefers its idle workers anyway.
         if owner == context.me || context.needs_owner(subject) {
             return Route::Owner(owner);
         }

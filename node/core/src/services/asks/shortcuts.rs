@@ -216,7 +216,8 @@ impl Shortcuts {
         }
     }
 
-    /// Closes a shortcut. Returns whether requests must wait for a fence first.
+    /// Closes a shortcut. Returns whether new requests must wait until the direct requests have
+    /// arrived.
     fn close_to(&mut self, context: &mut Context, service: &Bytes) -> bool {
         if let Some(paths) = self.services.get(service)
             && let Some((host, _)) = paths.only

@@ -29,7 +29,7 @@ impl Granted {
         }
     }
 
-    /// Forgets the nodes that do not stay.
+    /// Forgets the shortcuts of the nodes for which `stays` is false.
     pub(super) fn keep_nodes(&mut self, stays: impl Fn(Instance) -> bool) {
         self.at.retain(|node, _| stays(*node));
         self.holders.retain(|node| stays(*node));

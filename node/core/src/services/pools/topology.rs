@@ -52,7 +52,7 @@ impl Pools {
         });
     }
 
-    /// Removes the workers of the nodes that do not stay.
+    /// Removes the workers of the nodes for which `stays` is false.
     pub(super) fn keep_nodes(&mut self, context: &mut Context, stays: impl Fn(Instance) -> bool) {
         let mut changed = BTreeMap::new();
         for (service, pool) in &mut self.pools {

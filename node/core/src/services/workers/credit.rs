@@ -23,7 +23,7 @@ pub(super) struct FreeCredit {
 }
 
 impl FreeCredit {
-    /// A worker has done a request.
+    /// Frees one credit of a worker, and schedules the report to the service's owner.
     pub(super) fn add(
         &mut self,
         context: &mut Context,
@@ -43,7 +43,8 @@ impl FreeCredit {
         }
     }
 
-    /// A worker has got a request without the owner.
+    /// Notes that a worker has got a request that the owner did not assign, so that the owner is
+    /// told.
     pub(super) fn note_used(&mut self, context: &mut Context, served: Served) {
         context.wake_link(served.0);
         self.used.insert(served);

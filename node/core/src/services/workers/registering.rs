@@ -82,7 +82,8 @@ impl Workers {
     /// The registrations of all workers for services of this owner. There are none if the node is
     /// about to stop.
     fn registrations(&mut self, owner: Instance) -> Message {
-        // The registrations include the free credit.
+        // The registrations include the free credit, so separate reports would count that credit
+        // twice.
         self.free.retain(|(of, ..)| *of != owner);
         let mut registrations = Vec::new();
         for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_retiring) {

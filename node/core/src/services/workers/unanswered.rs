@@ -86,7 +86,7 @@ impl Workers {
         self.abandon(context, abandoned);
     }
 
-    /// Nobody waits for the replies to these requests.
+    /// Frees the credit of requests at ROUTER sockets whose requesters no longer wait.
     pub(in crate::services) fn abandon(&mut self, context: &mut Context, requests: Vec<RequestId>) {
         for id in requests {
             let Some(worker) = self.holder(id).filter(|it| self.is_router(context, *it)) else {
@@ -95,8 +95,8 @@ impl Workers {
             if let Some(dialed) = self.dialed.get_mut(&worker) {
                 dialed.abandon(id, context.now);
             } else if is_serial(context, worker) {
-                // A late reply would count for the next request. A new connection does not help,
-                // because libzmq would send the reply over that.
+                // The socket stays blocked, because a late reply would count for the next request.
+                // Reconnecting does not help: libzmq would send the reply over the new connection.
                 let service = self.workers[&worker].in_flight[&id].service.clone();
                 context.outputs.push_back(Output::RouterBlocked(service));
                 continue;

@@ -76,7 +76,7 @@ impl TaskId {
 /// An attribute that few tasks have, and that is therefore sent apart from the task.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Note {
-    /// The task is held back for this many more milliseconds.
+    /// The task is delayed for this many more milliseconds.
     Delay(u64),
     /// The task's worker reports progress, with this redelivery mark, or no longer does.
     Progress(Option<u8>),
@@ -122,7 +122,8 @@ pub enum Job {
         /// The unfinished tasks that the worker wants to have assigned again.
         reclaimed: Vec<ReportedTask>,
     },
-    /// Owner → worker's node: these tasks of [`Job::Find`] are done, or belong to the worker again.
+    /// Owner → worker's node: answers [`Job::Find`] with the tasks that are now done, or assigned
+    /// to the worker again.
     Found {
         /// The queue in which the tasks were found.
         #[bincode(with_serde)]

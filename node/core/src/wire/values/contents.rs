@@ -5,7 +5,7 @@ use bincode::{Decode, Encode};
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame};
 
-/// The last values of a partition, and what is known about earlier ones.
+/// The last values of a partition, and the facts about earlier values that a merge needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Contents {
