@@ -36,7 +36,8 @@ pub mod forward {
     };
     pub use zmesh_core::stats::{Amount, Times};
     pub use zmesh_core::wire::pubsub::{
-        Claim, ClientState, Gap, KnownMember as Named, Message, Pace, Part, Policy, Position,
+        ClientState, Gap, KnownMember as Named, Message, Pace, Part, Policy, Position,
+        Tenure as Claim,
     };
     pub use zmesh_core::wire::values::Page;
     pub use zmesh_core::wire::{BadMessage, Batch, DIRECT, Header};

@@ -27,6 +27,7 @@ use self::incoming::Incoming;
 pub(crate) use self::parts::{WHOLE_BYTES, cut};
 use self::peer::Peer;
 pub(crate) use self::status::Status;
+pub(crate) use self::timers::SESSION_TIMEOUT;
 pub(crate) use self::timers::{
     CLEAN_UP_EVERY, GONE_PEER_REMEMBERED_FOR, RETURN_AFTER_SILENCE, STALLED_AFTER, TICK,
 };

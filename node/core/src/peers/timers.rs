@@ -56,7 +56,7 @@ pub(crate) const RETURN_AFTER_SILENCE: Time = Time::from_secs(1);
 /// A session ends when its peer has accepted nothing for this long. An ack, an answered ping, a new
 /// link and progress in writing each restart the timer. Closing a silent link and dialing again
 /// take up to 7 s, and a bad network needs several attempts.
-pub(super) const SESSION_TIMEOUT: Time = Time::from_secs(20);
+pub(crate) const SESSION_TIMEOUT: Time = Time::from_secs(20);
 
 /// A session also ends when gossip has not known its peer for this long, as when only another
 /// member has named the peer. Gossip publishes a view every second, so a newer process must have

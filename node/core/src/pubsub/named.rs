@@ -18,7 +18,7 @@ use super::context::Context;
 use super::interest::subscriptions::Subscriptions;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
-use crate::wire::pubsub::{Claim, ClientState, Message};
+use crate::wire::pubsub::{ClientState, Message, Tenure};
 
 /// How many stream positions one message reports at most.
 const MAX_POSITIONS: usize = 4096;
@@ -338,7 +338,7 @@ fn set_aside(context: &mut Context, named: &NamedClient) -> bool {
     true
 }
 
-impl Claim {
+impl Tenure {
     fn next(self, node: Option<Instance>) -> Self {
         let term = self.term.saturating_add(1);
         Self { term, node }

@@ -14,6 +14,7 @@
 //! 20 s without an ack, and its unacked requests and replies are lost.
 
 use crate::mesh::Time;
+use crate::peers::SESSION_TIMEOUT;
 
 // At the requester's node
 
@@ -51,7 +52,8 @@ pub(super) const SHORTCUT_OPENING_TIMEOUT: Time = Time::from_secs(1);
 
 /// Requests wait this long for the fence that closes a shortcut, and then go to the owner. By then,
 /// the session with a silent host has ended, so earlier requests can no longer arrive there.
-pub(super) const SHORTCUT_CLOSING_TIMEOUT: Time = Time::from_secs(21);
+pub(super) const SHORTCUT_CLOSING_TIMEOUT: Time =
+    SESSION_TIMEOUT.saturating_add(Time::from_secs(1));
 
 /// At most this long after a direct request arrives at the only node with workers, that node tells
 /// the owner about the used credit. A request that ends sooner costs the owner no message.

@@ -153,7 +153,7 @@ impl Encode for pubsub::Message {
             Self::Gap(gap) => (15u32, gap).encode(to),
             Self::Reached { records } => (17u32, records).encode(to),
             Self::Missed { ago_ms } => (18u32, ago_ms).encode(to),
-            Self::Barrier { version } => (19u32, version).encode(to),
+            Self::Flush { version } => (19u32, version).encode(to),
             Self::Flushed { version } => (20u32, version).encode(to),
             Self::Overfull => 23u32.encode(to),
             Self::AskSwitched { number, ring } => (28u32, number, ring).encode(to),
@@ -207,7 +207,7 @@ impl pubsub::Message {
             18 => Self::Missed {
                 ago_ms: field(from)?,
             },
-            19 => Self::Barrier {
+            19 => Self::Flush {
                 version: field(from)?,
             },
             20 => Self::Flushed {

@@ -96,7 +96,7 @@ pub enum Message {
         ago_ms: u64,
     },
     /// The sender is about to stop, and asks for [`Message::Flushed`].
-    Barrier {
+    Flush {
         /// The version of the sender's subscriptions.
         version: u64,
     },
@@ -190,7 +190,7 @@ pub struct Position {
 /// A node's right to deliver to a named subscriber that is connected to several nodes. The highest
 /// tenure wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub struct Claim {
+pub struct Tenure {
     /// Each tenure has a higher term than the tenure that it replaces.
     pub term: u64,
     /// The node that delivers to the client, or `None` if that node has given up.
@@ -203,7 +203,7 @@ pub struct ClientState {
     /// The client's name.
     pub name: Vec<u8>,
     /// Which node delivers to the client, as far as the sender knows.
-    pub claim: Claim,
+    pub tenure: Tenure,
     /// For how long the client has been connected to the sender, in milliseconds.
     pub connected_ms: u64,
     /// Whether the sender expects an answer.

@@ -14,7 +14,7 @@ use crate::pubsub::timers::{
     FORMER_CONNECTION_LASTS, RECHECK_TENURE_AFTER, SAME_CONNECT_TIME, TAKE_OVER_AFTER,
     TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE,
 };
-use crate::wire::pubsub::{Claim, ClientState};
+use crate::wire::pubsub::{ClientState, Tenure};
 use crate::wire::values::is_kept;
 
 /// How a node that is about to stop ends its work for a client.
@@ -31,7 +31,7 @@ pub(super) enum End {
 pub(super) struct NamedClient {
     pub(super) client: ClientId,
     since: Time,
-    tenure: Claim,
+    tenure: Tenure,
     /// Since when nobody delivers, as far as this node knows.
     vacant_since: Option<Time>,
     /// Since when this node may have missed that another node took over.
@@ -73,7 +73,7 @@ impl NamedClient {
         Self {
             client,
             since: now,
-            tenure: Claim::default(),
+            tenure: Tenure::default(),
             vacant_since: None,
             recheck_since: None,
             is_silent: false,
@@ -88,7 +88,7 @@ impl NamedClient {
 
     /// Adopts `tenure`. If that names this node, begins the next term without a node instead, so
     /// that another node can take over.
-    pub(super) fn give_up(&mut self, tenure: Claim, me: Instance) {
+    pub(super) fn give_up(&mut self, tenure: Tenure, me: Instance) {
         self.tenure = match tenure.node == Some(me) {
             true => tenure.next(None),
             false => tenure,
@@ -96,7 +96,7 @@ impl NamedClient {
     }
 
     /// The highest known tenure, which names the delivering node.
-    pub(super) fn tenure(&self) -> Claim {
+    pub(super) fn tenure(&self) -> Tenure {
         self.tenure
     }
 
@@ -374,16 +374,16 @@ impl NamedClient {
                 }
             }
         }
-        if state.claim > self.tenure {
+        if state.tenure > self.tenure {
             // A higher tenure that names this node belongs to an earlier connection, whose queue is
             // gone.
-            self.give_up(state.claim, context.me);
+            self.give_up(state.tenure, context.me);
         }
         let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
         if may_continue && let Some(client) = context.clients.get_mut(self.client) {
             client.missed_mut().add_whole(crossed);
         }
-        let is_behind = state.claim < self.tenure;
+        let is_behind = state.tenure < self.tenure;
         if let Some(other) = self.others.get_mut(&from) {
             if since + TAKEOVER_ANSWER_TIMEOUT < other.since
                 && let Some(progress) = context.clients.progress_mut(self.client)
@@ -422,7 +422,7 @@ impl NamedClient {
         }
         Some(ClientState {
             name: name.to_vec(),
-            claim: self.tenure,
+            tenure: self.tenure,
             connected_ms: context.now.saturating_sub(self.since).as_millis() as u64,
             asks: std::mem::take(&mut other.asks),
             answers: std::mem::take(&mut other.answers),

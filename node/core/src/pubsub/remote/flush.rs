@@ -22,7 +22,7 @@ pub(crate) struct Flush {
 impl Flush {
     /// The request for a flush, unless it was already sent for this version.
     pub(crate) fn take_request(&mut self, version: u64) -> Option<Message> {
-        (self.asked.replace(version) != Some(version)).then_some(Message::Barrier { version })
+        (self.asked.replace(version) != Some(version)).then_some(Message::Flush { version })
     }
 
     /// Requests the flush again, because the confirmation may be lost with the peer's last session.

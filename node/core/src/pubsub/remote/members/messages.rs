@@ -115,7 +115,7 @@ impl Members {
                     .unknown_interest
                     .count_missed(since, until, &mut context.stats);
             }
-            Message::Barrier { version } => {
+            Message::Flush { version } => {
                 traffic.flush.handle_request(version, &traffic.outgoing);
                 context.outputs.push_back(Output::Link(instance));
             }
