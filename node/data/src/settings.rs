@@ -206,6 +206,10 @@ impl NodeConfig {
         if self.min_copies > 1 {
             text += &format!(", min_copies: {}", self.min_copies);
         }
+        if !self.mutes.is_empty() {
+            let mutes = std::collections::BTreeSet::from_iter(&self.mutes);
+            text += &format!(", mutes: {mutes:?}");
+        }
         let hash = blake3::hash(text.as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);
@@ -365,6 +369,16 @@ mod tests {
         assert_eq!(port.digest(), NodeConfig::named("n1").digest());
         let breaker = with(|rule| rule.breaker = 1);
         assert_ne!(breaker.digest(), NodeConfig::named("n1").digest());
+    }
+
+    #[test]
+    fn the_digest_covers_the_muted_findings_but_not_their_order() {
+        let with = |mutes: [&str; 2]| NodeConfig {
+            mutes: mutes.map(String::from).into(),
+            ..NodeConfig::named("n1")
+        };
+        assert_eq!(with(["a", "b"]).digest(), with(["b", "a"]).digest());
+        assert_ne!(with(["a", "b"]).digest(), with(["a", "c"]).digest());
     }
 
     #[test]
