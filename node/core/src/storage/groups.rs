@@ -72,7 +72,7 @@ impl Groups {
 
     /// Updates the names to the groups that exist in the mesh now.
     pub(super) fn update(&mut self, router: &mut Router, is_leaving: bool) {
-        let acked = router.unheard().to_stored();
+        let acked = router.unheard().stored();
         self.is_changed |= acked != self.acked_while_cut_off;
         self.acked_while_cut_off = acked;
         let Some(mut names) = router.changed_groups(&mut self.version) else {

@@ -51,6 +51,8 @@ pub(super) struct Messages {
     next_store: Time,
     /// The prefixes of the messages that the edge has acked without storing them.
     unstored: Prefixes,
+    /// The demand when missed messages were last counted. Its groups have missed no later message.
+    reviewed: BTreeSet<Bytes>,
     /// Whether it is known which messages enter the outbox.
     is_settled: bool,
     is_full: bool,
@@ -131,15 +133,18 @@ impl Messages {
             doubt_unstored(context);
         }
         let router = &mut context.base.patterns.router;
+        let is_counting = !router.storing().unstored.is_empty();
         if let Some(demand) = &self.demand
-            && self.is_online
-            && !router.storing().unstored.is_empty()
+            && (self.is_online || !is_counting)
         {
-            let with_credit = demand
-                .iter()
-                .filter(|it| !demand.contains(&no_credit_mark(it)[..]));
-            let groups = with_credit.filter_map(|it| groups::parts(it));
-            router.count_unstored(&groups.map(|it| Bytes::copy_from_slice(it.1)).collect());
+            if is_counting {
+                let all = prefixes_with_credit(demand, demand.iter());
+                let new = prefixes_with_credit(demand, demand.difference(&self.reviewed));
+                router.count_unstored(&all, &new);
+            }
+            if self.reviewed != *demand {
+                self.reviewed.clone_from(demand);
+            }
         }
         // A period must outlast the time in which all nodes of the edge notice a break.
         let unstored = &mut router.storing().unstored;
@@ -198,6 +203,9 @@ impl Messages {
             .flatten()
             .partition(|it| it.starts_with(UNSTORED));
         if self.is_loaded {
+            if !unstored.is_empty() {
+                self.reviewed = names.iter().cloned().collect();
+            }
             self.unstored = unstored
                 .iter()
                 .map(|it| it.slice(UNSTORED.len()..))
@@ -323,6 +331,16 @@ impl Messages {
         }
         queues.end_in_outbox(&OUTBOX, &too_large, Some(TOO_LARGE), context.now);
     }
+}
+
+/// The prefixes of the groups among `names` that have a credit according to the hub's demand.
+fn prefixes_with_credit<'a>(
+    demand: &BTreeSet<Bytes>,
+    names: impl Iterator<Item = &'a Bytes>,
+) -> Prefixes {
+    let with_credit = names.filter(|it| !demand.contains(&no_credit_mark(it)[..]));
+    let groups = with_credit.filter_map(|it| groups::parts(it));
+    groups.map(|it| Bytes::copy_from_slice(it.1)).collect()
 }
 
 /// A break or stall of the uplink may have hidden groups from the recent messages of this node.

@@ -111,9 +111,11 @@ impl Router {
 
     /// The hub has groups for these prefixes. Counts the acked messages that they have missed,
     /// because the edge was offline and had not heard of them.
-    pub(crate) fn count_unstored(&mut self, prefixes: &Prefixes) {
+    /// `new` has the prefixes of the groups that the edge has only just heard of.
+    pub(crate) fn count_unstored(&mut self, prefixes: &Prefixes, new: &Prefixes) {
         let storing = &mut self.origin.storing;
-        let missed = storing.unstored.take_missed(&prefixes.and(&storing.wanted));
+        let [prefixes, new] = [prefixes, new].map(|it| it.and(&storing.wanted));
+        let missed = storing.unstored.take_missed(&prefixes, &new);
         let stats = &mut self.context.stats;
         stats.drop(
             DropReason::InterestUnknown,

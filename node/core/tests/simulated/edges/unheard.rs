@@ -135,3 +135,22 @@ fn a_message_from_before_its_group_is_no_loss_even_if_a_break_follows() {
     world.pass(5);
     assert_eq!(missed(&world, A), 0);
 }
+
+#[test]
+fn a_shortened_topic_from_the_disk_counts_only_for_a_new_group() {
+    for is_new in [false, true] {
+        let mut world = World::new(&[1, 1]);
+        if is_new {
+            world.cut(A);
+        }
+        join(&mut world, HUB);
+        world.pass(2);
+        // On the disk, this topic looks like a shortened `sale`.
+        world.ask(A, "$zmesh.publish 1 sal x");
+        world.pass(2);
+        let edge = super::losses::restart(&mut world, A);
+        world.connect(edge, HUB);
+        world.pass(5);
+        assert_eq!(missed(&world, edge), u64::from(is_new));
+    }
+}

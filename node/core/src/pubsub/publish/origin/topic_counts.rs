@@ -57,12 +57,12 @@ impl TopicCounts {
         }
     }
 
-    /// Removes and adds up the messages with these prefixes.
-    pub(crate) fn take(&mut self, prefixes: &Prefixes) -> Amount {
+    /// Removes and adds up the messages that have one of these `prefixes`. A topic that may have
+    /// been cut also counts if it could have matched a `new` prefix.
+    pub(crate) fn take(&mut self, prefixes: &Prefixes, new: &Prefixes) -> Amount {
         let (mut sum, longest) = (Amount::default(), self.longest());
         self.topics.retain(|topic, amount| {
-            let matches =
-                prefixes.covers(topic) || topic.len() == longest && prefixes.overlaps(topic);
+            let matches = prefixes.covers(topic) || topic.len() == longest && new.overlaps(topic);
             if matches {
                 sum.add(amount.messages, amount.bytes as usize);
             }
@@ -72,7 +72,7 @@ impl TopicCounts {
             .earlier
             .iter()
             .cloned()
-            .partition(|it| prefixes.overlaps(it));
+            .partition(|it| prefixes.covers(it) || new.overlaps(it));
         self.earlier = rest.into_iter().collect();
         sum.add(missed.len() as u64, 0);
         sum
@@ -105,7 +105,10 @@ mod tests {
         (10_000..15_000).for_each(|it| counts.note(format!("sale.{it}").as_bytes(), 1));
         counts.note(b"sale", 1);
         assert!(counts.topics.len() <= MAX_TOPICS);
-        let mut take = |prefix: &str| counts.take(&Prefixes::of(&[prefix.into()])).messages;
+        let mut take = |prefix: &str| {
+            let prefixes = Prefixes::of(&[prefix.into()]);
+            counts.take(&prefixes, &prefixes).messages
+        };
         assert_eq!([take("sale.12345"), take("sale."), take("")], [10, 4990, 1]);
     }
 }

@@ -23,6 +23,8 @@ const MAX_FORMER_GROUPS: usize = 4096;
 pub(crate) struct Unheard {
     is_cut_off: bool,
     acked: TopicCounts,
+    /// Caches the prefixes of `acked` for the disk, which asks for them at every timeout.
+    stored: Option<Prefixes>,
     known: BTreeSet<Vec<u8>>,
     /// The version of the subscriptions from which `known` was taken.
     version: Option<u64>,
@@ -32,6 +34,7 @@ impl Unheard {
     pub(super) fn note(&mut self, topic: &[u8], bytes: usize) {
         if self.is_cut_off {
             self.acked.note(topic, bytes);
+            self.stored.take_if(|it| !it.covers(topic));
         }
     }
 
@@ -52,7 +55,9 @@ impl Unheard {
                 nodes.ids_of(it) != [SELF] && has_credit(nodes, it) && !is_nameless(it)
             });
             let prefixes = unheard.filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)));
-            missed = self.acked.take(&prefixes.collect());
+            let prefixes = prefixes.collect();
+            missed = self.acked.take(&prefixes, &prefixes);
+            self.stored.take_if(|_| missed.messages > 0);
             // Earlier names stay, because a restarted node hears of the groups on its disk late.
             if self.known.len() > groups.len() + MAX_FORMER_GROUPS {
                 self.known.clear();
@@ -65,13 +70,16 @@ impl Unheard {
         missed
     }
 
-    pub(crate) fn to_stored(&self) -> Prefixes {
-        self.acked.to_stored()
+    pub(crate) fn stored(&mut self) -> Prefixes {
+        self.stored
+            .get_or_insert_with(|| self.acked.to_stored())
+            .clone()
     }
 
     /// Continues the record of an earlier process, which knew these groups.
     pub(crate) fn restore(&mut self, acked: Prefixes, known: &[Vec<u8>]) {
         self.acked.restore(acked);
+        self.stored = None;
         (self.known, self.version) = (known.iter().cloned().collect(), None);
     }
 }

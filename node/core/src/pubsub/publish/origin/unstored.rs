@@ -49,9 +49,11 @@ impl Unstored {
 
     /// Forgets the messages with the prefixes of the hub's groups, and returns the missed amount.
     /// Recent messages are not missed, because their group did not exist yet.
-    pub(crate) fn take_missed(&mut self, prefixes: &Prefixes) -> Amount {
-        self.recent.iter_mut().for_each(|it| _ = it.take(prefixes));
-        self.doubtful.take(prefixes)
+    pub(crate) fn take_missed(&mut self, prefixes: &Prefixes, new: &Prefixes) -> Amount {
+        self.recent
+            .iter_mut()
+            .for_each(|it| _ = it.take(prefixes, new));
+        self.doubtful.take(prefixes, new)
     }
 
     /// The prefixes for the disk. They cover the recent messages, because the edge may restart
