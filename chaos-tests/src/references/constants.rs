@@ -16,7 +16,7 @@ const CRATES: [(&str, &str); 5] = [
     ("gossip", "gossip/src"),
 ];
 
-/// The value of a constant such as `core::services::gets::TIMEOUT`. Times are in milliseconds.
+/// The value of a constant such as `core::command::MAX_CREDIT`. Times are in milliseconds.
 pub(super) fn value(path: &str) -> Result<u64> {
     let parts: Vec<&str> = path.split("::").collect();
     let [first, modules @ .., name] = &parts[..] else {
