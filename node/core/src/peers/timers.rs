@@ -14,14 +14,15 @@
 //!   and its tunnels close. If a link to the peer works again, a new session begins.
 //! - After [`GONE_PEER_REMEMBERED_FOR`], this node forgets what it has received from the peer.
 //!
-//! A session ends sooner if the peer has left, or is reported dead and its address refuses
-//! connections. The tick also ends the session to a peer that is reported dead if its messages
-//! exceed a quarter of `node-budget` or delay a drain, or if only gossip had reported the peer's
-//! return. `pubsub/remote/members.rs` makes these decisions.
+//! A session ends sooner if the peer has left, if gossip has not known the peer for 6 s, or if the
+//! peer is reported dead and its address refuses connections. The tick also ends the session to a
+//! peer that is reported dead if its messages exceed a quarter of `node-budget` or delay a drain,
+//! or if only gossip had reported the peer's return. `pubsub/remote/members.rs` decides this.
 //!
 //! An idle session never expires, because links carry a ping every second. Waits for a peer count
-//! `Awake` time, so a pause of this node does not make them expire. The timers in `mesh/timers.rs`
-//! route new messages around a silent peer, but end no session.
+//! `Awake` time, so a pause of this node does not make them expire. But the peers keep counting,
+//! and end their sessions to a node that is paused for 20 s. The timers in `mesh/timers.rs` route
+//! new messages around a silent peer, but end no session.
 
 use crate::mesh::Time;
 

@@ -20,6 +20,8 @@
 //!   that task or an earlier task of the worker. The owner then redelivers the task. Only the
 //!   worker's oldest task uses up one of its `attempts` (5), after which it is a dead letter. A
 //!   task does not time out while it is in transit, or not yet written to a worker without acks.
+//!   But an idle worker then takes over such unwritten tasks. A timeout costs no attempt while the
+//!   worker's node is cut off.
 //! - `time-limit` (none) starts with a job's first report of progress. The attempt then fails in
 //!   spite of further reports. It also caps `time`.
 //! - `retry-delay` (100 ms) starts when a worker fails a task, which is then ready again. It
@@ -29,10 +31,12 @@
 //! - `max-age` (none) starts when a task is first due. The owner then drops the task if it waits.
 //! - `warn-after` (15 min): tasks that wait or only fail for this long cause a finding.
 //! - `absence` (30 s) starts when a group loses its last member. The group then gets no new
-//!   messages, and drops its backlog unless [`GROUP_BACKLOG_LIFETIME`] applies.
+//!   messages, and drops its backlog, after at least 30 s, unless [`GROUP_BACKLOG_LIFETIME`]
+//!   applies.
 //!
 //! Time drops an acked task in three ways only: by `max-age`, in a group without members, and as a
-//! dead letter of an unused queue whose slot is needed ([`DORMANT_AFTER_IF_MANY`]).
+//! dead letter of an unused queue whose slot is needed ([`DORMANT_AFTER_IF_MANY`]). Besides, a disk
+//! that returns after the mesh has forgotten later finished ids sets its tasks aside as stale.
 //!
 //! # Timers of other parts
 //!
@@ -41,7 +45,10 @@
 //! - `AGREEMENT_TIMEOUT` in `mesh` (2 s) limits how long a new owner delivers nothing, while it
 //!   waits for the members to agree on the ring.
 //! - `KEY_LIFETIME` in `copies` (2 min) starts with an acked push. After it, a resend is a new
-//!   task.
+//!   task. Idempotency keys and finished ids are forgotten earlier if there are too many.
+//! - The driver disconnects a worker that acks if it misses three pings, 2.5 s apart. Its tasks are
+//!   then redelivered, whatever `time` says.
+//! - In `edges`, the tasks of an edge's workers are redelivered after 30 s without an uplink.
 
 use crate::mesh::Time;
 

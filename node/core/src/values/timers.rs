@@ -28,9 +28,13 @@
 //!   longer while nodes are apart.
 //! - `mesh`: after a pause or a cut, an owner serves no reader until its peers agree, or for 2 s.
 //!   While absent members may have the only copies, gets end with an error, for up to 10 minutes.
+//!   Those values then count as lost, and gets succeed without them.
 //!   While nodes are apart, an acked write that has waited for an owner, or for 500 ms on its way,
 //!   fails instead of overwriting a later value.
 //! - `storage`: a value without an ack is due for the disk within 100 ms, an acked value at once.
+//! - `edges`: the wait in an edge's outbox counts towards `keep-for`, so the hub discards an older
+//!   write, unless it is a deletion. An edge stops following a prefix 10 minutes after its last
+//!   subscriber has left.
 
 use crate::mesh::Time;
 use crate::settings::RULES_REMEMBERED_FOR;
@@ -51,7 +55,8 @@ pub(super) const LONGEST_STEP: Time = Time::from_millis(50);
 // Expiry and forgetting
 
 /// A deleted, evicted or expired topic is remembered for this much running time, so that an
-/// outdated copy cannot bring an older value back. A lack of memory can end that earlier.
+/// outdated copy cannot bring an older value back. Deletions beyond their share of the memory are
+/// forgotten after 2 minutes, unless nodes were recently apart.
 pub(super) const DELETION_LIFETIME: Time = Time::from_secs(7 * 24 * 3600);
 
 /// Messages that no rule covers are erased this long after they arrived, or after `keep` was
