@@ -14,7 +14,7 @@ impl Core {
         );
         let has_met_all = self.base.absences.has_met_all(self.mesh());
         let Patterns { router, queues, .. } = &mut self.base.patterns;
-        router.count_unheard(is_cut_off, has_met_all);
+        router.count_unheard(&self.base.context.mesh, is_cut_off, has_met_all);
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
     }

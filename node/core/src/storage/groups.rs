@@ -13,6 +13,9 @@ const EDGE: &[u8] = b"$zmesh.announced edge ";
 /// In the row, this precedes a prefix of the messages that the node has acked while cut off.
 const CUT_OFF: &[u8] = b"$zmesh.announced cut-off ";
 
+/// This entry of the row says that a group has begun at this node while the node was cut off.
+const HIDDEN_GROUP: &[u8] = b"$zmesh.announced hidden-group";
+
 /// The groups and edges that the disk remembers.
 ///
 /// Invariant: the names are those of the last batch, unless they are marked as changed.
@@ -21,6 +24,7 @@ pub(super) struct Groups {
     names: Vec<Vec<u8>>,
     edges: Vec<Vec<u8>>,
     acked_while_cut_off: Prefixes,
+    has_hidden_group: bool,
     /// The whole mesh has restarted, and the hub has not read the stored edges yet.
     has_unread_edges: bool,
     is_changed: bool,
@@ -36,9 +40,11 @@ impl Groups {
         let acked_while_cut_off = acked
             .map(|it| it[CUT_OFF.len()..].to_vec().into())
             .collect();
+        let has_hidden_group = names.extract_if(.., |it| it == HIDDEN_GROUP).count() > 0;
         Self {
             names,
             edges,
+            has_hidden_group,
             acked_while_cut_off,
             ..Self::default()
         }
@@ -52,9 +58,11 @@ impl Groups {
 
     /// Tells the router which messages the earlier process has acked while it was cut off.
     pub(super) fn restore_unheard(&self, router: &mut Router) {
-        router
-            .unheard()
-            .restore(self.acked_while_cut_off.clone(), &self.names);
+        router.unheard().restore(
+            self.acked_while_cut_off.clone(),
+            &self.names,
+            self.has_hidden_group,
+        );
     }
 
     pub(super) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
@@ -75,6 +83,9 @@ impl Groups {
         let acked = router.unheard().stored();
         self.is_changed |= acked != self.acked_while_cut_off;
         self.acked_while_cut_off = acked;
+        let has_hidden_group = router.unheard().has_hidden_group();
+        self.is_changed |= has_hidden_group != self.has_hidden_group;
+        self.has_hidden_group = has_hidden_group;
         let Some(mut names) = router.changed_groups(&mut self.version) else {
             return;
         };
@@ -101,6 +112,7 @@ impl Groups {
                 .cloned()
                 .chain(edges)
                 .chain(acked)
+                .chain(self.has_hidden_group.then(|| HIDDEN_GROUP.into()))
                 .collect()
         })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Router;
-use crate::mesh::Time;
+use crate::mesh::{Mesh, Time};
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
@@ -121,13 +121,13 @@ impl Router {
             .release_absent(self.context.at(now), is_cut_off);
     }
 
-    /// Counts the messages that this node has acked while it was cut off from their groups.
-    pub(crate) fn count_unheard(&mut self, is_cut_off: bool, has_met_all: bool) {
+    /// Counts the acked messages that new groups have missed while this node was cut off.
+    pub(crate) fn count_unheard(&mut self, mesh: &Mesh, is_cut_off: bool, has_met_all: bool) {
         let context = &mut self.context;
         let missed = self
             .origin
             .unheard
-            .review(&context.nodes, is_cut_off, has_met_all);
+            .review(&context.nodes, mesh, is_cut_off, has_met_all);
         context.stats.drop(
             DropReason::InterestUnknown,
             missed.messages,

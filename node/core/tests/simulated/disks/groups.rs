@@ -2,6 +2,7 @@
 
 use zmesh_core::core::{ClientKind, Input, START_WAIT};
 use zmesh_core::disk::Rows;
+use zmesh_core::mesh::Instance;
 use zmesh_core::pubsub::DropReason::InterestUnknown;
 
 use super::{CLIENT, Stored, Table, write};
@@ -142,5 +143,31 @@ fn a_cut_off_node_counts_the_messages_for_an_unheard_group_after_both_sides_have
         stored.pass(START_WAIT.as_secs() + 5);
         let dropped = stored.mesh.nodes[&node].router().stats().dropped;
         assert_eq!(dropped[InterestUnknown as usize], missed, "{topic}");
+    }
+}
+
+#[test]
+fn a_group_that_begins_behind_a_cut_is_reported_if_either_side_restarts() {
+    for (restarted, is_new, missed) in [(1, true, 1), (2, true, 1), (1, false, 0), (2, false, 0)] {
+        let mut stored = Stored::with_groups(2);
+        stored.mesh.separated.extend([(1, 2), (2, 1)]);
+        for (node, other) in [(1, 2), (2, 1)] {
+            let mut view = topology(node, &[node].into(), &[node].into());
+            view.dead.insert(Instance(other));
+            stored.mesh.input(node, Input::Topology(view));
+        }
+        stored.pass(3);
+        let (prefix, group) = if is_new {
+            ("new", "shipping")
+        } else {
+            ("a", "billing")
+        };
+        stored.send(2, &["$zmesh.subscribe", prefix, group, "9"]);
+        stored.restart(restarted);
+        let nodes = stored.mesh.ids();
+        nodes.iter().for_each(|it| stored.forget_predecessor(*it));
+        stored.pass(3);
+        let count = |it| stored.mesh.nodes[it].router().stats().dropped[InterestUnknown as usize];
+        assert_eq!(nodes.iter().map(count).sum::<u64>(), missed, "{restarted}");
     }
 }

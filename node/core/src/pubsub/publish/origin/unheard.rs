@@ -2,12 +2,16 @@
 //!
 //! Peers report the subscriptions that a node has lacked, but only while both processes run. This
 //! record needs no peer and is stored on the disk, so it outlasts a restart of either side.
+//!
+//! A group can also begin at the cut-off node, and miss the messages of the other side. If either
+//! side restarts before they meet, nobody knows how many there were, so this node counts one.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::topic_counts::TopicCounts;
+use crate::mesh::{Instance, Mesh};
 use crate::names::Prefixes;
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::pubsub::PrefixIndex;
@@ -28,6 +32,10 @@ pub(crate) struct Unheard {
     known: BTreeSet<Vec<u8>>,
     /// The version of the subscriptions from which `known` was taken.
     version: Option<u64>,
+    /// The processes that were behind a cut when a group with a credit began at this node.
+    unaware_peers: BTreeSet<Instance>,
+    /// An earlier process of this node has ended before its new group was known behind a cut.
+    had_hidden_group: bool,
 }
 
 impl Unheard {
@@ -43,18 +51,27 @@ impl Unheard {
     pub(crate) fn review(
         &mut self,
         nodes: &PrefixIndex,
+        mesh: &Mesh,
         is_cut_off: bool,
         has_met_all: bool,
     ) -> Amount {
         self.is_cut_off = is_cut_off;
         let is_counting = is_cut_off || !self.acked.is_empty();
         let mut missed = Amount::default();
+        let has_baseline = self.version.is_some();
         if is_counting && self.version.replace(nodes.changes()) != self.version {
             let groups = BTreeSet::from_iter(nodes.beginning_with(GROUP));
-            let unheard = groups.difference(&self.known).filter(|it| {
-                nodes.ids_of(it) != [SELF] && has_credit(nodes, it) && !is_nameless(it)
-            });
-            let prefixes = unheard.filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)));
+            let (own, unheard): (Vec<_>, Vec<_>) = groups
+                .difference(&self.known)
+                .filter(|it| has_credit(nodes, it) && !is_nameless(it))
+                .partition(|it| nodes.ids_of(it) == [SELF]);
+            if has_baseline && !own.is_empty() {
+                self.unaware_peers
+                    .extend(mesh.current().filter(|it| mesh.is_cut_off_from(*it)));
+            }
+            let prefixes = unheard
+                .into_iter()
+                .filter_map(|it| Some(Bytes::copy_from_slice(parts(it)?.1)));
             let prefixes = prefixes.collect();
             missed = self.acked.take(&prefixes, &prefixes);
             self.stored.take_if(|_| missed.messages > 0);
@@ -65,7 +82,14 @@ impl Unheard {
             self.known.extend(groups);
         }
         if !is_cut_off && has_met_all {
-            *self = Self::default();
+            let has_ended = |it: &Instance| !mesh.is_live(*it) && !mesh.is_cut_off_from(*it);
+            let is_unknown = self.had_hidden_group || self.unaware_peers.iter().any(has_ended);
+            missed.add(is_unknown.into(), 0);
+            self.unaware_peers.retain(|it| mesh.is_cut_off_from(*it));
+            *self = Self {
+                unaware_peers: std::mem::take(&mut self.unaware_peers),
+                ..Self::default()
+            };
         }
         missed
     }
@@ -76,8 +100,14 @@ impl Unheard {
             .clone()
     }
 
+    /// Whether a group has begun at this node that the peers behind a cut have not heard of.
+    pub(crate) fn has_hidden_group(&self) -> bool {
+        self.had_hidden_group || !self.unaware_peers.is_empty()
+    }
+
     /// Continues the record of an earlier process, which knew these groups.
-    pub(crate) fn restore(&mut self, acked: Prefixes, known: &[Vec<u8>]) {
+    pub(crate) fn restore(&mut self, acked: Prefixes, known: &[Vec<u8>], had_hidden_group: bool) {
+        self.had_hidden_group = had_hidden_group;
         self.acked.restore(acked);
         self.stored = None;
         (self.known, self.version) = (known.iter().cloned().collect(), None);
