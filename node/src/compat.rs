@@ -40,7 +40,9 @@ pub mod forward {
         Tenure as Claim,
     };
     pub use zmesh_core::wire::values::Page;
-    pub use zmesh_core::wire::{BadMessage, Batch, DIRECT, Header};
+    pub use zmesh_core::wire::{BadMessage, Batch, Header};
+
+    pub const DIRECT: u16 = zmesh_core::wire::StreamId::DIRECT.get();
 
     pub type Queries<'a> = &'a Router;
 
@@ -60,7 +62,10 @@ pub mod kept {
     pub use zmesh_core::output::Output;
     pub use zmesh_core::values::{LastValues as Kept, Stats};
     pub use zmesh_core::wire::PartitionSet;
-    pub use zmesh_core::wire::values::{Fetch, KEPT, Message, Record};
+    pub use zmesh_core::wire::values::{Fetch, Message, Record};
+    use zmesh_core::wire::{PartitionId, StreamId};
+
+    pub const KEPT: u16 = StreamId::values(PartitionId::new(0)).get();
 
     pub mod message {
         pub use zmesh_core::wire::values::{

@@ -16,9 +16,11 @@ use zmesh_core::output::Output;
 use zmesh_core::pubsub::Router;
 use zmesh_core::wire::pubsub::{KnownMember, Message};
 use zmesh_core::wire::sessions::Message::Begin;
-use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header, Trailing};
+use zmesh_core::wire::{
+    self, Batch, Carried, Header, MessageSeq, PartitionId, SessionEpoch, SessionSeq, Stamp,
+    StreamId, Trailing,
+};
 use zmesh_node::config::QueuePolicy;
-use zmesh_partition::Partition;
 
 pub use self::examples::examples;
 pub(super) use self::messages::messages;
@@ -60,7 +62,7 @@ struct Run {
     clients: [Option<ClientId>; CLIENTS],
     connected: u32,
     /// The next sequence number of each stream of each origin.
-    next: BTreeMap<(Instance, u16), u64>,
+    next: BTreeMap<(Instance, StreamId), u64>,
 }
 
 /// Runs a script.
@@ -129,7 +131,14 @@ impl Run {
                 let (epoch, next) = (1, link.last_sent + 1);
                 self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Accepted, now));
                 self.router.handle_accepted(&mut self.sessions, peer, now);
-                self.receive(peer, true, Carried::Session(Begin { epoch, next }));
+                self.receive(
+                    peer,
+                    true,
+                    Carried::Session(Begin {
+                        epoch: SessionEpoch::new(epoch),
+                        next: SessionSeq::new(next),
+                    }),
+                );
             }
             5 if link.accepted => self.hang_up(peer, true),
             6 if script.flag() => {
@@ -153,7 +162,7 @@ impl Run {
             assert!(link.dialed, "there is no link to {peer:?}");
             survives(&message);
             link.sent = match &*message {
-                Carried::Session(Begin { epoch, next }) => (*epoch, next - 1),
+                Carried::Session(Begin { epoch, next }) => (epoch.get(), next.get() - 1),
                 _ => (link.sent.0, link.sent.1 + 1),
             };
         }
@@ -275,10 +284,16 @@ impl Run {
                     members: members.collect(),
                 }
             }
-            3..=5 => Message::Publish(self.batch(peer, script), Trailing(vec![1, u64::MAX])),
+            3..=5 => Message::Publish(
+                self.batch(peer, script),
+                Trailing(vec![Stamp::new(1), Stamp::new(u64::MAX)]),
+            ),
             _ => {
                 let origin = script.pick(&[ME, PEERS[0], PEERS[1], PEERS[2], PEERS[3]]);
-                Message::Deliver(self.batch(origin, script), Trailing(vec![u64::MAX, 1]))
+                Message::Deliver(
+                    self.batch(origin, script),
+                    Trailing(vec![Stamp::new(u64::MAX), Stamp::new(1)]),
+                )
             }
         }
     }
@@ -299,26 +314,26 @@ impl Run {
                 };
                 put_message(&mut body, another, usize::from(traits >> 3 & 1), 30);
             }
-            let partition = match traits & 8 {
-                0 => Partition::of_topic(topic).get(),
-                _ => DIRECT,
+            let stream = match traits & 8 {
+                0 => StreamId::ordered(PartitionId::of_topic(topic)),
+                _ => StreamId::DIRECT,
             };
-            let next = self.next.entry((origin, partition)).or_insert(1);
+            let next = self.next.entry((origin, stream)).or_insert(1);
             let mut header = Header {
-                partition,
+                stream,
                 publisher: script.byte().into(),
-                first: *next,
+                first: MessageSeq::new(*next),
                 count: messages.max(1),
                 messages,
                 length: (body.len() - before) as u32,
             };
             *next += u64::from(header.count);
             match traits >> 4 {
-                8..=10 => header.first = script.number(),
+                8..=10 => header.first = MessageSeq::new(script.number()),
                 11 => header.count = script.number() as u32,
                 12 => header.messages = script.number() as u32,
                 13 => header.length = script.number() as u32,
-                14 => header.partition = script.number() as u16,
+                14 => header.stream = StreamId::new(script.number() as u16),
                 15 => body.truncate(body.len() - usize::from(!body.is_empty())),
                 _ => {}
             }

@@ -9,7 +9,7 @@ mod ranges;
 mod sync_waiters;
 mod timers;
 
-pub(crate) use self::ids::{Id, Ids, STAND_IN};
+pub(crate) use self::ids::{Ids, STAND_IN};
 pub(crate) use self::keys::{KeyCursor, KeyOrder, MOST_KEYS};
 pub use self::moving::{Amount, Moving};
 pub(crate) use self::parking::Parking;

@@ -18,6 +18,8 @@ use serde::{Deserialize, Serialize};
 pub use self::format::{FormatError, Write};
 use crate::mesh::{Evidence, Stored, Time};
 use crate::names::groups::GROUP;
+use crate::wire::queues::Attempts;
+use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 /// The version of the format. Newer ones are refused.
 pub const FORMAT: u32 = 2;
@@ -32,7 +34,7 @@ pub struct Rows {
     /// The names of all groups, each followed by any marks of that group; `None` if unchanged.
     pub(crate) groups: Option<Vec<Vec<u8>>>,
     pub(crate) queues: BTreeMap<Bytes, QueueRows>,
-    pub(crate) partitions: BTreeMap<u16, PartitionRows>,
+    pub(crate) partitions: BTreeMap<PartitionId, PartitionRows>,
     pub(crate) recent: BTreeMap<u64, RecentIds>,
     /// The rows of `recent` ids with a number below this are erased.
     pub(crate) recent_from: Option<u64>,
@@ -49,8 +51,8 @@ pub struct Rows {
 pub(crate) struct Scope(pub(crate) u64);
 
 impl Scope {
-    pub(crate) fn of_partition(partition: u16) -> Self {
-        Self(partition.into())
+    pub(crate) fn of_partition(partition: PartitionId) -> Self {
+        Self(partition.get().into())
     }
 
     pub(crate) fn of_queue(name: &[u8]) -> Self {
@@ -124,7 +126,7 @@ pub(crate) struct TaskRow {
     /// Orders the tasks of different origins.
     pub(crate) position: u64,
     pub(crate) previous: u64,
-    pub(crate) attempt: u8,
+    pub(crate) attempt: Attempts,
     pub(crate) notes: Option<Box<NotesRow>>,
     pub(crate) body: Bytes,
     /// How often the task was retried as a dead letter.
@@ -172,13 +174,13 @@ pub(crate) struct PartitionRows {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SeenRow {
     pub(crate) ids: Vec<FinishedRow>,
-    pub(crate) forgotten: u64,
+    pub(crate) forgotten: Stamp,
     /// A stamp from an earlier release, which is read like `forgotten`. This release writes 0.
-    pub(crate) converted: u64,
+    pub(crate) converted: Stamp,
 }
 
 /// The stamp, the origin and the number of an entry.
-pub(crate) type Rank = (u64, u64, u64);
+pub(crate) type Rank = (Stamp, u64, MessageSeq);
 
 /// The rows of a topic. A topic without entries has one row without a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,7 +193,7 @@ pub(crate) struct TopicRows {
 /// An entry, and the state of its topic when it was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EntryRow {
-    pub(crate) forgotten: u64,
+    pub(crate) forgotten: Stamp,
     /// When the topic was last touched, in running and in elapsed time.
     pub(crate) touched_at: (u64, u64),
     pub(crate) message: Option<Bytes>,
@@ -220,11 +222,11 @@ pub(crate) struct MessageIdRow {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyRow {
-    pub(crate) partition: u16,
+    pub(crate) partition: PartitionId,
     pub(crate) key: u128,
     pub(crate) rank: Rank,
     pub(crate) at: u64,
-    pub(crate) follows: u64,
+    pub(crate) follows: Stamp,
 }
 
 /// What has become of the tasks and topics of a backup.

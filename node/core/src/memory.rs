@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
-pub(crate) use self::partition_map::PartitionMap;
+pub(crate) use self::partition_map::{PartitionMap, RadixKey};
 pub(crate) use self::shrink::Shrink;
 
 /// Copies a slice that may share a read buffer, so that the buffer can be freed. A slice that is

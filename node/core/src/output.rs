@@ -11,6 +11,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::settings::{QueuePolicy, Right};
 use crate::wire::edges::KnownEdge;
 use crate::wire::services::{Code, RequestId};
+use crate::wire::tunnels::TunnelEnd;
 
 /// An action that the driver must take, or an event that it must report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,7 +121,7 @@ const _: () = assert!(size_of::<Output>() <= 96);
 
 /// Identifies one end of a connection through a tunnel: the node at the other end, and a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TunnelId(pub(crate) Instance, pub(crate) u64);
+pub struct TunnelId(pub(crate) Instance, pub(crate) TunnelEnd);
 
 /// A stage that a traced message has reached at this node.
 #[derive(Clone, Debug, PartialEq, Eq)]

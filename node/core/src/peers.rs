@@ -36,7 +36,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, Mesh, Time, mix};
 use crate::wire::pubsub::KnownMember;
 use crate::wire::sessions::Message;
-use crate::wire::{BadMessage, Carried};
+use crate::wire::{BadMessage, Carried, SessionEpoch, SessionSeq};
 
 /// Index of a node in the peer table; 0 is this node itself.
 pub(crate) type Slot = u32;
@@ -54,7 +54,7 @@ pub struct Sessions {
     incoming: HashMap<Instance, Incoming, FixedState>,
     own_record: Bytes,
     /// The epoch of the last session that began.
-    epoch: u64,
+    epoch: SessionEpoch,
     /// Spare buffers for joining the parts of large messages.
     pool: Pool,
 }
@@ -86,7 +86,7 @@ impl Sessions {
             by_instance: HashMap::default(),
             incoming: HashMap::default(),
             own_record: Bytes::new(),
-            epoch: 0,
+            epoch: SessionEpoch::ZERO,
             pool: Pool::new(POOL_BYTES.min(node_budget / 8)),
         }
     }
@@ -235,8 +235,10 @@ impl Sessions {
     }
 
     /// The epoch of a peer's session, and the number of its last message that was accepted.
-    fn accepted_from(&self, instance: Instance) -> (u64, u64) {
-        self.incoming.get(&instance).map_or((0, 0), Incoming::up_to)
+    fn accepted_from(&self, instance: Instance) -> (SessionEpoch, SessionSeq) {
+        self.incoming
+            .get(&instance)
+            .map_or((SessionEpoch::ZERO, SessionSeq::ZERO), Incoming::up_to)
     }
 
     pub(crate) fn pooled_bytes(&self) -> usize {
@@ -268,7 +270,7 @@ impl Sessions {
     }
 
     /// The epochs of the sessions to and from a member.
-    pub(crate) fn epochs_of(&self, instance: Instance) -> Option<(u64, u64)> {
+    pub(crate) fn epochs_of(&self, instance: Instance) -> Option<(SessionEpoch, SessionEpoch)> {
         let member = self.by_instance(instance).filter(|it| it.is_member())?;
         Some((member.epoch(), self.accepted_from(instance).0))
     }

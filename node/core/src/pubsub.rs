@@ -57,7 +57,6 @@ pub use self::publish::topics::TopicStats;
 pub(crate) use self::publish::trace::NOBODY;
 pub use self::router::{Explained, Left, Router};
 pub use self::stats::{ClientStats, DropReason, DropStage, LaneStats, PeerStats, Stats};
-pub(crate) use self::subscribers::delivered::RESTRICTED_KEY;
 pub(crate) use self::subscribers::gates::MAX_SOURCES;
 pub use self::subscribers::matcher::LAST_CLIENT;
 pub use self::subscribers::queue::Segment;

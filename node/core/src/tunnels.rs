@@ -22,7 +22,7 @@ use crate::output::{Output, TunnelId};
 use crate::patterns::context::Context;
 use crate::pubsub::Router;
 use crate::wire::Carried;
-use crate::wire::tunnels::Message;
+use crate::wire::tunnels::{Message, TunnelEnd};
 
 /// The credit that all tunnel connections of a node share, unless the memory limit lowers it.
 const SHARED_CREDIT_BYTES: usize = 64 << 20;
@@ -39,7 +39,7 @@ pub(crate) struct State {
     connections: BTreeMap<TunnelId, Connection>,
     outboxes: BTreeMap<Instance, Outbox>,
     offers: Offers,
-    last_number: u64,
+    last_end: TunnelEnd,
     memory: Option<usize>,
     is_withdrawn: bool,
 }
@@ -85,8 +85,8 @@ impl<'a> Tunnels<'a> {
     /// A program has connected to this node. Returns `None` if no node serves the name.
     pub fn open(&mut self, name: &str, fingerprint: String) -> Option<TunnelId> {
         let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
-        self.state.last_number += 2;
-        let id = TunnelId(peer, self.state.last_number);
+        self.state.last_end = self.state.last_end.next_connection();
+        let id = TunnelId(peer, self.state.last_end);
         let connection = Connection::new(name.into(), peer, true);
         self.state.connections.insert(id, connection);
         self.post(id, |to| Message::Open(to, name.into(), fingerprint));
@@ -130,7 +130,7 @@ impl<'a> Tunnels<'a> {
     /// this changes.
     pub fn status(&mut self, id: TunnelId) -> Option<TunnelStatus> {
         let outbox = self.state.outboxes.get(&id.0);
-        let is_waiting = outbox.is_some_and(|it| it.has_data_of(id.1 ^ 1));
+        let is_waiting = outbox.is_some_and(|it| it.has_data_of(id.1.opposite()));
         Some(self.state.connections.get_mut(&id)?.status(is_waiting))
     }
 
@@ -180,7 +180,7 @@ impl<'a> Tunnels<'a> {
     }
 
     pub(crate) fn handle_message(&mut self, peer: Instance, message: Message) {
-        let id = TunnelId(peer, message.number());
+        let id = TunnelId(peer, message.end());
         if !self.check_sessions(peer) {
             return;
         }
@@ -189,7 +189,7 @@ impl<'a> Tunnels<'a> {
                 Ok(()) => self.context.outputs.push_back(Output::Tunnel(id)),
                 Err(error) => self.close(id, Some(error)),
             },
-            (None, Message::Open(number, name, fingerprint)) if number % 2 == 1 => {
+            (None, Message::Open(end, name, fingerprint)) if end.is_server() => {
                 self.accept(id, name, fingerprint);
             }
             (None, _) => {}
@@ -250,7 +250,7 @@ impl<'a> Tunnels<'a> {
             None => outboxes.remove(&peer).is_some(),
         };
         if has_ended {
-            let ids = TunnelId(peer, 0)..=TunnelId(peer, u64::MAX);
+            let ids = TunnelId(peer, TunnelEnd::MIN)..=TunnelId(peer, TunnelEnd::MAX);
             for id in Vec::from_iter(self.state.connections.range(ids).map(|(id, _)| *id)) {
                 self.close(id, Some(LOST));
             }
@@ -258,8 +258,8 @@ impl<'a> Tunnels<'a> {
         epochs.is_some()
     }
 
-    fn post(&mut self, TunnelId(peer, number): TunnelId, message: impl FnOnce(u64) -> Message) {
-        let message = message(number ^ 1);
+    fn post(&mut self, TunnelId(peer, end): TunnelId, message: impl FnOnce(TunnelEnd) -> Message) {
+        let message = message(end.opposite());
         if peer == self.context.mesh.me() {
             self.handle_message(peer, message);
         } else if let Some(outbox) = self.state.outboxes.get_mut(&peer) {
@@ -290,8 +290,8 @@ impl State {
     ) -> Option<Carried> {
         let outbox = self.outboxes.get_mut(&peer)?;
         let message = outbox.take(context.now)?;
-        if message.body().is_some() && !outbox.has_data_of(message.number()) {
-            let id = TunnelId(peer, message.number() ^ 1);
+        if message.body().is_some() && !outbox.has_data_of(message.end()) {
+            let id = TunnelId(peer, message.end().opposite());
             context.outputs.push_back(Output::Tunnel(id));
         }
         Some(Carried::Tunnel(message))

@@ -86,8 +86,9 @@ use self::window::Window;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::TopicRule;
-use crate::wire::PartitionSet;
+use crate::wire::pubsub::RecordAck;
 use crate::wire::values::{Fetch, Message, Record};
+use crate::wire::{PartitionSet, Stamp};
 
 /// The error for a client that reads the last values of topics without `keep`.
 pub const NOT_KEPT: &str = "no messages of these topics are kept: set `keep` for them in a \
@@ -242,7 +243,7 @@ impl LastValues {
     }
 
     /// The offset of the stamp clock: a stamp is this number plus the node's time in nanoseconds.
-    pub fn clock_start(&self) -> u64 {
+    pub fn clock_start(&self) -> Stamp {
         self.copies.values().clock().start()
     }
 
@@ -349,7 +350,7 @@ impl LastValues {
 
     /// An origin has sent messages to this node, as the owner of their partition. Without a
     /// stamp, they count as new.
-    pub fn handle_record(&mut self, record: Record, stamp: Option<u64>, now: Time) {
+    pub fn handle_record(&mut self, record: Record, stamp: Option<Stamp>, now: Time) {
         self.context.now = now;
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
@@ -370,7 +371,7 @@ impl LastValues {
 
     /// All interested nodes have a record of an origin. `record` has the partition, the record's
     /// last number, and the number of receiving nodes.
-    pub fn handle_finished(&mut self, origin: Instance, record: (u16, u64, u32)) {
+    pub fn handle_finished(&mut self, origin: Instance, record: RecordAck) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner
             .handle_finished(context, copies, origin, record, Log::finish);
@@ -378,7 +379,7 @@ impl LastValues {
 
     /// Only dead nodes lack a record, so it is acked. The record stays in the log, because the next
     /// owner must send it to those nodes before newer records.
-    pub(crate) fn handle_reached(&mut self, origin: Instance, record: (u16, u64, u32)) {
+    pub(crate) fn handle_reached(&mut self, origin: Instance, record: RecordAck) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner
             .handle_finished(context, copies, origin, record, Log::reach);

@@ -5,14 +5,18 @@
 mod batch;
 mod body;
 pub mod edges;
+pub(crate) mod keys;
 pub mod mesh;
 mod mixed;
 mod partitions;
 pub mod pubsub;
 pub mod queues;
 pub mod rules;
+mod sequences;
 pub mod services;
 pub mod sessions;
+mod stamp;
+mod streams;
 mod trailing;
 pub mod tunnels;
 pub mod values;
@@ -25,11 +29,17 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, header_bytes, put_header};
 
-pub use self::batch::{Batch, DIRECT, Header};
+pub use self::batch::{Batch, Header};
 pub use self::body::{Body, Frame};
 pub use self::mixed::Mixed;
 pub use self::partitions::PartitionSet;
 use self::pubsub::{Message, Part};
+pub use self::sequences::{
+    LogSeq, MessageSeq, OfferSeq, ReplicationSeq, Seq, SessionEpoch, SessionSeq, SyncSeq, Term,
+};
+pub use self::stamp::Stamp;
+pub(crate) use self::streams::StreamKind;
+pub use self::streams::{PartitionId, StreamId};
 pub use self::trailing::{Flag, Trailing};
 use crate::mesh::Instance;
 
@@ -346,6 +356,7 @@ mod tests {
     use super::batch::{Batch, Header};
     use super::values::Page;
     use super::*;
+    use crate::wire::values::FetchId;
     use proptest::prelude::*;
     use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
 
@@ -371,9 +382,9 @@ mod tests {
     #[test]
     fn a_batch_arrives_as_it_was() {
         let header = Header {
-            partition: 7,
+            stream: StreamId::new(7),
             publisher: 4,
-            first: 3,
+            first: MessageSeq::new(3),
             count: 2,
             messages: 2,
             length: 300,
@@ -381,8 +392,8 @@ mod tests {
         let body = Bytes::from(vec![9; 300]);
         let batch = Batch::received(Instance(5), vec![header], body);
         for message in [
-            Message::Deliver(batch.clone(), Trailing(vec![8])),
-            Message::Publish(batch, Trailing(vec![9])),
+            Message::Deliver(batch.clone(), Trailing(vec![Stamp::new(8)])),
+            Message::Publish(batch, Trailing(vec![Stamp::new(9)])),
         ] {
             assert_eq!(through(&message), message);
         }
@@ -394,9 +405,9 @@ mod tests {
         for ((pruned, stamps), is_complete) in lengths.flat_map(|it| [(it, false), (it, true)]) {
             let page = Message::Page(Box::new(Page {
                 is_complete: Flag(is_complete),
-                pruned: Trailing(vec![7; pruned]),
-                stamps: Trailing(vec![9; stamps]),
-                ..Page::warning(Instance(5), 1)
+                pruned: Trailing(vec![PartitionId::new(7); pruned]),
+                stamps: Trailing(vec![Stamp::new(9); stamps]),
+                ..Page::warning(Instance(5), FetchId::new(1))
             }));
             assert_eq!(through(&page), page);
         }

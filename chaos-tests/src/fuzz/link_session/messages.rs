@@ -1,8 +1,11 @@
 //! Messages between nodes from a script, and their checks.
 
 use bytes::Bytes;
-use zmesh_core::wire::pubsub::{KnownMember, Message, Part};
-use zmesh_core::wire::{self, Batch, Carried, Header, Trailing, sessions};
+use zmesh_core::wire::pubsub::{KnownMember, Message, Part, RecordAck};
+use zmesh_core::wire::{
+    self, Batch, Carried, Header, MessageSeq, SessionEpoch, SessionSeq, Stamp, StreamId, Trailing,
+    sessions,
+};
 use zmesh_node::zmtp::frames::{Item, Span, item_at};
 
 use super::PEERS;
@@ -74,18 +77,21 @@ pub(super) fn acceptor_message(
 ) -> sessions::Message {
     match script.below(8) {
         0..=4 => sessions::Message::Ack {
-            epoch,
-            number: sent,
+            epoch: SessionEpoch::new(epoch),
+            number: SessionSeq::new(sent),
         },
         5 => sessions::Message::Ack {
-            epoch,
-            number: sent.saturating_sub(script.byte().into()),
+            epoch: SessionEpoch::new(epoch),
+            number: SessionSeq::new(sent.saturating_sub(script.byte().into())),
         },
         6 => sessions::Message::Ack {
-            epoch: script.number(),
-            number: script.number(),
+            epoch: SessionEpoch::new(script.number()),
+            number: SessionSeq::new(script.number()),
         },
-        _ => sessions::Message::Begin { epoch, next: sent },
+        _ => sessions::Message::Begin {
+            epoch: SessionEpoch::new(epoch),
+            next: SessionSeq::new(sent),
+        },
     }
 }
 
@@ -96,20 +102,26 @@ pub(crate) fn messages() -> Vec<Carried> {
     let length = body.len() as u32;
     put_message(&mut body, b"a", 0, 0);
     let header = |first, length| Header {
-        partition: 7,
+        stream: StreamId::new(7),
         publisher: 4,
         first,
         count: 2,
         messages: 1,
         length,
     };
-    let headers = vec![header(1, length), header(3, body.len() as u32 - length)];
+    let headers = vec![
+        header(MessageSeq::FIRST, length),
+        header(MessageSeq::new(3), body.len() as u32 - length),
+    ];
     let batch = |origin| Batch::received(origin, headers.clone(), body.clone().into());
     let session = [
-        sessions::Message::Begin { epoch: 3, next: 9 },
+        sessions::Message::Begin {
+            epoch: SessionEpoch::new(3),
+            next: SessionSeq::new(9),
+        },
         sessions::Message::Ack {
-            epoch: 3,
-            number: 8,
+            epoch: SessionEpoch::new(3),
+            number: SessionSeq::new(8),
         },
     ];
     let pubsub = [
@@ -133,14 +145,18 @@ pub(crate) fn messages() -> Vec<Carried> {
             version: 4,
             changes: vec![(true, b"STOCK.".to_vec()), (false, b"a".to_vec())],
         },
-        Message::Publish(batch(PEERS[0]), Trailing(vec![1])),
-        Message::Deliver(batch(PEERS[1]), Trailing(vec![7])),
+        Message::Publish(batch(PEERS[0]), Trailing(vec![Stamp::new(1)])),
+        Message::Deliver(batch(PEERS[1]), Trailing(vec![Stamp::new(7)])),
         Message::Part(Part {
             last: true,
             body: vec![Bytes::from_static(b"part")],
         }),
         Message::Done {
-            records: vec![(1, 2, 3)],
+            records: vec![RecordAck {
+                stream: StreamId::new(1),
+                last: MessageSeq::new(2),
+                receivers: 3,
+            }],
         },
         Message::Pause {
             publishers: vec![4],

@@ -18,8 +18,9 @@ use crate::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, asks_for};
 use crate::output::Output;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
-use crate::pubsub::{RESTRICTED_KEY, Router, SubscribeError, message_key};
+use crate::pubsub::{Router, SubscribeError, message_key};
 use crate::settings::{ClientRule, Right, SHOWN_BYTES, Scope};
+use crate::wire::keys;
 
 /// How many refused subscriptions of a client are remembered, to report them when it subscribes to
 /// `$zmesh.denied`.
@@ -69,7 +70,7 @@ impl Rights {
         hasher.update(name.as_bytes());
         let mut own = [0; 16];
         hasher.finalize_xof().fill(&mut own);
-        u128::from_be_bytes(own) | RESTRICTED_KEY
+        keys::restricted(u128::from_be_bytes(own))
     }
 
     /// The deduplication key for an idempotency key on the topic or queue `name`. Clients get the

@@ -9,7 +9,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 
 /// The origin of a task or message, and its sequence number there.
-pub(crate) type Id = (Instance, u64);
+type Id = (Instance, u64);
 
 /// A placeholder origin. A node gives a message a made-up id with this origin if the real id must
 /// not decide the message's order. Made-up ids form no ranges, so [`Ids`] ignores them.

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
+use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 /// The first byte of a key. The driver has the row of kind 0.
 const HEADER: u8 = 1;
@@ -118,9 +119,9 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         Ok(())
     }
 
-    fn partitions(&mut self, all: &BTreeMap<u16, PartitionRows>) -> Result<(), E> {
+    fn partitions(&mut self, all: &BTreeMap<PartitionId, PartitionRows>) -> Result<(), E> {
         for (partition, rows) in all.iter().filter(|it| !it.1.keeps_seen) {
-            self.key(SEEN, None, &[(*partition).into()])
+            self.key(SEEN, None, &[partition.get().into()])
                 .set(rows.seen.as_ref())?;
         }
         // In the order of their keys, the topics of one page of the database change together.
@@ -142,7 +143,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
 }
 
 fn numbers((stamp, origin, number): Rank) -> Vec<u64> {
-    vec![stamp, origin, number]
+    vec![stamp.get(), origin, number.get()]
 }
 
 fn take_name<'a>(key: &mut &'a [u8]) -> Result<&'a [u8], FormatError> {
@@ -204,14 +205,18 @@ impl Rows {
                 queue.tasks.push((id, Some(decode_padded(value, 2)?)));
             }
             SEEN => {
-                let partition = u16::try_from(key.try_get_u64()?);
+                let partition = u16::try_from(key.try_get_u64()?).map(PartitionId::new);
                 let partition = partition.map_err(|_| FormatError::Malformed)?;
                 self.partitions.entry(partition).or_default().seen = Some(decode(value)?);
             }
             ENTRY => {
                 let name = take_name(&mut key)?;
-                let rank = (key.try_get_u64()?, key.try_get_u64()?, key.try_get_u64()?);
-                let partition = zmesh_partition::Partition::of_topic(name).get();
+                let rank = (
+                    Stamp::new(key.try_get_u64()?),
+                    key.try_get_u64()?,
+                    MessageSeq::new(key.try_get_u64()?),
+                );
+                let partition = PartitionId::of_topic(name);
                 let topics = &mut self.partitions.entry(partition).or_default().topics;
                 let topic = topics.entry(Bytes::copy_from_slice(name)).or_default();
                 let (row, rest) = decode_start(value)?;

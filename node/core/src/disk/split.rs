@@ -123,16 +123,16 @@ impl Parts {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use zmesh_partition::Partition;
 
     use super::*;
+    use crate::wire::PartitionId;
 
     #[test]
     fn a_part_has_few_topics_and_these_are_neighbours_on_a_disk() {
         let mut rows = Rows::default();
         let names = Vec::from_iter((0..5000).map(|it| Bytes::from(format!("{it}"))));
         for name in &names {
-            let partition = rows.partitions.entry(Partition::of_topic(name).get());
+            let partition = rows.partitions.entry(PartitionId::of_topic(name));
             (partition.or_default().topics).insert(name.clone(), TopicRows::default());
         }
         let mut rest = &names[..];

@@ -113,6 +113,7 @@ impl Context<'_> {
         self.base
             .kept()
             .clock_start()
+            .get()
             .saturating_add(self.now.as_nanos() as u64)
     }
 

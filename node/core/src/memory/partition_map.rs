@@ -1,7 +1,15 @@
-//! A map from partitions to their state, which lies in memory in the order of their numbers.
+//! A map from partitions or streams to their state, which lies in memory in the order of the keys.
 //!
 //! The records of a read are sorted by partition, and stay so on their way. With a hash map, each
 //! of them would miss the processor's caches at every step.
+
+use std::marker::PhantomData;
+
+/// A key that sorts like its 16 bits: the id of a partition or of a stream.
+pub(crate) trait RadixKey: Copy {
+    fn to_bits(self) -> u16;
+    fn from_bits(bits: u16) -> Self;
+}
 
 /// How many children one level of the tree can have: one for each bit of its mask.
 const WIDTH: u16 = u64::BITS as u16;
@@ -10,7 +18,7 @@ const WIDTH: u16 = u64::BITS as u16;
 ///
 /// Invariant: no level below the root is empty.
 #[derive(Debug)]
-pub(crate) struct PartitionMap<T>(Level<Level<Level<T>>>);
+pub(crate) struct PartitionMap<K, T>(Level<Level<Level<T>>>, PhantomData<K>);
 
 #[derive(Debug)]
 struct Level<T> {
@@ -19,35 +27,36 @@ struct Level<T> {
     items: Vec<T>,
 }
 
-fn digits(key: u16) -> [u16; 3] {
+fn digits(key: impl RadixKey) -> [u16; 3] {
+    let key = key.to_bits();
     [key / WIDTH / WIDTH, key / WIDTH % WIDTH, key % WIDTH]
 }
 
-impl<T> Default for PartitionMap<T> {
+impl<K, T> Default for PartitionMap<K, T> {
     fn default() -> Self {
-        Self(Level::new())
+        Self(Level::new(), PhantomData)
     }
 }
 
-impl<T> PartitionMap<T> {
+impl<K: RadixKey, T> PartitionMap<K, T> {
     #[inline]
-    pub(crate) fn get(&self, key: &u16) -> Option<&T> {
+    pub(crate) fn get(&self, key: &K) -> Option<&T> {
         let [high, middle, low] = digits(*key);
         self.0.get(high)?.get(middle)?.get(low)
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, key: &u16) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut T> {
         let [high, middle, low] = digits(*key);
         self.0.get_mut(high)?.get_mut(middle)?.get_mut(low)
     }
 
-    pub(crate) fn contains_key(&self, key: &u16) -> bool {
+    pub(crate) fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 
     #[inline]
-    pub(crate) fn get_or_insert_with(&mut self, key: u16, new: impl FnOnce() -> T) -> &mut T {
+    pub(crate) fn get_or_insert_with(&mut self, key: K, new: impl FnOnce() -> T) -> &mut T {
         let [high, middle, low] = digits(key);
         let branch = self.0.get_or_insert_with(high, Level::new);
         let leaf = branch.get_or_insert_with(middle, Level::new);
@@ -55,14 +64,14 @@ impl<T> PartitionMap<T> {
     }
 
     #[inline]
-    pub(crate) fn get_or_default(&mut self, key: u16) -> &mut T
+    pub(crate) fn get_or_default(&mut self, key: K) -> &mut T
     where
         T: Default,
     {
         self.get_or_insert_with(key, T::default)
     }
 
-    pub(crate) fn remove(&mut self, key: &u16) -> Option<T> {
+    pub(crate) fn remove(&mut self, key: &K) -> Option<T> {
         let [high, middle, low] = digits(*key);
         let branch = self.0.get_mut(high)?;
         let leaf = branch.get_mut(middle)?;
@@ -76,17 +85,19 @@ impl<T> PartitionMap<T> {
         item
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u16, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (K, &T)> {
         let leaves = self.0.iter(0).flat_map(|(key, it)| it.iter(key));
-        leaves.flat_map(|(key, it)| it.iter(key))
+        let items = leaves.flat_map(|(key, it)| it.iter(key));
+        items.map(|(key, it)| (K::from_bits(key), it))
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u16, &mut T)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut T)> {
         let leaves = self.0.iter_mut(0).flat_map(|(key, it)| it.iter_mut(key));
-        leaves.flat_map(|(key, it)| it.iter_mut(key))
+        let items = leaves.flat_map(|(key, it)| it.iter_mut(key));
+        items.map(|(key, it)| (K::from_bits(key), it))
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = u16> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = K> {
         self.iter().map(|(key, _)| key)
     }
 
@@ -166,9 +177,19 @@ mod tests {
 
     use super::*;
 
+    impl RadixKey for u16 {
+        fn to_bits(self) -> u16 {
+            self
+        }
+
+        fn from_bits(bits: u16) -> Self {
+            bits
+        }
+    }
+
     #[test]
     fn it_behaves_like_an_ordered_map() {
-        let (mut map, mut model) = (PartitionMap::<u32>::default(), BTreeMap::new());
+        let (mut map, mut model) = (PartitionMap::<u16, u32>::default(), BTreeMap::new());
         for step in 0..3000_u32 {
             let random = step.wrapping_mul(0x9e37_79b9);
             // Few keys, which include the lowest and the highest.

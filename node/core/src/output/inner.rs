@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::errors::{InquiryError, PublishError, PushError};
 use crate::mesh::{ClientId, Instance};
-use crate::wire::pubsub::Restored;
+use crate::wire::pubsub::{RecordAck, Restored};
 use crate::wire::queues::Verdict;
 use crate::wire::values::{Fetch, Page, Record};
-use crate::wire::{Header, PartitionSet};
+use crate::wire::{Header, MessageSeq, PartitionId, PartitionSet, Stamp, StreamId};
 
 /// A message from one part of the core to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub enum Inner {
     GroupHas(Receipt, Option<PublishError>),
     /// `pubsub` → `values`: appends new values to the log of a partition that this node owns. The
     /// number is the origin's stamp, if any.
-    AppendToLog(Record, Option<u64>),
+    AppendToLog(Record, Option<Stamp>),
     /// `values` → `pubsub`: sends a replicated record of the log to all subscribers.
     SendToSubscribers {
         /// The node that received the messages from the publisher.
@@ -55,19 +55,17 @@ pub enum Inner {
         /// The messages.
         body: Bytes,
         /// The stamp of the first message.
-        stamp: u64,
+        stamp: Stamp,
     },
-    /// `pubsub` → `values`: all interested nodes have a record of this origin. The tuple has the
-    /// partition, the record's last number, and the number of nodes.
-    MarkDelivered(Instance, (u16, u64, u32)),
+    /// `pubsub` → `values`: all interested nodes have a record of this origin.
+    MarkDelivered(Instance, RecordAck),
     /// `pubsub` → `values`: all interested nodes that are alive have a record.
     /// [`Inner::MarkDelivered`] follows, with the same fields.
-    MarkReached(Instance, (u16, u64, u32)),
-    /// `values` → `pubsub`: tells the origin that its record is done. The tuple has the partition,
-    /// the record's last number at the origin, and the number of nodes that have it.
-    AckToOrigin(Instance, (u16, u64, u32)),
-    /// Another node owns this partition: records for it must be sent again.
-    Elsewhere(u16),
+    MarkReached(Instance, RecordAck),
+    /// `values` → `pubsub`: tells the origin that its record is done.
+    AckToOrigin(Instance, RecordAck),
+    /// Another node owns the partition of this stream, so its records must be sent again.
+    Elsewhere(StreamId),
     /// Asks the given node for last values. A node can also ask itself.
     Fetch(Instance, Fetch),
     /// Sends a page of last values to the given node.
@@ -76,7 +74,7 @@ pub enum Inner {
     /// page is older than messages that have already arrived here.
     Got(Instance, Box<Page>, PartitionSet),
     /// The values of a partition of this node have changed by a merge.
-    Merged(u16),
+    Merged(PartitionId),
     /// A merge has found that a topic's value was only a resend of an older message. Subscribers
     /// may need the restored value.
     Restored(Restored),
@@ -97,5 +95,5 @@ pub struct PushId {
     pub id: Bytes,
 }
 
-/// Identifies an acked message: its partition, and its sequence number there.
-pub type Receipt = (u16, u64);
+/// Identifies an acked message: its stream, and its sequence number there.
+pub type Receipt = (StreamId, MessageSeq);

@@ -1,6 +1,6 @@
 //! The receiving side of a session: it finds the messages that a new link repeats.
 
-use crate::wire::BadMessage;
+use crate::wire::{BadMessage, SessionEpoch, SessionSeq};
 
 /// The sequence numbers of a peer's session.
 ///
@@ -8,10 +8,10 @@ use crate::wire::BadMessage;
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
     /// The epoch of the peer's current session.
-    epoch: u64,
-    last: u64,
+    epoch: SessionEpoch,
+    last: SessionSeq,
     /// The sequence number of the next message on the link; `None` until the link has announced it.
-    next: Option<u64>,
+    next: Option<SessionSeq>,
 }
 
 impl Incoming {
@@ -21,12 +21,16 @@ impl Incoming {
     }
 
     /// The link announces its next sequence number. Returns whether a new session begins.
-    pub(super) fn begin(&mut self, epoch: u64, next: u64) -> Result<bool, BadMessage> {
+    pub(super) fn begin(
+        &mut self,
+        epoch: SessionEpoch,
+        next: SessionSeq,
+    ) -> Result<bool, BadMessage> {
         let begins = epoch > self.epoch;
         if begins {
             (self.epoch, self.last) = (epoch, next.saturating_sub(1));
         }
-        if epoch < self.epoch || next == 0 || next > self.last + 1 {
+        if epoch < self.epoch || next == SessionSeq::ZERO || next > self.last + 1 {
             return Err(BadMessage::Missing);
         }
         self.next = Some(next);
@@ -44,7 +48,7 @@ impl Incoming {
     }
 
     /// The epoch and the last received sequence number.
-    pub(super) fn up_to(&self) -> (u64, u64) {
+    pub(super) fn up_to(&self) -> (SessionEpoch, SessionSeq) {
         (self.epoch, self.last)
     }
 }
@@ -57,17 +61,29 @@ mod tests {
     fn a_message_resent_over_a_new_link_is_a_duplicate() {
         let mut incoming = Incoming::default();
         assert_eq!(incoming.is_new(), Err(BadMessage::Unnumbered));
-        incoming.begin(1, 1).unwrap();
+        incoming
+            .begin(SessionEpoch::FIRST, SessionSeq::FIRST)
+            .unwrap();
         let new = |incoming: &mut Incoming| incoming.is_new().unwrap();
         assert!(new(&mut incoming) && new(&mut incoming));
         incoming.link_up();
-        assert_eq!(incoming.begin(1, 4), Err(BadMessage::Missing));
-        incoming.begin(1, 2).unwrap();
+        assert_eq!(
+            incoming.begin(SessionEpoch::FIRST, SessionSeq::new(4)),
+            Err(BadMessage::Missing)
+        );
+        incoming
+            .begin(SessionEpoch::FIRST, SessionSeq::new(2))
+            .unwrap();
         assert!(!new(&mut incoming) && new(&mut incoming));
-        assert_eq!(incoming.up_to(), (1, 3));
+        assert_eq!(incoming.up_to(), (SessionEpoch::FIRST, SessionSeq::new(3)));
         // Another session begins at 1 again, and the old one is over.
-        incoming.begin(2, 1).unwrap();
+        incoming
+            .begin(SessionEpoch::new(2), SessionSeq::FIRST)
+            .unwrap();
         assert!(new(&mut incoming));
-        assert_eq!(incoming.begin(1, 4), Err(BadMessage::Missing));
+        assert_eq!(
+            incoming.begin(SessionEpoch::FIRST, SessionSeq::new(4)),
+            Err(BadMessage::Missing)
+        );
     }
 }

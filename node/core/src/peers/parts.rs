@@ -93,7 +93,7 @@ impl Joined {
 mod tests {
     use super::*;
     use crate::mesh::Instance;
-    use crate::wire::{Batch, DIRECT, Header};
+    use crate::wire::{Batch, Header, MessageSeq, StreamId};
     use bytes::Bytes;
 
     #[test]
@@ -101,9 +101,9 @@ mod tests {
         let pool = &mut Pool::new(16 * PART_BYTES);
         for length in [10, PART_BYTES, 3 * PART_BYTES + 5] {
             let header = Header {
-                partition: DIRECT,
+                stream: StreamId::DIRECT,
                 publisher: 4,
-                first: 3,
+                first: MessageSeq::new(3),
                 count: 1,
                 messages: 1,
                 length: length as u32,

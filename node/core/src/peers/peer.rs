@@ -15,7 +15,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, PeerState, Standing, Time};
 use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
-use crate::wire::{BadMessage, Carried};
+use crate::wire::{BadMessage, Carried, SessionEpoch, SessionSeq};
 
 /// One peer.
 ///
@@ -61,7 +61,7 @@ impl Peer {
             given: Amount::default(),
             liveness: Liveness::new(now),
             is_member: false,
-            session: Session::new(0),
+            session: Session::new(SessionEpoch::ZERO),
             parts: Joined::default(),
         }
     }
@@ -110,7 +110,7 @@ impl Peer {
     }
 
     /// The epoch of the session to the peer.
-    pub(crate) fn epoch(&self) -> u64 {
+    pub(crate) fn epoch(&self) -> SessionEpoch {
         self.session.epoch()
     }
 
@@ -217,7 +217,7 @@ impl Peer {
         }
     }
 
-    pub(super) fn begin_session(&mut self, epoch: u64, now: Awake) {
+    pub(super) fn begin_session(&mut self, epoch: SessionEpoch, now: Awake) {
         invariant(
             "a session begins only after the previous session has ended",
             || !self.is_member && self.session.is_empty(),
@@ -228,7 +228,7 @@ impl Peer {
     }
 
     /// Ends the session. Returns the lost messages.
-    pub(crate) fn end_session(&mut self) -> Vec<(u64, Rc<Carried>)> {
+    pub(crate) fn end_session(&mut self) -> Vec<(SessionSeq, Rc<Carried>)> {
         invariant("a session ends once", || self.is_member);
         self.is_member = false;
         self.liveness.end_stall();
@@ -266,7 +266,12 @@ impl Peer {
 
     /// Removes the messages that the peer has acked, up to `number`. Returns the sequence number of
     /// the first, and for each message how long this node waited before it asked for the ack.
-    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Awake) -> (u64, Vec<Time>) {
+    pub(crate) fn take_acked(
+        &mut self,
+        epoch: SessionEpoch,
+        number: SessionSeq,
+        now: Awake,
+    ) -> (SessionSeq, Vec<Time>) {
         self.liveness.restart(now);
         self.liveness.end_stall();
         self.session.take_acked(epoch, number)
@@ -282,7 +287,7 @@ impl Peer {
     }
 
     /// The sequence number that the next new message gets.
-    pub(crate) fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> SessionSeq {
         self.session.next_number()
     }
 

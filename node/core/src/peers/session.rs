@@ -11,7 +11,7 @@ use super::acks::Asking;
 use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::pubsub::Message;
-use crate::wire::{Carried, sessions};
+use crate::wire::{Carried, SessionEpoch, SessionSeq, sessions};
 
 /// A message that the peer has not acked.
 #[derive(Debug)]
@@ -27,9 +27,9 @@ struct Unacked {
 /// The sending side of a session.
 #[derive(Debug)]
 pub(super) struct Session {
-    epoch: u64,
+    epoch: SessionEpoch,
     /// Sequence number of the first message in `unacked`.
-    first: u64,
+    first: SessionSeq,
     unacked: VecDeque<Unacked>,
     /// How many unacked messages were sent over the current link; `None` until the link has
     /// announced its first sequence number.
@@ -38,17 +38,17 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(epoch: u64) -> Self {
+    pub(super) fn new(epoch: SessionEpoch) -> Self {
         Self {
             epoch,
-            first: 1,
+            first: SessionSeq::FIRST,
             unacked: VecDeque::new(),
             sent: None,
             asking: Asking::default(),
         }
     }
 
-    pub(super) fn epoch(&self) -> u64 {
+    pub(super) fn epoch(&self) -> SessionEpoch {
         self.epoch
     }
 
@@ -119,12 +119,16 @@ impl Session {
 
     /// Removes the messages that the peer has acked, up to `number`. Returns the sequence number of
     /// the first, and for each message how long this node waited before it asked for the ack.
-    pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> (u64, Vec<Time>) {
+    pub(super) fn take_acked(
+        &mut self,
+        epoch: SessionEpoch,
+        number: SessionSeq,
+    ) -> (SessionSeq, Vec<Time>) {
         let first = self.first;
         if epoch != self.epoch {
             return (first, Vec::new());
         }
-        let count = (number + 1).saturating_sub(self.first) as usize;
+        let count = (number + 1).since(self.first).unwrap_or(0) as usize;
         let count = count.min(self.unacked.len());
         self.first += count as u64;
         // The peer may have received more over the last link than the new link has resent. Then the
@@ -162,7 +166,7 @@ impl Session {
         self.unacked.is_empty()
     }
 
-    pub(super) fn next_number(&self) -> u64 {
+    pub(super) fn next_number(&self) -> SessionSeq {
         self.first + self.unacked.len() as u64
     }
 
@@ -181,10 +185,13 @@ impl Session {
     }
 
     /// Ends the session. Returns the lost messages with their sequence numbers.
-    pub(super) fn end(&mut self) -> Vec<(u64, Rc<Carried>)> {
+    pub(super) fn end(&mut self) -> Vec<(SessionSeq, Rc<Carried>)> {
         self.sent = None;
         let lost = std::mem::take(&mut self.unacked).into_iter();
-        (self.first..).zip(lost.map(|it| it.message)).collect()
+        (0..)
+            .zip(lost)
+            .map(|(at, it)| (self.first + at, it.message))
+            .collect()
     }
 }
 
@@ -202,7 +209,7 @@ mod tests {
     fn again(session: &mut Session) -> Vec<u64> {
         let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {
-            Carried::Session(sessions::Message::Begin { next, .. }) => 100 + next,
+            Carried::Session(sessions::Message::Begin { next, .. }) => 100 + next.get(),
             Carried::Core(Message::Interest { version, .. }) => *version,
             other => panic!("{other:?}"),
         };
@@ -211,47 +218,79 @@ mod tests {
 
     #[test]
     fn a_new_link_resends_all_unacked_messages() {
-        let mut session = Session::new(1);
+        let mut session = Session::new(SessionEpoch::FIRST);
         assert_eq!(again(&mut session), [101]);
         (1..=4).for_each(|version| push(&mut session, version));
         assert_eq!(again(&mut session), [0; 0]);
-        assert_eq!(session.take_acked(1, 2).1.len(), 2);
+        assert_eq!(
+            session
+                .take_acked(SessionEpoch::FIRST, SessionSeq::new(2))
+                .1
+                .len(),
+            2
+        );
         session.link_up();
         assert_eq!(again(&mut session), [103, 3, 4, 105]);
-        assert_eq!(session.take_acked(1, 4).1.len(), 2);
+        assert_eq!(
+            session
+                .take_acked(SessionEpoch::FIRST, SessionSeq::new(4))
+                .1
+                .len(),
+            2
+        );
         assert!(session.is_empty());
     }
 
     #[test]
     fn messages_acked_over_the_last_link_are_not_resent() {
-        let mut session = Session::new(1);
+        let mut session = Session::new(SessionEpoch::FIRST);
         again(&mut session);
         (1..=4).for_each(|version| push(&mut session, version));
         session.link_up();
         let mut resend = || session.take_resend(Time::ZERO).is_some();
         assert!(resend() && resend());
-        assert_eq!(session.take_acked(1, 3).1.len(), 3);
+        assert_eq!(
+            session
+                .take_acked(SessionEpoch::FIRST, SessionSeq::new(3))
+                .1
+                .len(),
+            3
+        );
         assert_eq!(again(&mut session), [104, 4, 105]);
     }
 
     #[test]
     fn an_ack_tells_how_long_each_message_has_waited_for_its_request() {
-        let mut session = Session::new(1);
+        let mut session = Session::new(SessionEpoch::FIRST);
         again(&mut session);
         (1..=2).for_each(|version| push(&mut session, version));
         assert!(session.hurry() && !session.hurry());
         assert_eq!(again(&mut session), [103]);
         (11..=13).for_each(|version| push(&mut session, version));
-        let waits = session.take_acked(1, 4).1.into_iter();
+        let waits = session
+            .take_acked(SessionEpoch::FIRST, SessionSeq::new(4))
+            .1
+            .into_iter();
         assert_eq!(Vec::from_iter(waits.map(|it| it.as_millis())), [8, 7, 1, 0]);
     }
 
     #[test]
     fn acks_of_an_earlier_session_are_ignored() {
-        let mut session = Session::new(2);
+        let mut session = Session::new(SessionEpoch::new(2));
         again(&mut session);
         push(&mut session, 1);
-        assert!(session.take_acked(1, 9).1.is_empty());
-        assert_eq!(session.take_acked(2, 9).1.len(), 1);
+        assert!(
+            session
+                .take_acked(SessionEpoch::FIRST, SessionSeq::new(9))
+                .1
+                .is_empty()
+        );
+        assert_eq!(
+            session
+                .take_acked(SessionEpoch::new(2), SessionSeq::new(9))
+                .1
+                .len(),
+            1
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! The facts about a peer and its session that publish/subscribe routes by.
 
 use crate::mesh::{Awake, Instance, PeerState};
+use crate::wire::SessionEpoch;
 
 /// A copy of a peer's state, so that routing a message needs no access to the sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,7 +11,7 @@ pub(crate) struct Status {
     /// Whether this node has a session to the peer.
     pub(crate) is_member: bool,
     /// The epoch of the latest session to the peer.
-    pub(crate) epoch: u64,
+    pub(crate) epoch: SessionEpoch,
     /// Whether the last tick found the link to the peer down, or the peer's acks overdue.
     pub(crate) is_stalled: bool,
     /// When the peer last sent anything.

@@ -8,7 +8,7 @@ use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::stats::Amount;
 use crate::wire::pubsub::Message;
-use crate::wire::{BadMessage, Carried, DIRECT, sessions};
+use crate::wire::{BadMessage, Carried, SessionSeq, StreamId, sessions};
 
 /// The messages that an ack has removed from the session to a peer.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct Ack {
     /// Whether the peer had been silent before this ack.
     pub(crate) has_returned: bool,
     /// The sequence number of the first acked message.
-    first: u64,
+    first: SessionSeq,
     /// For each acked message, how long this node waited before it asked for the ack.
     put_off: Vec<Time>,
 }
@@ -25,9 +25,9 @@ pub struct Ack {
 impl Ack {
     /// How long this node waited before it asked for the ack of the message with this sequence
     /// number. Returns `None` if this ack does not cover the message.
-    pub(crate) fn put_off(&self, number: u64) -> Option<Time> {
+    pub(crate) fn put_off(&self, number: SessionSeq) -> Option<Time> {
         self.put_off
-            .get(number.checked_sub(self.first)? as usize)
+            .get(number.since(self.first)? as usize)
             .copied()
     }
 }
@@ -163,7 +163,7 @@ fn urgency_of(arrival: &Arrival, mesh: &Mesh) -> Urgency {
         Arrival::Began | Arrival::Resumed => Urgency::Now,
         // The sending owner cannot know whether a publisher at the origin waits for this ack.
         Arrival::Whole(Carried::Core(Message::Deliver(batch, _)))
-            if batch.headers.iter().any(|it| it.partition != DIRECT) =>
+            if batch.headers.iter().any(|it| it.stream != StreamId::DIRECT) =>
         {
             Urgency::Soon
         }

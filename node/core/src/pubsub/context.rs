@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_partition::Partition;
 
 use super::catch_up::catching_up::CatchingUp;
 use super::catch_up::refresh::Refresh;
@@ -35,7 +34,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::output::{Inner, Output};
 use crate::peers::Slot;
-use crate::wire::values::KEPT;
+use crate::wire::{PartitionId, Stamp};
 
 /// The slot of this node itself in `Context::nodes`.
 pub(super) const SELF: Slot = 0;
@@ -51,7 +50,7 @@ pub(super) struct Context {
     /// The time of the current input.
     pub(super) now: Time,
     /// The clock that the nodes share, at the monotonic time zero.
-    pub(super) clock_start: u64,
+    pub(super) clock_start: Stamp,
     /// When time-outs are checked next.
     pub(super) next_tick: Time,
     /// This node has joined the mesh.
@@ -80,7 +79,7 @@ pub(super) struct Context {
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
     /// When and why each partition last dropped a message here.
-    pub(super) drops: HashMap<u16, (DropReason, Time), FixedState>,
+    pub(super) drops: HashMap<PartitionId, (DropReason, Time), FixedState>,
     pub(super) stats: Stats,
     pub(super) outputs: VecDeque<Output>,
 }
@@ -96,7 +95,7 @@ impl Context {
             me,
             limits,
             now,
-            clock_start: 0,
+            clock_start: Stamp::ZERO,
             next_tick: now + TICK,
             has_joined: false,
             lacks_rules: false,
@@ -140,8 +139,8 @@ impl Context {
 
     /// The owner of a partition, or its first usable successor if the link to the owner has been
     /// down for long. If the decision was wrong, receivers skip the duplicates from the next owner.
-    pub(super) fn owner_of(&self, partition: u16) -> Instance {
-        let Some(partition) = Partition::new(partition & !KEPT) else {
+    pub(super) fn owner_of(&self, partition: PartitionId) -> Instance {
+        let Some(partition) = partition.checked() else {
             return self.me;
         };
         let is_usable = |owner| owner == self.me || self.peers.is_usable(owner, &self.mesh);

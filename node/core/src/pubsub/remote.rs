@@ -36,8 +36,8 @@ use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, PeerState, Standing, Time};
 use crate::peers::{Ack, Sessions, Status};
 use crate::stats::Amount;
-use crate::wire::Carried;
 use crate::wire::pubsub::Message;
+use crate::wire::{Carried, SessionSeq};
 
 /// A peer as publish/subscribe sees it.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub(crate) struct Traffic {
     exempt_bytes: usize,
     speed: Speed,
     /// The updates that wait for the peer's acks, each with the sequence number of its message.
-    on_acks: VecDeque<(u64, OnAck)>,
+    on_acks: VecDeque<(SessionSeq, OnAck)>,
     /// The total of the published messages that were queued for the peer.
     given: Amount,
 }
@@ -99,7 +99,7 @@ impl Traffic {
     }
 
     /// Remembers what to update when the peer acks the message with this sequence number.
-    pub(crate) fn await_ack(&mut self, number: u64, on_ack: OnAck) {
+    pub(crate) fn await_ack(&mut self, number: SessionSeq, on_ack: OnAck) {
         if !matches!(on_ack, OnAck::Other) {
             self.on_acks.push_back((number, on_ack));
         }
@@ -152,7 +152,7 @@ impl Remote {
 
     /// The session has ended with these unacked messages. Returns all published messages, sent or
     /// not, that the peer's clients do not get.
-    fn end(&mut self, unacked: Vec<(u64, Rc<Carried>)>) -> Vec<(Vec<Bytes>, Tally)> {
+    fn end(&mut self, unacked: Vec<(SessionSeq, Rc<Carried>)>) -> Vec<(Vec<Bytes>, Tally)> {
         let (mut lost, mut unacked) = (Vec::new(), unacked.into_iter());
         for (number, on_ack) in std::mem::take(&mut self.traffic.on_acks) {
             if let OnAck::Published(tally) = on_ack {

@@ -33,7 +33,7 @@ use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{BACKLOG_PROTOCOL, Change, Message, TaskId};
-use crate::wire::{PartitionSet, Trailing};
+use crate::wire::{PartitionId, PartitionSet, Trailing};
 
 /// The state that all roles share. Each role gets it with every input.
 ///
@@ -138,7 +138,7 @@ impl Context {
         }
         let is_mine = |ring: &Ring, it| ring.owner(it) == Some(self.me);
         let new = Partition::all().filter(|it| is_mine(ring, *it) && !is_mine(&former, *it));
-        self.arriving.extend(new.map(Partition::get));
+        self.arriving.extend(new.map(PartitionId::from));
         (self.last_owner, self.arriving_until) = (None, self.awake_time() + AGREEMENT_TIMEOUT);
         Some(former)
     }
@@ -182,7 +182,7 @@ impl Context {
     /// Whether this node has just become the owner of a queue, and holds its deliveries back until
     /// the members agree on the ring.
     pub(super) fn is_new_owner(&self, queue: &[u8]) -> bool {
-        self.is_rebalancing() && self.arriving.contains(Partition::of_topic(queue).get())
+        self.is_rebalancing() && self.arriving.contains(PartitionId::of_topic(queue))
     }
 
     /// Whether `owner` has lost a queue to a successor that may already be delivering the same

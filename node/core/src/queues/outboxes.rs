@@ -11,7 +11,7 @@ use crate::mesh::{ClientId, Time, mix};
 use crate::names::Prefixes;
 use crate::output::Grouped;
 use crate::wire::edges::{OutboxId, OutboxTask};
-use crate::wire::queues::{Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
+use crate::wire::queues::{Attempts, Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
 
 impl Queues {
     /// From now on, [`ClientId::INTERNAL`] is woken when a queue may have new tasks.
@@ -167,7 +167,7 @@ impl Queues {
         };
         let mut piece = Piece::of_tasks(vec![Entry::alone(Carried {
             id,
-            attempt: 0,
+            attempt: Attempts::NONE,
             standing: Standing::Ready,
             body: body.into(),
         })]);

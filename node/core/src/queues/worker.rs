@@ -217,7 +217,7 @@ impl Workers {
             if is_in_doubt {
                 task.mark();
             }
-            if task.attempt > 0 {
+            if task.attempt.is_any() {
                 self.unmatched.forget_failure(client, task.id);
             }
             wakes |= worker.give(from, &queue, task, context.now);

@@ -4,11 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::settings::{MAX_RULES, TopicRule};
-use crate::wire::rules::{Positions, Topic};
-
-/// A member sends its flags as the positions of the rules that have them. This offset marks a
-/// position as `notify-expiry`. Older nodes find no rule at such a position, and ignore it.
-const NOTIFYING: u32 = 1 << 16;
+use crate::wire::rules::{Positions, RuleFlag, Topic};
 
 /// The prefixes of one member's rules that have `when-full = refuse` or `notify-expiry`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,23 +28,26 @@ impl Flags {
     }
 
     pub(super) fn read(topics: &[Topic], positions: &[u32]) -> Self {
-        let prefixes = |offset: u32| {
-            let topic = |at: &u32| topics.get(at.checked_sub(offset)? as usize);
+        let prefixes = |flag: RuleFlag| {
+            let topic = |at: &u32| topics.get(flag.index_in(*at)?);
             let topics = positions.iter().filter_map(topic).take(MAX_RULES);
             topics.map(|it| it.prefix.clone()).collect()
         };
         Self {
-            protected: prefixes(0),
-            notifying: prefixes(NOTIFYING),
+            protected: prefixes(RuleFlag::Protected),
+            notifying: prefixes(RuleFlag::Notifying),
         }
     }
 
     pub(super) fn positions(&self, topics: &[Topic]) -> Positions {
         let mut positions = Vec::new();
-        for (offset, prefixes) in [(0, &self.protected), (NOTIFYING, &self.notifying)] {
-            let numbered = (offset..).zip(topics);
+        for (flag, prefixes) in [
+            (RuleFlag::Protected, &self.protected),
+            (RuleFlag::Notifying, &self.notifying),
+        ] {
+            let numbered = (0..).zip(topics);
             let flagged = numbered.filter(|(_, it)| prefixes.contains(&it.prefix));
-            positions.extend(flagged.map(|it| it.0));
+            positions.extend(flagged.map(|it| flag.position(it.0)));
         }
         positions
     }

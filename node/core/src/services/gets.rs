@@ -4,7 +4,6 @@
 //! REQ socket gets a single reply, so this is a page, from which it can continue.
 
 use bytes::Bytes;
-use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{frames, last_frame, message};
 
 use super::context::Context;
@@ -17,9 +16,9 @@ use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK, Reader};
 use crate::values::NOT_KEPT;
 use crate::values::get::{Owners, Reading};
-use crate::wire::PartitionSet;
 use crate::wire::services::Code;
-use crate::wire::values::{FIRST_GET, Page};
+use crate::wire::values::{FetchKind, Page};
+use crate::wire::{PartitionId, PartitionSet};
 
 /// The error text of a get that has made no progress in time.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
@@ -207,7 +206,7 @@ impl Gets {
             return;
         }
         let nodes = context.mesh.live().iter().copied().chain([context.me]);
-        let mut last_id = FIRST_GET + self.asked;
+        let mut last_id = FetchKind::Get.id(self.asked);
         let asked = open.reading.reader.ask(nodes, &mut last_id, context.now);
         self.asked += asked.len() as u64;
         let asked = asked.into_iter();
@@ -330,7 +329,7 @@ impl Get {
 
     /// A get of one topic.
     pub(super) fn of_topic(reply: Reply, topic: Bytes) -> Self {
-        let partitions = PartitionSet::from_iter([Partition::of_topic(&topic).get()]);
+        let partitions = PartitionSet::from_iter([PartitionId::of_topic(&topic)]);
         Self {
             is_exact: true,
             ..Self::new(reply, topic, partitions, false)

@@ -12,6 +12,7 @@ use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, PartitionRows, Rows};
 use crate::invariants::invariant;
 use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
+use crate::wire::PartitionId;
 
 /// Opening a queue takes about as long as merging this many rows.
 const ROWS_PER_QUEUE: usize = 8;
@@ -33,7 +34,7 @@ pub(super) struct Start {
     /// The rows of the disk that are not merged yet.
     rows: Rows,
     message_ids: BTreeMap<Bytes, VecDeque<MessageIdRow>>,
-    keys: BTreeMap<u16, Vec<KeyRow>>,
+    keys: BTreeMap<PartitionId, Vec<KeyRow>>,
     /// When the wait for the members ends at the latest; `None` once it is over.
     waits_until: Option<Awake>,
     /// The members that have sent their status, each with whether it is starting, too.

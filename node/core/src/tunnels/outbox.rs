@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::window::Window;
 use crate::mesh::Time;
-use crate::wire::Carried;
-use crate::wire::tunnels::Message;
+use crate::wire::tunnels::{Message, TunnelEnd};
+use crate::wire::{Carried, SessionEpoch};
 
 /// The tunnel messages that wait for one peer.
 ///
@@ -13,23 +13,23 @@ use crate::wire::tunnels::Message;
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     /// The epochs of the sessions to and from the peer. A change means that bytes may be lost.
-    epochs: (u64, u64),
+    epochs: (SessionEpoch, SessionEpoch),
     urgent: VecDeque<Message>,
     /// The waiting data of each connection, followed by its `End` or `Close`.
-    queues: BTreeMap<u64, VecDeque<Message>>,
-    next_number: u64,
+    queues: BTreeMap<TunnelEnd, VecDeque<Message>>,
+    next_end: TunnelEnd,
     window: Window,
     has_had_turn: bool,
 }
 
 impl Outbox {
     /// Stores the epochs of the sessions with the peer. Returns whether they have changed.
-    pub(super) fn change_epochs(&mut self, epochs: (u64, u64)) -> bool {
+    pub(super) fn change_epochs(&mut self, epochs: (SessionEpoch, SessionEpoch)) -> bool {
         std::mem::replace(&mut self.epochs, epochs) != epochs
     }
 
-    pub(super) fn has_data_of(&self, number: u64) -> bool {
-        self.queues.contains_key(&number)
+    pub(super) fn has_data_of(&self, end: TunnelEnd) -> bool {
+        self.queues.contains_key(&end)
     }
 
     /// Whether the peer has acked everything.
@@ -39,9 +39,9 @@ impl Outbox {
 
     pub(super) fn push(&mut self, message: Message) {
         let queue = match message {
-            Message::Data(number, _) => self.queues.entry(number).or_default(),
-            Message::End(number) | Message::Close(number, _) => {
-                self.queues.get_mut(&number).unwrap_or(&mut self.urgent)
+            Message::Data(end, _) => self.queues.entry(end).or_default(),
+            Message::End(end) | Message::Close(end, _) => {
+                self.queues.get_mut(&end).unwrap_or(&mut self.urgent)
             }
             Message::Open(..) | Message::Credit(..) => &mut self.urgent,
         };
@@ -76,18 +76,18 @@ impl Outbox {
 
     fn take_piece(&mut self) -> Option<Message> {
         let most = self.window.piece_bytes()?;
-        let mut turns = self.queues.range(self.next_number..).chain(&self.queues);
-        let number = *turns.next()?.0;
-        self.next_number = number.wrapping_add(1);
-        let queue = self.queues.get_mut(&number)?;
+        let mut turns = self.queues.range(self.next_end..).chain(&self.queues);
+        let end = *turns.next()?.0;
+        self.next_end = end.wrapping_next();
+        let queue = self.queues.get_mut(&end)?;
         let message = match queue.front_mut()? {
             Message::Data(_, body) if body.len() > most => {
-                Message::Data(number, body.0.split_to(most).into())
+                Message::Data(end, body.0.split_to(most).into())
             }
             _ => queue.pop_front()?,
         };
         if queue.is_empty() {
-            self.queues.remove(&number);
+            self.queues.remove(&end);
         }
         Some(message)
     }

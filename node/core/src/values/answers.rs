@@ -9,8 +9,8 @@ use super::fetches::MOST_HURRIED;
 use super::offers::Offers;
 use super::transfers::Purpose;
 use crate::mesh::Instance;
-use crate::wire::PartitionSet;
 use crate::wire::values::Message;
+use crate::wire::{PartitionId, PartitionSet, Term};
 
 /// The claims of other nodes that this node has not answered completely.
 ///
@@ -20,12 +20,12 @@ use crate::wire::values::Message;
 pub(super) struct Answers {
     open: BTreeMap<Instance, Answer>,
     /// The last claim of each other node, while this node is still merging its disk.
-    deferred: BTreeMap<Instance, (u64, PartitionSet)>,
+    deferred: BTreeMap<Instance, (Term, PartitionSet)>,
 }
 
 #[derive(Debug, Default)]
 struct Answer {
-    term: u64,
+    term: Term,
     /// The claimed partitions whose copies are not delivered yet.
     pending: PartitionSet,
     /// The claimed partitions for which operations wait at the new owner.
@@ -41,11 +41,11 @@ impl Answers {
         self.open.get(&node).map(|it| &it.pending)
     }
 
-    pub(super) fn awaits(&self, node: Instance, partition: u16) -> bool {
+    pub(super) fn awaits(&self, node: Instance, partition: PartitionId) -> bool {
         self.pending(node).is_some_and(|it| it.contains(partition))
     }
 
-    pub(super) fn is_hurried(&self, node: Instance, partition: u16) -> bool {
+    pub(super) fn is_hurried(&self, node: Instance, partition: PartitionId) -> bool {
         (self.open.get(&node)).is_some_and(|it| it.hurried.contains(partition))
     }
 
@@ -54,7 +54,7 @@ impl Answers {
         &mut self,
         context: &Context,
         from: Instance,
-        term: u64,
+        term: Term,
         claimed: PartitionSet,
     ) {
         self.deferred
@@ -62,7 +62,7 @@ impl Answers {
         self.deferred.insert(from, (term, claimed));
     }
 
-    pub(super) fn take_deferred(&mut self) -> BTreeMap<Instance, (u64, PartitionSet)> {
+    pub(super) fn take_deferred(&mut self) -> BTreeMap<Instance, (Term, PartitionSet)> {
         std::mem::take(&mut self.deferred)
     }
 
@@ -73,7 +73,7 @@ impl Answers {
         copies: &mut Copies,
         offers: &mut Offers,
         from: Instance,
-        term: u64,
+        term: Term,
         claimed: &PartitionSet,
     ) {
         if context.has_queued_answer(from, term) {
@@ -102,7 +102,7 @@ impl Answers {
     }
 
     /// Grants a claimed partition to its new owner, because this node's copy is delivered.
-    pub(super) fn grant(&mut self, to: Instance, partition: u16) {
+    pub(super) fn grant(&mut self, to: Instance, partition: PartitionId) {
         if let Some(answer) = self.open.get_mut(&to)
             && answer.pending.remove(partition)
         {
@@ -111,7 +111,7 @@ impl Answers {
     }
 
     /// Refuses a claimed partition, because its copy no longer belongs at the claiming node.
-    pub(super) fn refuse(&mut self, to: Instance, partition: u16) {
+    pub(super) fn refuse(&mut self, to: Instance, partition: PartitionId) {
         if let Some(answer) = self.open.get_mut(&to)
             && answer.pending.remove(partition)
         {
@@ -137,7 +137,7 @@ impl Answers {
         context: &mut Context,
         copies: &Copies,
         from: Instance,
-        term: u64,
+        term: Term,
         prefix: Vec<u8>,
     ) {
         let Some(answer) = self.open.get(&from).filter(|it| it.term == term) else {
@@ -201,7 +201,7 @@ impl Answer {
 }
 
 /// Whether this node has a copy of a partition, owns it, or is its owner in the ring.
-fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
+fn holds(context: &Context, copies: &Copies, partition: PartitionId) -> bool {
     copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
 }
 
@@ -213,14 +213,14 @@ mod tests {
     fn a_copy_for_which_an_operation_waits_stays_first_when_the_claim_is_repeated() {
         let (mut context, to) = (Context::new(Instance(1)), Instance(2));
         let mut answer = Answer {
-            pending: (0..10).collect(),
-            hurried: [7].into_iter().collect(),
+            pending: (0..10).map(PartitionId::new).collect(),
+            hurried: [PartitionId::new(7)].into_iter().collect(),
             ..Answer::default()
         };
         answer.repeat(&mut context, to);
         assert_eq!(
             context.transfers.take(to).map(|it| it.0),
-            Some(Purpose::Offer(7))
+            Some(Purpose::Offer(PartitionId::new(7)))
         );
     }
 }

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use zmesh_partition::Partition;
 
 use super::store::{Store, topic_entries};
 use crate::disk::{Clocks, Outcomes, PartitionRows, Rows};
 use crate::mesh::Time;
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet};
 
 /// About the bytes that a topic adds to a page of a backup, without its name and messages.
 const TOPIC_BYTES: usize = 128;
@@ -18,7 +17,7 @@ const TOPIC_BYTES: usize = 128;
 #[derive(Default)]
 pub(super) struct Additions {
     pub(super) touched: PartitionSet,
-    pub(super) changed: BTreeMap<u16, Vec<Bytes>>,
+    pub(super) changed: BTreeMap<PartitionId, Vec<Bytes>>,
 }
 
 /// Adds the topics after a name to a page, as far as their partitions are owned.
@@ -53,7 +52,7 @@ pub(super) fn read(
 pub(super) fn add(
     values: &mut Store,
     readable: &PartitionSet,
-    partitions: impl IntoIterator<Item = (u16, PartitionRows)>,
+    partitions: impl IntoIterator<Item = (PartitionId, PartitionRows)>,
     clocks: Clocks,
     again: bool,
     outcomes: &mut Outcomes,
@@ -61,7 +60,7 @@ pub(super) fn add(
 ) -> Additions {
     let mut added = Additions::default();
     for (name, rows) in partitions.into_iter().flat_map(|it| it.1.topics) {
-        let partition = Partition::of_topic(&name).get();
+        let partition = PartitionId::of_topic(&name);
         if readable.contains(partition) {
             let topic = topic_entries(&name, rows, clocks);
             added.touched.insert(partition);

@@ -11,8 +11,8 @@ use super::timers::{
 };
 use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, Time};
-use crate::wire::PartitionSet;
 use crate::wire::values::Message;
+use crate::wire::{PartitionId, PartitionSet, Term};
 
 /// How many prefixes of readers are remembered for each node that has not answered.
 const MOST_SEARCHES: usize = 1024;
@@ -24,9 +24,9 @@ const MOST_SEARCHES: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     /// The highest known term. Each claim takes a higher term, so that the newer owner prevails.
-    term: u64,
+    term: Term,
     /// The term of the current claim.
-    current: u64,
+    current: Term,
     /// The partitions that are claimed now.
     partitions: PartitionSet,
     /// Nodes that have not answered completely.
@@ -43,7 +43,7 @@ pub(super) struct Claims {
     /// When refused partitions are claimed again.
     retry_at: Option<Time>,
     /// The partitions that were taken without the answer of a live node, by node and term.
-    unanswered: BTreeMap<(Instance, u64), PartitionSet>,
+    unanswered: BTreeMap<(Instance, Term), PartitionSet>,
     remind_at: Time,
 }
 
@@ -70,12 +70,12 @@ impl Claims {
         !self.partitions.is_empty()
     }
 
-    pub(super) fn contains(&self, partition: u16) -> bool {
+    pub(super) fn contains(&self, partition: PartitionId) -> bool {
         self.partitions.contains(partition)
     }
 
     /// Notes a term that another node has used, so that the next claim exceeds it.
-    pub(super) fn note_term(&mut self, term: u64) {
+    pub(super) fn note_term(&mut self, term: Term) {
         self.term = self.term.max(term);
     }
 
@@ -178,7 +178,7 @@ impl Claims {
     }
 
     /// A node that missed the claim with this term has confirmed that all its copies are now sent.
-    pub(super) fn handle_offered(&mut self, from: Instance, term: u64) {
+    pub(super) fn handle_offered(&mut self, from: Instance, term: Term) {
         self.unanswered.remove(&(from, term));
     }
 
@@ -198,7 +198,7 @@ impl Claims {
         &mut self,
         context: &mut Context,
         from: Instance,
-        term: u64,
+        term: Term,
         granted: &PartitionSet,
     ) {
         let Some(awaited) = self.waiting.get_mut(&from).filter(|_| term == self.current) else {
@@ -212,7 +212,11 @@ impl Claims {
     }
 
     /// Asks for these partitions first, because operations wait for them.
-    pub(super) fn hurry(&mut self, context: &mut Context, partitions: impl Iterator<Item = u16>) {
+    pub(super) fn hurry(
+        &mut self,
+        context: &mut Context,
+        partitions: impl Iterator<Item = PartitionId>,
+    ) {
         let new: PartitionSet = partitions.filter(|it| self.hurried.insert(*it)).collect();
         for (node, awaited) in self.waiting.iter().filter(|it| it.1.has_begun) {
             awaited.hurry(context, *node, &new);
@@ -253,7 +257,7 @@ impl Claims {
     pub(super) fn handle_searched(
         &mut self,
         from: Instance,
-        term: u64,
+        term: Term,
         prefix: Vec<u8>,
         blank: PartitionSet,
     ) {
@@ -268,7 +272,7 @@ impl Claims {
         &mut self,
         context: &Context,
         from: Instance,
-        term: u64,
+        term: Term,
         refused: &PartitionSet,
     ) {
         if let Some(partitions) = self.unanswered.get_mut(&(from, term)) {

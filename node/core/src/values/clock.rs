@@ -8,50 +8,51 @@ use std::collections::BTreeSet;
 use super::context::Context;
 use super::timers::{ANNOUNCED_CLOCK_JUMP, FIRST_READING_AFTER, READING_EVERY, READING_TOLERANCE};
 use crate::mesh::{Instance, Time};
+use crate::wire::Stamp;
 use crate::wire::values::Message;
 
 /// No stamp moves the clock beyond this, so it always has room to advance.
-const HIGHEST: u64 = u64::MAX / 4 * 3;
+const HIGHEST: Stamp = Stamp::new(u64::MAX / 4 * 3);
 
 /// The stamp clock of one node. It stores offsets, which are added to the node's monotonic time.
 ///
 /// Invariant: the clock is never behind a stamp that it has seen. Once set, it never goes back.
 #[derive(Debug, Default)]
 pub(super) struct StampClock {
-    seen: u64,
+    seen: Stamp,
     /// The offset that the wall clock and the stored values suggest.
-    estimate: u64,
+    estimate: Stamp,
     /// Whether this node has sent or received a reading. From then on, estimates are ignored.
     is_set: bool,
 }
 
 impl StampClock {
     /// The offset of the clock: the stamp that it would show at the monotonic time zero.
-    pub(super) fn start(&self) -> u64 {
+    pub(super) fn start(&self) -> Stamp {
         self.seen.max(self.estimate)
     }
 
-    pub(super) fn read(&self, now: Time) -> u64 {
-        self.start().saturating_add(nanos(now))
+    pub(super) fn read(&self, now: Time) -> Stamp {
+        self.start().after(now)
     }
 
     /// The wall clock, or the age of a stored value, suggests that this stamp has passed.
-    pub(super) fn estimate(&mut self, stamp: u64, now: Time) {
+    pub(super) fn estimate(&mut self, stamp: Stamp, now: Time) {
         if !self.is_set {
             self.estimate = self.estimate.max(start_of(stamp, now));
         }
     }
 
     /// Advances the clock to a stamp that this node has seen, if the clock is behind.
-    pub(super) fn observe(&mut self, stamp: u64, now: Time) {
+    pub(super) fn observe(&mut self, stamp: Stamp, now: Time) {
         self.seen = self.seen.max(start_of(stamp, now));
     }
 
     /// Adopts a peer's reading of the clock. A new node trusts that more than its own wall clock.
-    pub(super) fn handle_reading(&mut self, stamp: u64, now: Time) {
+    pub(super) fn handle_reading(&mut self, stamp: Stamp, now: Time) {
         self.observe(stamp, now);
-        if !self.is_set && self.estimate > self.seen + nanos(READING_TOLERANCE) {
-            self.estimate = 0;
+        if !self.is_set && self.estimate > self.seen.after(READING_TOLERANCE) {
+            self.estimate = Stamp::ZERO;
         }
         self.is_set = true;
     }
@@ -66,7 +67,7 @@ pub(super) struct Readings {
     /// When all peers get the next reading.
     next_at: Option<Time>,
     /// The offset of the clock when the peers last got a reading.
-    start: u64,
+    start: Stamp,
 }
 
 impl Readings {
@@ -76,7 +77,7 @@ impl Readings {
         let next_at = *self
             .next_at
             .get_or_insert(context.now + FIRST_READING_AFTER);
-        let has_stepped = clock.is_set && clock.start() > self.start + nanos(ANNOUNCED_CLOCK_JUMP);
+        let has_stepped = clock.is_set && clock.start() > self.start.after(ANNOUNCED_CLOCK_JUMP);
         if next_at <= context.now || has_stepped {
             clock.is_set = true;
             (self.next_at, self.start) = (Some(context.now + READING_EVERY), clock.start());
@@ -109,8 +110,8 @@ pub(super) fn hears_all(context: &Context) -> bool {
     !context.mesh.live().is_empty() && context.mesh.live().iter().all(is_heard)
 }
 
-fn start_of(stamp: u64, now: Time) -> u64 {
-    stamp.min(HIGHEST).saturating_sub(nanos(now))
+fn start_of(stamp: Stamp, now: Time) -> Stamp {
+    stamp.min(HIGHEST).before(now)
 }
 
 pub(super) fn nanos(time: Time) -> u64 {

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use zmesh_partition::Partition;
-
 use super::timers::NODE_FORGOTTEN_AFTER;
 use super::transfers::Transfers;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::{Inner, Output};
-use crate::wire::PartitionSet;
-use crate::wire::values::{DELTA_PROTOCOL, KEPT, LastRecord, Message, Stamped};
+use crate::wire::pubsub::RecordAck;
+use crate::wire::values::{DELTA_PROTOCOL, LastRecord, Message, Stamped};
+use crate::wire::{PartitionId, PartitionSet, StreamId, Term};
 
 /// How many records, and bytes of them, one message contains at most.
 const MOST_RECORDS: usize = 4096;
@@ -112,24 +111,24 @@ impl Context {
     }
 
     /// The node to which the ring assigns a partition.
-    pub(super) fn owner_of(&self, partition: u16) -> Option<Instance> {
-        self.mesh.owner_of(Partition::new(partition)?)
+    pub(super) fn owner_of(&self, partition: PartitionId) -> Option<Instance> {
+        self.mesh.owner_of(partition.checked()?)
     }
 
     /// The owner of a partition in the ring, if that is a live peer. It must get this node's copy.
-    pub(super) fn heir_of(&self, partition: u16) -> Option<Instance> {
+    pub(super) fn heir_of(&self, partition: PartitionId) -> Option<Instance> {
         let owner = self.owner_of(partition);
         owner.filter(|it| self.mesh.live().contains(it))
     }
 
     /// Whether a partition's owner has gone, so that the next ring will name another one.
-    pub(super) fn is_orphaned(&self, partition: u16) -> bool {
+    pub(super) fn is_orphaned(&self, partition: PartitionId) -> bool {
         self.orphaned.contains(partition)
     }
 
     /// The node that stores the replica of a partition of this node.
-    pub(super) fn replica_of(&self, partition: u16) -> Option<Instance> {
-        let replica = self.mesh.replica_of(Partition::new(partition)?);
+    pub(super) fn replica_of(&self, partition: PartitionId) -> Option<Instance> {
+        let replica = self.mesh.replica_of(partition.checked()?);
         replica.filter(|it| self.mesh.live().contains(it))
     }
 
@@ -148,15 +147,19 @@ impl Context {
     }
 
     /// Notifies an origin that a record is done: its last number, and how many nodes have it.
-    pub(super) fn report_done(&mut self, partition: u16, done: LastRecord) {
-        let record = (partition | KEPT, done.number, done.receivers);
+    pub(super) fn report_done(&mut self, partition: PartitionId, done: LastRecord) {
+        let record = RecordAck {
+            stream: StreamId::values(partition),
+            last: done.number,
+            receivers: done.receivers,
+        };
         self.output(Inner::AckToOrigin(done.origin, record));
     }
 
     /// Notifies an origin that another node owns a partition.
-    pub(super) fn send_elsewhere(&mut self, origin: Instance, partition: u16) {
+    pub(super) fn send_elsewhere(&mut self, origin: Instance, partition: PartitionId) {
         if origin == self.me {
-            self.output(Inner::Elsewhere(partition | KEPT));
+            self.output(Inner::Elsewhere(StreamId::values(partition)));
         } else {
             self.reply(origin, Message::Elsewhere(partition));
         }
@@ -237,7 +240,7 @@ impl Context {
     }
 
     /// Whether the answer to a node's claim still waits for its link.
-    pub(super) fn has_queued_answer(&self, to: Instance, claim: u64) -> bool {
+    pub(super) fn has_queued_answer(&self, to: Instance, claim: Term) -> bool {
         let mut waiting = self.messages.get(&to).into_iter().flatten();
         waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
     }

@@ -17,8 +17,8 @@ use crate::memory::PartitionMap;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::pubsub::MISSED;
-use crate::wire::PartitionSet;
 use crate::wire::values::{Basis, End, LastRecord, Message, Part, Stamped};
+use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet, Term};
 
 /// The partitions are divided into this many slices. Each tick searches one for expired topics.
 const SLICES: u16 = 64;
@@ -41,7 +41,7 @@ pub(super) enum Scope<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     values: Store,
-    logs: PartitionMap<Log>,
+    logs: PartitionMap<PartitionId, Log>,
     ownership: Ownership,
     /// Partitions with unfinished records, or whose replica does not know yet that they are
     /// finished.
@@ -69,20 +69,20 @@ impl Copies {
         self.own_records
     }
 
-    pub(super) fn owns(&self, partition: u16) -> bool {
+    pub(super) fn owns(&self, partition: PartitionId) -> bool {
         self.ownership.owned().contains(partition)
     }
 
-    pub(super) fn log(&self, partition: u16) -> Option<&Log> {
+    pub(super) fn log(&self, partition: PartitionId) -> Option<&Log> {
         self.logs.get(&partition)
     }
 
-    pub(super) fn logs(&self) -> impl Iterator<Item = (u16, &Log)> {
+    pub(super) fn logs(&self) -> impl Iterator<Item = (PartitionId, &Log)> {
         self.logs.iter()
     }
 
     /// The partitions of which this node has a copy.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = u16> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.logs.keys()
     }
 
@@ -92,20 +92,20 @@ impl Copies {
     }
 
     /// The replica of an owned partition.
-    pub(super) fn replica(&self, partition: u16) -> Option<Replica> {
+    pub(super) fn replica(&self, partition: PartitionId) -> Option<Replica> {
         self.log(partition)?.replica
     }
 
     /// The term of a partition's owner, as far as this node knows it.
-    pub(super) fn term(&self, partition: u16) -> Option<u64> {
+    pub(super) fn term(&self, partition: PartitionId) -> Option<Term> {
         let log = self.log(partition).filter(|_| !self.owns(partition));
         log.map(|it| it.term).or(self.ownership.term(partition))
     }
 
     /// This node becomes the owner of a partition, by a claim with this term. Returns the term of
     /// the ownership, which can be higher.
-    pub(super) fn take_over(&mut self, partition: u16, claim: u64) -> u64 {
-        let written = self.log(partition).map_or(0, |log| log.written);
+    pub(super) fn take_over(&mut self, partition: PartitionId, claim: Term) -> Term {
+        let written = self.log(partition).map_or(Term::ZERO, |log| log.written);
         let term = claim.max(written.saturating_add(1));
         self.ownership.acquire(partition, term);
         let Some(log) = self.logs.get_mut(&partition) else {
@@ -126,7 +126,7 @@ impl Copies {
     }
 
     /// Gives up this node's role in a partition, because another node owns it since this term.
-    pub(super) fn yield_to(&mut self, partition: u16, owner: Instance, term: u64) {
+    pub(super) fn yield_to(&mut self, partition: PartitionId, owner: Instance, term: Term) {
         let own_term = self.ownership.release(partition);
         let Some(log) = self.logs.get_mut(&partition) else {
             if self.ownership.term(partition).is_some() {
@@ -163,7 +163,7 @@ impl Copies {
     }
 
     /// Notes whether the values of a partition were left at another node for lack of memory.
-    pub(super) fn set_lacking(&mut self, partition: u16, is_lacking: bool) {
+    pub(super) fn set_lacking(&mut self, partition: PartitionId, is_lacking: bool) {
         self.ownership.set_lacking(partition, is_lacking);
     }
 
@@ -188,7 +188,11 @@ impl Copies {
     }
 
     /// Replaces the replica of a partition. Returns the last number of its log.
-    pub(super) fn set_replica(&mut self, partition: u16, replica: Option<Replica>) -> u64 {
+    pub(super) fn set_replica(
+        &mut self,
+        partition: PartitionId,
+        replica: Option<Replica>,
+    ) -> LogSeq {
         assert!(self.owns(partition), "only an owner has a replica");
         let log = self.logs.get_or_default(partition);
         log.replica = replica;
@@ -205,7 +209,12 @@ impl Copies {
     /// The replica has a partition up to a number. Publishes these records, and stores their last
     /// messages. Returns whether subscribers must compare their values with the current ones: after
     /// a merge, or because a published message has lost against a later one.
-    pub(super) fn publish(&mut self, context: &mut Context, partition: u16, number: u64) -> bool {
+    pub(super) fn publish(
+        &mut self,
+        context: &mut Context,
+        partition: PartitionId,
+        number: LogSeq,
+    ) -> bool {
         let mut is_behind = self.ownership.note_published(partition);
         let log = self.logs.get_mut(&partition).expect("it was replicated");
         let is_replicated = log.replica.is_none_or(|it| it.is_complete);
@@ -248,21 +257,26 @@ impl Copies {
     }
 
     /// Marks a record as delivered. Returns whether it is known to contain no acked message.
-    pub(super) fn finish(&mut self, partition: u16, record: LastRecord, mark: Mark) -> bool {
+    pub(super) fn finish(
+        &mut self,
+        partition: PartitionId,
+        record: LastRecord,
+        mark: Mark,
+    ) -> bool {
         let log = self.logs.get_mut(&partition);
         log.is_some_and(|log| mark(log, record.origin, record.number, record.receivers))
     }
 
     /// Takes the records of a partition that were not published, and whose origins can be answered.
-    pub(super) fn take_skipped(&mut self, partition: u16) -> Vec<LastRecord> {
+    pub(super) fn take_skipped(&mut self, partition: PartitionId) -> Vec<LastRecord> {
         let log = self.logs.get_mut(&partition);
         log.map_or_else(Vec::new, |log| std::mem::take(&mut log.done))
     }
 
     /// Tells replicas which records are finished, so that they do not publish them again.
     pub(super) fn report_finished(&mut self, context: &mut Context) {
-        let mut finished: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
-        let is_still_busy = |partition: &u16| {
+        let mut finished: BTreeMap<Instance, Vec<(PartitionId, LogSeq)>> = BTreeMap::new();
+        let is_still_busy = |partition: &PartitionId| {
             let Some(log) = self.logs.get_mut(partition) else {
                 return false;
             };
@@ -298,7 +312,7 @@ impl Copies {
     }
 
     /// Drops from this node's replicas the records that their owner reports as finished.
-    pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(u16, u64)>) {
+    pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(PartitionId, LogSeq)>) {
         for (partition, number) in records {
             let log = self.logs.get_mut(&partition);
             if let Some(log) = log.filter(|log| log.is_replica_of(from)) {
@@ -326,8 +340,8 @@ impl Copies {
     /// This node's copy of a partition: for an offer with this number, or else for the replica.
     pub(super) fn snapshot(
         &self,
-        partition: u16,
-        offer: Option<u64>,
+        partition: PartitionId,
+        offer: Option<OfferSeq>,
         scope: Scope,
         now: Time,
     ) -> Snapshot {
@@ -404,7 +418,7 @@ impl Copies {
 
     /// Notes a merge of values into a partition. If this node is the owner, readers wait until the
     /// replica has the merged values, too.
-    pub(super) fn note_merged(&mut self, partition: u16, is_changed: bool) {
+    pub(super) fn note_merged(&mut self, partition: PartitionId, is_changed: bool) {
         self.logs.get_or_default(partition);
         if self.owns(partition) {
             self.ownership.withhold(partition);
@@ -415,7 +429,7 @@ impl Copies {
     }
 
     /// Ends the log of a copy that is handed off. Its values stay.
-    pub(super) fn end_log(&mut self, partition: u16) {
+    pub(super) fn end_log(&mut self, partition: PartitionId) {
         invariant("an owner never parks its copy", || !self.owns(partition));
         if let Some(log) = self.logs.get_mut(&partition) {
             *log = Log::empty(log.owner, log.term);
@@ -423,7 +437,7 @@ impl Copies {
     }
 
     /// Forgets a copy that is handed off.
-    pub(super) fn forget(&mut self, partition: u16) {
+    pub(super) fn forget(&mut self, partition: PartitionId) {
         if let Some(log) = self.logs.remove(&partition) {
             self.ownership.fence(partition, log.term);
             self.values.forget(partition);
@@ -456,8 +470,8 @@ impl Copies {
         self.values.plan_notifying(now);
         self.slice = (self.slice + 1) % SLICES;
         let partitions = self.logs.keys();
-        let searched = partitions.filter(|partition| partition % SLICES == self.slice);
-        for partition in searched.collect::<Vec<u16>>() {
+        let searched = partitions.filter(|partition| partition.get() % SLICES == self.slice);
+        for partition in searched.collect::<Vec<PartitionId>>() {
             self.values.plan_search(partition);
             self.values
                 .forget_origins(partition, |it| context.is_long_gone(it), now);

@@ -5,8 +5,8 @@ use super::pieces::Whole;
 use super::timers::OFFER_DELAY;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
-use crate::wire::PartitionSet;
-use crate::wire::values::{Basis, KEPT, Message, Part};
+use crate::wire::values::{Basis, Message, Part};
+use crate::wire::{OfferSeq, PartitionId, PartitionSet, ReplicationSeq, StreamId, Term};
 
 impl LastValues {
     /// A message has arrived over the link from a node.
@@ -56,7 +56,9 @@ impl LastValues {
                 claims.handle_answer(context, from, term, &refused);
                 self.check_claims();
             }
-            Message::Elsewhere(partition) => context.output(Inner::Elsewhere(partition | KEPT)),
+            Message::Elsewhere(partition) => {
+                context.output(Inner::Elsewhere(StreamId::values(partition)))
+            }
             Message::Fetch(fetch) => self.fetches.handle(context, copies, claims, from, fetch),
             Message::Sync(request) => replicas.handle_sync(context, from, request),
             Message::Synced(number) => self.handle_peer_synced(from, number, Default::default()),
@@ -75,7 +77,7 @@ impl LastValues {
         }
     }
 
-    fn handle_begin(&mut self, from: Instance, stream: u64) {
+    fn handle_begin(&mut self, from: Instance, stream: ReplicationSeq) {
         self.replicas.handle_begin(from, stream);
         // The owner probably sends these replicas again in its new stream, so the offers can wait.
         let ended = self.copies.end_replicas(from, &PartitionSet::all());
@@ -90,7 +92,7 @@ impl LastValues {
         self.offers.send_due(&mut self.context, &self.copies);
     }
 
-    pub(super) fn handle_claim(&mut self, from: Instance, term: u64, claimed: PartitionSet) {
+    pub(super) fn handle_claim(&mut self, from: Instance, term: Term, claimed: PartitionSet) {
         let (context, copies, offers) = (&mut self.context, &mut self.copies, &mut self.offers);
         // The answer must include the copies on the disk.
         if self.is_restoring {
@@ -109,7 +111,7 @@ impl LastValues {
             .for_each(|it| self.copies.values_mut().hurry_rows(it));
     }
 
-    fn handle_ask_offered(&mut self, from: Instance, number: u64, asked: &PartitionSet) {
+    fn handle_ask_offered(&mut self, from: Instance, number: Term, asked: &PartitionSet) {
         if !self.is_restoring
             && self
                 .offers
@@ -163,7 +165,7 @@ impl LastValues {
         has_it && self.room.takes_delta(copies, whole)
     }
 
-    fn handle_copy(&mut self, mut whole: Whole, offer: Option<u64>) {
+    fn handle_copy(&mut self, mut whole: Whole, offer: Option<OfferSeq>) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, partition) = (&mut self.owner, &mut self.offers, whole.partition);
         self.claims.note_term(whole.end.term);
@@ -181,7 +183,7 @@ impl LastValues {
         }
     }
 
-    fn handle_ack(&mut self, from: Instance, stream: u64, count: u64) {
+    fn handle_ack(&mut self, from: Instance, stream: ReplicationSeq, count: u64) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         let are_waiting = !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
         self.owner.handle_ack(context, copies, from, stream, count);
@@ -190,7 +192,7 @@ impl LastValues {
         }
     }
 
-    fn handle_superseded(&mut self, from: Instance, partitions: Vec<(u16, u64)>) {
+    fn handle_superseded(&mut self, from: Instance, partitions: Vec<(PartitionId, Term)>) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers) = (&mut self.owner, &mut self.offers);
         partitions.iter().for_each(|it| self.claims.note_term(it.1));

@@ -12,7 +12,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
-use crate::wire::values::{FIRST_GET, FIRST_REFRESH, FIRST_SNAPSHOT, Fetch, Page, is_refresh};
+use crate::wire::values::{Fetch, FetchKind, Page};
 
 /// How many requests can wait until this node owns the partitions. Others get an empty page.
 const MOST_WAITING: usize = 1000;
@@ -108,7 +108,7 @@ impl Fetches {
         self.budget.spend(work);
         let mut wanted = readable(context, copies, claims, &fetch, &found);
         let may_get_others = context.may_get(&fetch.partitions.without(&wanted));
-        let is_get = fetch.id >= FIRST_GET;
+        let is_get = fetch.id.kind() == FetchKind::Get;
         let is_unsure = match is_get {
             true => context.mesh.expects_copies(),
             false => context.mesh.was_away(),
@@ -119,7 +119,7 @@ impl Fetches {
             return self.waiting.push((from, fetch));
         }
         // A get must be complete or fail. A subscriber gets the missing values later.
-        let is_snapshot = (FIRST_SNAPSHOT..FIRST_REFRESH).contains(&fetch.id);
+        let is_snapshot = fetch.id.kind() == FetchKind::Snapshot;
         let coverage = context.mesh.coverage();
         if is_get && coverage == Coverage::Partial || is_snapshot && coverage != Coverage::Complete
         {
@@ -151,7 +151,7 @@ fn readable(
     let mut readable = owned.without(ownership.withheld());
     let moving = fetch.partitions.and(&context.mine).without(&readable);
     // A refresh also needs the origins' numbers of partitions without a matching topic.
-    if moving.is_empty() || is_refresh(fetch.id) {
+    if moving.is_empty() || fetch.id.kind() == FetchKind::Refresh {
         return readable;
     }
     let needed = moving.and(found);

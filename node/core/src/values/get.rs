@@ -12,7 +12,7 @@ use crate::mesh::{Coverage, Instance, Mesh, Time};
 use crate::names::name_of;
 use crate::pubsub::{Reader, for_each_message};
 use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, Page};
+use crate::wire::values::Page;
 
 /// The progress of one get.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Reading {
         self.is_partial |= mesh.coverage() == Coverage::Partial;
         let read = self.reader.take(from, page, doubted, now);
         let taken = page.batch.for_each_record(|header, chunk, range| {
-            if !read.contains(header.partition & !KEPT) {
+            if !read.contains(header.stream.partition()) {
                 return Ok(());
             }
             for_each_message(chunk, range, WIDEST, |span| {
@@ -63,7 +63,7 @@ impl Owners {
         if self.0.is_empty() {
             for partition in Partition::all() {
                 let owned = self.0.entry(mesh.live_owner_of(partition)).or_default();
-                owned.insert(partition.get());
+                owned.insert(partition.into());
             }
         }
         let mut foreign = page.partitions.clone();

@@ -13,17 +13,18 @@ use crate::memory::compact;
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
 use crate::wire::values::{End, LastRecord, Logged, Record, Stamped};
+use crate::wire::{LogSeq, MessageSeq, Stamp, Term};
 
 /// A method that marks a record as delivered: [`Log::finish`] or [`Log::reach`].
-pub(super) type Mark = fn(&mut Log, Instance, u64, u32) -> bool;
+pub(super) type Mark = fn(&mut Log, Instance, MessageSeq, u32) -> bool;
 
 /// The records of a partition, and who sent them.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     /// The number of the last message.
-    pub(super) last: u64,
+    pub(super) last: LogSeq,
     /// The values include the records up to this number.
-    pub(super) stored: u64,
+    pub(super) stored: LogSeq,
     /// Records that some subscribers may not have yet, in order.
     pub(super) unfinished: VecDeque<Entry>,
     /// How many of `unfinished`, from the front, are published, or only stored in a replica.
@@ -46,10 +47,10 @@ pub(super) struct Log {
     /// Whether this log is the replica of `owner`, and so accepts that node's records.
     pub(super) is_replica: bool,
     /// The term of the owner.
-    pub(super) term: u64,
+    pub(super) term: Term,
     /// The term in which the records were written. It is lower than `term` after another node has
     /// claimed the partition.
-    pub(super) written: u64,
+    pub(super) written: Term,
     /// Whether this is the state of the last owner, not of a replica. It takes precedence when the
     /// partition gets its next owner.
     pub(super) is_of_owner: bool,
@@ -60,7 +61,7 @@ pub(super) struct Log {
 pub(super) struct Entry {
     pub(super) logged: Logged,
     /// The stamp of the record's first message.
-    pub(super) stamp: u64,
+    pub(super) stamp: Stamp,
     progress: Progress,
     age: Age,
 }
@@ -139,14 +140,14 @@ impl Entry {
     }
 
     /// The log's number for the last message of this record.
-    pub(super) fn last(&self) -> u64 {
+    pub(super) fn last(&self) -> LogSeq {
         self.logged.first + u64::from(self.logged.record.header.count) - 1
     }
 }
 
 impl Log {
     /// A log without records, which still knows the owner and its term.
-    pub(super) fn empty(owner: Option<Instance>, term: u64) -> Self {
+    pub(super) fn empty(owner: Option<Instance>, term: Term) -> Self {
         Self {
             owner,
             term,
@@ -159,7 +160,7 @@ impl Log {
     }
 
     /// Adds a record from an origin, unless it is already here.
-    pub(super) fn add(&mut self, record: Record, stamp: u64) -> Added {
+    pub(super) fn add(&mut self, record: Record, stamp: Stamp) -> Added {
         let (origin, number) = (record.origin, record.header.last());
         if let Some(latest) = self.last_of(origin)
             && number <= latest.number
@@ -199,7 +200,7 @@ impl Log {
 
     /// Orders two logs of a partition by how recent they are: a later term wins, then an owner's
     /// log over a replica's, and then the longer log.
-    pub(super) fn rank(&self) -> (u64, bool, u64) {
+    pub(super) fn rank(&self) -> (Term, bool, LogSeq) {
         (self.written, self.is_of_owner, self.last)
     }
 
@@ -256,7 +257,7 @@ impl Log {
     }
 
     /// The next number of an origin, if it is known.
-    pub(super) fn next_of(&self, origin: Instance) -> Option<u64> {
+    pub(super) fn next_of(&self, origin: Instance) -> Option<MessageSeq> {
         self.last_of(origin).map(|latest| latest.number + 1)
     }
 
@@ -271,7 +272,7 @@ impl Log {
     }
 
     /// The next records to publish, up to this number.
-    pub(super) fn take_unpublished(&mut self, number: u64) -> impl Iterator<Item = &mut Entry> {
+    pub(super) fn take_unpublished(&mut self, number: LogSeq) -> impl Iterator<Item = &mut Entry> {
         let start = self.published;
         let waiting = self.unfinished.range(start..);
         self.published += waiting.take_while(|entry| entry.last() <= number).count();
@@ -283,16 +284,16 @@ impl Log {
 
     /// Notes that all subscribers have the origin's record that ends with this number. Returns
     /// whether the record is known to contain no acked message.
-    pub(super) fn finish(&mut self, origin: Instance, number: u64, receivers: u32) -> bool {
+    pub(super) fn finish(&mut self, origin: Instance, number: MessageSeq, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Finished)
     }
 
     /// Like [`Log::finish`], but dead nodes still lack the record, so it stays in the log.
-    pub(super) fn reach(&mut self, origin: Instance, number: u64, receivers: u32) -> bool {
+    pub(super) fn reach(&mut self, origin: Instance, number: MessageSeq, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Reached)
     }
 
-    fn mark(&mut self, origin: Instance, number: u64, receivers: u32, to: Progress) -> bool {
+    fn mark(&mut self, origin: Instance, number: MessageSeq, receivers: u32, to: Progress) -> bool {
         let is_it = |entry: &Entry| {
             let record = &entry.logged.record;
             record.origin == origin && record.header.last() == number
@@ -340,13 +341,13 @@ impl Log {
     }
 
     /// The number up to which all records of the log are finished.
-    pub(super) fn finished(&self) -> u64 {
+    pub(super) fn finished(&self) -> LogSeq {
         let first = self.unfinished.front();
         first.map_or(self.last, |entry| entry.logged.first - 1)
     }
 
     /// The owner reports that all records up to this number are finished.
-    pub(super) fn forget_finished(&mut self, number: u64) {
+    pub(super) fn forget_finished(&mut self, number: LogSeq) {
         self.drop_while(|it| it.last() <= number);
     }
 
@@ -370,16 +371,16 @@ impl Log {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::wire::Header;
+    use crate::wire::{Header, StreamId};
 
     /// A record with `count` messages that begins with number `first` of this origin.
     pub(crate) fn record(origin: u64, first: u64, count: u32) -> Record {
         Record {
             origin: Instance(origin),
             header: Header {
-                partition: 7,
+                stream: StreamId::new(7),
                 publisher: 1,
-                first,
+                first: MessageSeq::new(first),
                 count,
                 messages: count,
                 length: 0,
@@ -392,54 +393,59 @@ pub(super) mod tests {
     fn records_of_all_origins_are_numbered_in_one_order() {
         let mut log = Log::default();
         for (origin, first, count) in [(1, 1, 3), (2, 1, 1), (1, 4, 2)] {
-            assert_eq!(log.add(record(origin, first, count), 1), Added::New);
+            assert_eq!(
+                log.add(record(origin, first, count), Stamp::new(1)),
+                Added::New
+            );
         }
-        let taken = log.take_unpublished(5);
-        let ends: Vec<u64> = taken.map(|it| it.logged.record.header.last()).collect();
-        assert_eq!((log.last, ends), (6, vec![3, 1]));
-        assert_eq!(log.take_unpublished(6).count(), 1);
+        let taken = log.take_unpublished(LogSeq::new(5));
+        let ends: Vec<u64> = taken
+            .map(|it| it.logged.record.header.last().get())
+            .collect();
+        assert_eq!((log.last.get(), ends), (6, vec![3, 1]));
+        assert_eq!(log.take_unpublished(LogSeq::new(6)).count(), 1);
     }
 
     #[test]
     fn a_record_that_comes_again_is_recognised() {
         let mut log = Log::default();
-        log.add(record(1, 1, 3), 1);
-        log.add(record(1, 4, 1), 1);
-        assert_eq!(log.add(record(1, 1, 3), 1), Added::Unfinished);
-        log.finish(Instance(1), 3, 2);
-        assert_eq!(log.add(record(1, 1, 3), 1), Added::Finished(2));
-        assert_eq!((log.finished(), log.unfinished.len()), (3, 1));
+        log.add(record(1, 1, 3), Stamp::new(1));
+        log.add(record(1, 4, 1), Stamp::new(1));
+        assert_eq!(log.add(record(1, 1, 3), Stamp::new(1)), Added::Unfinished);
+        log.finish(Instance(1), MessageSeq::new(3), 2);
+        assert_eq!(log.add(record(1, 1, 3), Stamp::new(1)), Added::Finished(2));
+        assert_eq!((log.finished().get(), log.unfinished.len()), (3, 1));
     }
 
     #[test]
     fn records_finish_in_any_order() {
         let mut log = Log::default();
         (1..=3).for_each(|first| {
-            log.add(record(1, first, 1), 1);
+            log.add(record(1, first, 1), Stamp::new(1));
         });
-        assert_eq!(log.take_unpublished(3).count(), 3);
-        log.finish(Instance(1), 2, 1);
-        assert_eq!((log.finished(), log.published), (0, 3));
-        log.finish(Instance(1), 1, 1);
-        assert_eq!((log.finished(), log.published), (2, 1));
+        assert_eq!(log.take_unpublished(LogSeq::new(3)).count(), 3);
+        log.finish(Instance(1), MessageSeq::new(2), 1);
+        assert_eq!((log.finished().get(), log.published), (0, 3));
+        log.finish(Instance(1), MessageSeq::FIRST, 1);
+        assert_eq!((log.finished().get(), log.published), (2, 1));
         for first in 4..=6 {
-            log.add(record(2, first, 1), 1);
+            log.add(record(2, first, 1), Stamp::new(1));
         }
         for number in [5, 4, 6] {
-            log.finish(Instance(2), number, 1);
+            log.finish(Instance(2), MessageSeq::new(number), 1);
         }
-        assert_eq!((log.finished(), log.unfinished.len()), (2, 4));
-        log.finish(Instance(1), 3, 1);
-        assert_eq!((log.finished(), log.unfinished.len()), (6, 0));
+        assert_eq!((log.finished().get(), log.unfinished.len()), (2, 4));
+        log.finish(Instance(1), MessageSeq::new(3), 1);
+        assert_eq!((log.finished().get(), log.unfinished.len()), (6, 0));
     }
 
     #[test]
     fn a_replica_notices_a_gap() {
         let mut log = Log::default();
         let logged = |first| Stamped {
-            stamp: first,
+            stamp: Stamp::new(first),
             logged: Logged {
-                first,
+                first: LogSeq::new(first),
                 record: record(1, first, 1),
             },
         };

@@ -18,8 +18,8 @@ use super::timers::{
 use super::transfers::Purpose;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
-use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Receipt};
+use crate::wire::{OfferSeq, PartitionId, PartitionSet};
 
 /// The assumed speed of a disk. Even the first receipt can take as long as the whole move, so a
 /// delivered offer waits one second longer for each multiple of this in the node's store.
@@ -32,11 +32,11 @@ const BYTES_PER_SECOND: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     /// The number of the last offer.
-    last: u64,
+    last: OfferSeq,
     /// Partitions whose copy may have to be offered, and when.
-    due: BTreeMap<u16, Time>,
+    due: BTreeMap<PartitionId, Time>,
     /// The node that has everything in this node's copy of a partition, or is about to.
-    covered: HashMap<u16, Cover, FixedState>,
+    covered: HashMap<PartitionId, Cover, FixedState>,
     /// When each owner last sent a piece for a replica. Offers wait while more pieces may follow.
     pieces_at: BTreeMap<Instance, Time>,
     /// Partitions whose open offer is not delivered yet, or may have ended with its session.
@@ -44,7 +44,7 @@ pub(super) struct Offers {
     /// When the offers to each owner may be repeated, and the wait after that.
     retries: BTreeMap<Instance, (Time, Time)>,
     /// Copies with a receipt that are about to be forgotten.
-    spare: BTreeSet<u16>,
+    spare: BTreeSet<PartitionId>,
     parked: Parked,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Offers {
 struct Cover {
     node: Instance,
     /// The number of the offer, until its receipt arrives.
-    offer: Option<u64>,
+    offer: Option<OfferSeq>,
 }
 
 impl Offers {
@@ -61,22 +61,22 @@ impl Offers {
     }
 
     /// Whether a copy is handed off, although it is still here.
-    pub(super) fn is_released(&self, partition: u16) -> bool {
+    pub(super) fn is_released(&self, partition: PartitionId) -> bool {
         self.parked.contains(partition) || self.spare.contains(&partition)
     }
 
     /// Whether an offer awaits its receipt, and no other node has added to the copy since.
-    pub(super) fn is_open(&self, partition: u16, node: Instance, offer: u64) -> bool {
+    pub(super) fn is_open(&self, partition: PartitionId, node: Instance, offer: OfferSeq) -> bool {
         let offer = Some(offer);
         self.covered.get(&partition) == Some(&Cover { node, offer })
     }
 
     /// Whether a node has everything in a copy, and no offer is open.
-    pub(super) fn is_confirmed(&self, partition: u16, node: Instance) -> bool {
+    pub(super) fn is_confirmed(&self, partition: PartitionId, node: Instance) -> bool {
         self.covered.get(&partition) == Some(&Cover { node, offer: None })
     }
 
-    fn is_delivered(&self, partition: u16, to: Instance) -> bool {
+    fn is_delivered(&self, partition: PartitionId, to: Instance) -> bool {
         let cover = self.covered.get(&partition).filter(|it| it.node == to);
         cover.is_some_and(|it| it.offer.is_none() || !self.undelivered.contains(partition))
     }
@@ -92,13 +92,13 @@ impl Offers {
     }
 
     /// Checks at this time whether a copy must be offered.
-    pub(super) fn check_at(&mut self, partition: u16, at: Time) {
+    pub(super) fn check_at(&mut self, partition: PartitionId, at: Time) {
         let due = self.due.entry(partition).or_insert(at);
         *due = at.min(*due);
     }
 
     /// Checks at this time whether the copies of these partitions must be offered.
-    pub(super) fn check_all_at(&mut self, partitions: impl Iterator<Item = u16>, at: Time) {
+    pub(super) fn check_all_at(&mut self, partitions: impl Iterator<Item = PartitionId>, at: Time) {
         partitions.for_each(|it| self.check_at(it, at));
     }
 
@@ -107,7 +107,7 @@ impl Offers {
     }
 
     /// A node has added to the copy of a partition, so other nodes' receipts no longer cover it.
-    pub(super) fn note_source(&mut self, partition: u16, node: Instance) {
+    pub(super) fn note_source(&mut self, partition: PartitionId, node: Instance) {
         self.spare.remove(&partition);
         if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
             self.covered.remove(&partition);
@@ -118,7 +118,7 @@ impl Offers {
     /// has nothing to offer to that owner.
     pub(super) fn note_replica(
         &mut self,
-        partition: u16,
+        partition: PartitionId,
         node: Instance,
         is_first: bool,
         now: Time,
@@ -133,7 +133,7 @@ impl Offers {
     }
 
     /// Ends any offer or parking of a partition, because this node has become its owner.
-    pub(super) fn note_owned(&mut self, partition: u16) {
+    pub(super) fn note_owned(&mut self, partition: PartitionId) {
         self.covered.remove(&partition);
         self.spare.remove(&partition);
         self.parked.remove(partition);
@@ -166,7 +166,7 @@ impl Offers {
         to: Instance,
         partitions: &PartitionSet,
     ) -> bool {
-        let is_unsent = |partition: &u16| !self.is_delivered(*partition, to);
+        let is_unsent = |partition: &PartitionId| !self.is_delivered(*partition, to);
         let held = copies.partitions().filter(|it| partitions.contains(*it));
         let unsent: PartitionSet = held.filter(is_unsent).collect();
         self.check_all_at(unsent.iter(), context.now + OFFER_DELAY);
@@ -174,7 +174,7 @@ impl Offers {
     }
 
     /// Opens an offer, and returns its number. A repeat keeps the number, so a late receipt counts.
-    pub(super) fn open(&mut self, partition: u16, node: Instance) -> u64 {
+    pub(super) fn open(&mut self, partition: PartitionId, node: Instance) -> OfferSeq {
         self.parked.remove(partition);
         self.spare.remove(&partition);
         match self.is_delivered(partition, node) {
@@ -196,7 +196,7 @@ impl Offers {
         &mut self,
         context: &mut Context,
         copies: &Copies,
-        partition: u16,
+        partition: PartitionId,
         to: Instance,
     ) {
         assert!(!copies.owns(partition), "an owner keeps its copy");
@@ -206,7 +206,12 @@ impl Offers {
     }
 
     /// The owner has the values of an offer, or gets them before the next message.
-    pub(super) fn note_delivered(&mut self, context: &Context, copies: &Copies, partition: u16) {
+    pub(super) fn note_delivered(
+        &mut self,
+        context: &Context,
+        copies: &Copies,
+        partition: PartitionId,
+    ) {
         self.undelivered.remove(partition);
         let seconds = copies.values().stats().bytes / BYTES_PER_SECOND;
         self.await_receipt(
@@ -216,7 +221,7 @@ impl Offers {
         );
     }
 
-    fn await_receipt(&mut self, context: &Context, partition: u16, wait: Time) {
+    fn await_receipt(&mut self, context: &Context, partition: PartitionId, wait: Time) {
         let wait = match context.mesh.is_unreachable() {
             true => UNREACHABLE_OFFER_RETRY_AFTER,
             false => wait,
@@ -228,7 +233,7 @@ impl Offers {
     pub(super) fn send_due(&mut self, context: &mut Context, copies: &Copies) {
         let now = context.now;
         let due = self.due.iter().filter(|(_, at)| **at <= now);
-        let due: Vec<u16> = due.map(|(partition, _)| *partition).collect();
+        let due: Vec<PartitionId> = due.map(|(partition, _)| *partition).collect();
         if due.is_empty() {
             return;
         }
@@ -304,7 +309,7 @@ impl Offers {
     }
 
     /// Parks a copy that has its receipt. Returns `false` if the copy may be erased instead.
-    fn try_park(&mut self, context: &Context, copies: &mut Copies, partition: u16) -> bool {
+    fn try_park(&mut self, context: &Context, copies: &mut Copies, partition: PartitionId) -> bool {
         let is_parked = self.parked.try_park(context, partition);
         if is_parked {
             self.spare.remove(&partition);
@@ -340,7 +345,7 @@ impl Offers {
 
     /// Whether this node has values that no other live node has confirmed.
     pub(super) fn has_only_copies(&self, context: &Context, copies: &Copies) -> bool {
-        let is_unconfirmed = |partition: &u16| {
+        let is_unconfirmed = |partition: &PartitionId| {
             if copies.owns(*partition) {
                 return !copies.replica(*partition).is_some_and(|it| it.is_complete);
             }
@@ -356,7 +361,7 @@ impl Offers {
         &self,
         context: &Context,
         copies: &Copies,
-    ) -> impl Iterator<Item = u16> {
+    ) -> impl Iterator<Item = PartitionId> {
         let all = context.mine.is_empty().then(|| copies.partitions());
         let partitions = all.into_iter().flatten();
         let partitions = partitions.filter(|it| !self.parked.contains(*it));

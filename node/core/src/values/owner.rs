@@ -19,8 +19,9 @@ use super::transfers::Purpose;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
-use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, LastRecord, Message, Record};
+use crate::wire::pubsub::RecordAck;
+use crate::wire::values::{LastRecord, Message, Record};
+use crate::wire::{LogSeq, MessageSeq, OfferSeq, PartitionId, PartitionSet, ReplicationSeq, Term};
 
 /// The records and offers that this node has received as an owner, until it has acked them.
 ///
@@ -30,11 +31,11 @@ use crate::wire::values::{KEPT, LastRecord, Message, Record};
 pub(super) struct Owner {
     /// Records for partitions that this node does not own yet, by origin, partition and number. An
     /// origin can send them several times.
-    held: BTreeMap<(Instance, u16, u64), Arrival>,
+    held: BTreeMap<(Instance, PartitionId, MessageSeq), Arrival>,
     refusals: Refusals,
     replication: Replication,
     /// Merged offers that wait for the replica's ack: their numbers, by partition and sender.
-    merged: BTreeMap<(u16, Instance), u64>,
+    merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     syncs: Syncs,
 }
 
@@ -152,7 +153,7 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         from: Instance,
-        stream: u64,
+        stream: ReplicationSeq,
         count: u64,
     ) {
         for change in self
@@ -170,7 +171,13 @@ impl Owner {
         }
     }
 
-    fn publish(&mut self, context: &mut Context, copies: &mut Copies, partition: u16, number: u64) {
+    fn publish(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        partition: PartitionId,
+        number: LogSeq,
+    ) {
         let is_behind = copies.publish(context, partition, number);
         self.syncs.ack_skipped(context, copies, partition);
         if is_behind {
@@ -184,10 +191,11 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         origin: Instance,
-        record: (u16, u64, u32),
+        record: RecordAck,
         mark: Mark,
     ) {
-        let (partition, number, receivers) = (record.0 & !KEPT, record.1, record.2);
+        let (partition, number, receivers) =
+            (record.stream.partition(), record.last, record.receivers);
         let finished = LastRecord {
             origin,
             number,
@@ -212,7 +220,7 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         replicas: &mut Replicas,
-        partition: u16,
+        partition: PartitionId,
     ) {
         let node = context.replica_of(partition);
         if let Some(before) = copies.replica(partition).filter(|it| Some(it.node) != node) {
@@ -241,7 +249,7 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         replicas: &mut Replicas,
-        partition: u16,
+        partition: PartitionId,
         names: &[Bytes],
     ) {
         let is_queued = |node| {
@@ -267,8 +275,8 @@ impl Owner {
         &mut self,
         context: &mut Context,
         copies: &Copies,
-        partition: u16,
-        last: u64,
+        partition: PartitionId,
+        last: LogSeq,
     ) {
         let log = copies.log(partition).expect("only a copy is sent");
         let replica = log.replica.expect("it was sent to the replica");
@@ -318,7 +326,7 @@ impl Owner {
         copies: &mut Copies,
         replicas: &mut Replicas,
         from: Instance,
-        partition: u16,
+        partition: PartitionId,
     ) {
         if copies.replica(partition).is_some_and(|it| it.node == from) {
             self.replicate(context, copies, replicas, partition);
@@ -337,7 +345,7 @@ impl Owner {
         replicas: &mut Replicas,
         offers: &mut Offers,
         from: Instance,
-        partitions: Vec<(u16, u64)>,
+        partitions: Vec<(PartitionId, Term)>,
     ) {
         let mut newer = Vec::new();
         for (partition, term) in partitions {
@@ -370,7 +378,7 @@ impl Owner {
         replicas: &mut Replicas,
         offers: &mut Offers,
         whole: Whole,
-        offer: Option<u64>,
+        offer: Option<OfferSeq>,
     ) {
         let (partition, from) = (whole.partition, whole.from);
         let is_owned = copies.owns(partition);
@@ -401,14 +409,14 @@ impl Owner {
 
     /// Notes an offer, and returns `false` if its receipt is already pending. Replicating each
     /// repeat would restart the wait for the replica's disk, which can be slower than the repeats.
-    fn note_offer(&mut self, partition: u16, from: Instance, offer: u64) -> bool {
+    fn note_offer(&mut self, partition: PartitionId, from: Instance, offer: OfferSeq) -> bool {
         let awaits_replica = self.merged.insert((partition, from), offer) == Some(offer);
         !awaits_replica && !self.syncs.is_waiting(partition, Ack::Receipt(from, offer))
     }
 
     /// Schedules the receipts for a partition's merged offers. Call it when the replica has the
     /// merged copy, or no other node can take a replica.
-    fn confirm_offers(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
+    fn confirm_offers(&mut self, context: &mut Context, copies: &Copies, partition: PartitionId) {
         invariant(
             "an offer is confirmed only when the replica is complete",
             || copies.replica(partition).is_none_or(|it| it.is_complete),
@@ -444,7 +452,11 @@ impl Owner {
 }
 
 /// Lets the copy for the replica of a log go first. Returns whether that copy is still queued.
-pub(super) fn hurry_replica(context: &mut Context, log: Option<&Log>, partition: u16) -> bool {
+pub(super) fn hurry_replica(
+    context: &mut Context,
+    log: Option<&Log>,
+    partition: PartitionId,
+) -> bool {
     let replica = log.and_then(|it| it.replica).filter(|it| !it.is_complete);
     replica.is_some_and(|it| {
         context
@@ -454,7 +466,10 @@ pub(super) fn hurry_replica(context: &mut Context, log: Option<&Log>, partition:
 }
 
 /// Selects owned partitions with a copy, by their number and the node of their replica.
-fn owned_where(copies: &Copies, selects: impl Fn(u16, Option<Instance>) -> bool) -> PartitionSet {
+fn owned_where(
+    copies: &Copies,
+    selects: impl Fn(PartitionId, Option<Instance>) -> bool,
+) -> PartitionSet {
     let owned = copies.partitions().filter(|it| copies.owns(*it));
     let selected = owned.filter(|it| selects(*it, copies.replica(*it).map(|it| it.node)));
     selected.collect()

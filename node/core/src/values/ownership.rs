@@ -8,8 +8,8 @@ use foldhash::fast::FixedState;
 use super::context::Context;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
-use crate::wire::PartitionSet;
 use crate::wire::values::Message;
+use crate::wire::{PartitionId, PartitionSet, Term};
 
 /// A repeated reminder to claim partitions names only about this many, to spare a slow link.
 const SAMPLE: usize = 64;
@@ -29,9 +29,9 @@ pub(super) struct Ownership {
     unannounced: PartitionSet,
     /// For an owned partition, the term since which this node owns it. For a partition without a
     /// log, the last known term.
-    terms: HashMap<u16, u64, FixedState>,
+    terms: HashMap<PartitionId, Term, FixedState>,
     /// The partitions and terms that each node was last reminded to claim.
-    reminders: BTreeMap<Instance, Vec<(u16, u64)>>,
+    reminders: BTreeMap<Instance, Vec<(PartitionId, Term)>>,
 }
 
 impl Ownership {
@@ -47,7 +47,7 @@ impl Ownership {
         &self.lacking
     }
 
-    pub(super) fn term(&self, partition: u16) -> Option<u64> {
+    pub(super) fn term(&self, partition: PartitionId) -> Option<Term> {
         self.terms.get(&partition).copied()
     }
 
@@ -62,7 +62,7 @@ impl Ownership {
         readable
     }
 
-    pub(super) fn acquire(&mut self, partition: u16, term: u64) {
+    pub(super) fn acquire(&mut self, partition: PartitionId, term: Term) {
         self.owned.insert(partition);
         if self.lacking.contains(partition) {
             self.withheld.insert(partition);
@@ -71,7 +71,7 @@ impl Ownership {
     }
 
     /// Gives up a partition. If this node owned it, returns since which term.
-    pub(super) fn release(&mut self, partition: u16) -> Option<u64> {
+    pub(super) fn release(&mut self, partition: PartitionId) -> Option<Term> {
         self.withheld.remove(partition);
         self.unannounced.remove(partition);
         self.owned.remove(partition).then(|| self.terms[&partition])
@@ -85,18 +85,18 @@ impl Ownership {
     }
 
     /// Remembers the term of another owner, so that this node refuses replicas from former owners.
-    pub(super) fn fence(&mut self, partition: u16, term: u64) {
+    pub(super) fn fence(&mut self, partition: PartitionId, term: Term) {
         assert!(!self.owned.contains(partition), "an owner keeps its term");
         self.terms.insert(partition, term);
     }
 
     /// Hides a partition from readers until it is published again.
-    pub(super) fn withhold(&mut self, partition: u16) {
+    pub(super) fn withhold(&mut self, partition: PartitionId) {
         assert!(self.owned.contains(partition), "only an owner has readers");
         self.withheld.insert(partition);
     }
 
-    pub(super) fn set_lacking(&mut self, partition: u16, is_lacking: bool) {
+    pub(super) fn set_lacking(&mut self, partition: PartitionId, is_lacking: bool) {
         if is_lacking {
             self.lacking.insert(partition);
             if self.owned.contains(partition) {
@@ -108,13 +108,13 @@ impl Ownership {
     }
 
     /// A partition has values that its subscribers may not have.
-    pub(super) fn note_merged(&mut self, partition: u16) {
+    pub(super) fn note_merged(&mut self, partition: PartitionId) {
         assert!(self.owned.contains(partition), "only an owner announces");
         self.unannounced.insert(partition);
     }
 
     /// The replica has acked a partition. Returns whether its subscribers must catch up.
-    pub(super) fn note_published(&mut self, partition: u16) -> bool {
+    pub(super) fn note_published(&mut self, partition: PartitionId) -> bool {
         assert!(self.owned.contains(partition), "only an owner publishes");
         if !self.lacking.contains(partition) {
             self.withheld.remove(partition);
@@ -136,7 +136,7 @@ impl Ownership {
         });
         let mut others = self.owned.clone();
         others.subtract(&context.mine);
-        let mut owners: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
+        let mut owners: BTreeMap<Instance, Vec<(PartitionId, Term)>> = BTreeMap::new();
         for partition in others.iter() {
             if let Some(owner) = context.owner_of(partition) {
                 let term = self.terms.get(&partition).copied().unwrap_or_default();

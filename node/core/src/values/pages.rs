@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::{Bytes, BytesMut};
-use zmesh_partition::Partition;
 use zmesh_zmtp::intake::freeze_tight;
 
 use super::LastValues;
@@ -13,8 +12,10 @@ use super::copies::Copies;
 use super::syncs::Syncs;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
-use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, RETIRED, is_refresh};
-use crate::wire::{Batch, Flag, Header, PartitionSet, Trailing};
+use crate::wire::values::{Fetch, FetchKind, LastHeard, Page, RETIRED};
+use crate::wire::{
+    Batch, Flag, Header, MessageSeq, PartitionId, PartitionSet, Stamp, StreamId, Trailing,
+};
 
 /// A page is full with this many bytes. It always contains whole partitions.
 const PAGE_BYTES: usize = 256 << 10;
@@ -37,11 +38,11 @@ const MOST_STAMPS: usize = 1 << 20;
 #[derive(Default)]
 struct Builder {
     headers: Vec<Header>,
-    heard: Vec<(u16, Instance, u64)>,
+    heard: Vec<LastHeard>,
     /// The origins that `heard` names as [`RETIRED`].
     retired: BTreeSet<Instance>,
-    pruned: Vec<u16>,
-    stamps: Vec<u64>,
+    pruned: Vec<PartitionId>,
+    stamps: Vec<Stamp>,
     most_stamps: usize,
     has_deletions: bool,
     body: Body,
@@ -66,7 +67,11 @@ pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instanc
         heard.extend(
             numbers
                 .filter(|it| it.1 != RETIRED)
-                .map(|it| (partition, it.0, it.1)),
+                .map(|(origin, number)| LastHeard {
+                    partition,
+                    origin,
+                    number,
+                }),
         );
         if size_of_val(&heard[..]) >= PAGE_BYTES {
             send_start(context, to, std::mem::take(&mut heard));
@@ -75,7 +80,7 @@ pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instanc
     send_start(context, to, heard);
 }
 
-fn send_start(context: &mut Context, to: Instance, heard: Vec<(u16, Instance, u64)>) {
+fn send_start(context: &mut Context, to: Instance, heard: Vec<LastHeard>) {
     if !heard.is_empty() {
         let page = Page::session_start(context.me, heard);
         context.output(Inner::Page(to, Box::new(page)));
@@ -127,7 +132,7 @@ pub(super) fn read(
             return (read, last);
         }
         let is_unsynced =
-            |id| syncs.is_some_and(|it| it.holds_ack(Partition::of_topic(&name).get(), id));
+            |id| syncs.is_some_and(|it| it.holds_ack(PartitionId::of_topic(&name), id));
         let is_shown = syncs.is_some() || !copies.values_mut().is_hidden(&name);
         let entries = copies.values_mut().entries(&name, prefix, now);
         let entries = entries.filter(|_| is_shown);
@@ -151,14 +156,17 @@ pub(super) fn read_page(
     wanted: &PartitionSet,
     found: &PartitionSet,
 ) -> (Page, usize) {
-    let (is_get, is_complete) = (fetch.id >= FIRST_GET, context.mesh.is_complete(context.now));
+    let (is_get, is_complete) = (
+        fetch.id.kind() == FetchKind::Get,
+        context.mesh.is_complete(context.now),
+    );
     let mut builder = Builder {
         most_stamps: if is_get { 0 } else { MOST_STAMPS },
         // A new subscriber gets no deletions, but its node needs them to skip older messages.
-        has_deletions: is_refresh(fetch.id) || !is_get && !is_complete,
+        has_deletions: fetch.id.kind() == FetchKind::Refresh || !is_get && !is_complete,
         ..Builder::default()
     };
-    let mut unread = match is_refresh(fetch.id) {
+    let mut unread = match fetch.id.kind() == FetchKind::Refresh {
         // A refresh also needs the origins' numbers of partitions without a matching topic.
         true => wanted.clone(),
         false => wanted.and(found),
@@ -194,12 +202,12 @@ fn read_partition(
     context: &mut Context,
     copies: &mut Copies,
     builder: &mut Builder,
-    partition: u16,
+    partition: PartitionId,
     names: &[Bytes],
     fetch: &Fetch,
 ) {
     let (start, mut count, now) = (builder.body.len(), 0, context.now);
-    let is_refresh = is_refresh(fetch.id);
+    let is_refresh = fetch.id.kind() == FetchKind::Refresh;
     let mut is_pruned = copies.values().has_lost_names(partition);
     for name in names {
         let mut last = None;
@@ -220,9 +228,9 @@ fn read_partition(
     }
     if count > 0 {
         builder.headers.push(Header {
-            partition: partition | KEPT,
+            stream: StreamId::values(partition),
             publisher: 0,
-            first: 1,
+            first: MessageSeq::FIRST,
             count,
             messages: count,
             length: (builder.body.len() - start) as u32,
@@ -232,14 +240,22 @@ fn read_partition(
     if is_refresh || !names.is_empty() {
         let heard = heard_in(context, copies, partition).into_iter();
         let heard = heard.filter(|it| it.1 != RETIRED || builder.retired.insert(it.0));
-        let heard = heard.map(|(origin, number)| (partition, origin, number));
+        let heard = heard.map(|(origin, number)| LastHeard {
+            partition,
+            origin,
+            number,
+        });
         builder.heard.extend(heard);
     }
 }
 
 /// The last number of each origin that the values of a partition include. The next owner must not
 /// report a lower number, because readers would wait for it to catch up.
-fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<Instance, u64> {
+fn heard_in(
+    context: &mut Context,
+    copies: &Copies,
+    partition: PartitionId,
+) -> BTreeMap<Instance, MessageSeq> {
     let mut heard = BTreeMap::from_iter(copies.values().last_seen(partition));
     for (_, last) in heard.iter_mut().filter(|it| context.is_long_gone(*it.0)) {
         *last = RETIRED;

@@ -12,8 +12,8 @@ use super::timers::ASK_ENDED_TOPICS_EVERY;
 use crate::copies::Parking;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
-use crate::wire::PartitionSet;
 use crate::wire::values::Message;
+use crate::wire::{PartitionId, PartitionSet};
 
 /// One message names at most this many topics.
 const MOST_TOPICS: usize = 1000;
@@ -26,7 +26,7 @@ pub(super) struct Parked {
 }
 
 impl Parked {
-    pub(super) fn contains(&self, partition: u16) -> bool {
+    pub(super) fn contains(&self, partition: PartitionId) -> bool {
         self.partitions.contains(partition)
     }
 
@@ -35,7 +35,7 @@ impl Parked {
     }
 
     /// Parks a copy that its owner has confirmed. Returns `false` if it may be erased instead.
-    pub(super) fn try_park(&mut self, context: &Context, partition: u16) -> bool {
+    pub(super) fn try_park(&mut self, context: &Context, partition: PartitionId) -> bool {
         let is_needed = self.parking.is_needed(&context.mesh);
         if is_needed {
             invariant("a parked partition belongs to another node", || {
@@ -46,7 +46,7 @@ impl Parked {
         is_needed
     }
 
-    pub(super) fn remove(&mut self, partition: u16) {
+    pub(super) fn remove(&mut self, partition: PartitionId) {
         self.partitions.remove(partition);
     }
 
@@ -82,7 +82,7 @@ impl Parked {
 
 /// The partitions about which nodes with parked copies have asked.
 #[derive(Debug, Default)]
-pub(super) struct Endings(BTreeMap<Instance, Vec<u16>>);
+pub(super) struct Endings(BTreeMap<Instance, Vec<PartitionId>>);
 
 impl Endings {
     pub(super) fn handle_question(&mut self, from: Instance, asked: &PartitionSet) {

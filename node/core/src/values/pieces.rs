@@ -8,8 +8,8 @@ use super::copies::Copies;
 use super::topic::{MESSAGE_BYTES, cost_of, detach};
 use crate::disk::millis;
 use crate::mesh::{Instance, Time};
-use crate::wire::PartitionSet;
 use crate::wire::values::{Basis, Contents, End, Key, Message, Part, Stamped, TopicEntries};
+use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet, Term};
 
 /// The approximate size of one piece of a copy, measured as the memory of its values.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
@@ -24,7 +24,7 @@ const HEAD_BYTES: usize = 256;
 #[derive(Debug)]
 pub(super) struct Whole {
     pub(super) from: Instance,
-    pub(super) partition: u16,
+    pub(super) partition: PartitionId,
     pub(super) contents: Contents,
     pub(super) records: Vec<Stamped>,
     pub(super) end: End,
@@ -36,7 +36,7 @@ pub(super) struct Whole {
 
 impl Whole {
     /// How recent the copy's log is, to compare with [`Log::rank`](super::log::Log::rank).
-    pub(super) fn rank(&self) -> (u64, bool, u64) {
+    pub(super) fn rank(&self) -> (Term, bool, LogSeq) {
         (self.end.term, self.end.was_owner, self.end.last)
     }
 }
@@ -44,14 +44,14 @@ impl Whole {
 /// The unsent rest of a copy, as it was when its transfer began. It shares messages with the store.
 #[derive(Debug)]
 pub(super) struct Snapshot {
-    pub(super) offer: Option<u64>,
+    pub(super) offer: Option<OfferSeq>,
     /// The last number in the log of the copy.
-    pub(super) last: u64,
+    pub(super) last: LogSeq,
     /// The data that the copy leaves out, because the receiver is expected to have them.
     pub(super) basis: Option<Basis>,
     /// How many entries and keys the receiver must hash to check the digest.
     compared: usize,
-    partition: u16,
+    partition: PartitionId,
     index: u32,
     /// The origins' numbers and the partition's stamps, which travel in the first piece.
     head: Contents,
@@ -67,7 +67,7 @@ impl Snapshot {
     pub(super) fn new(mut all: Part, basis: Option<Basis>, compared: usize) -> Self {
         Self {
             offer: all.offer,
-            last: all.end.as_ref().map_or(0, |it| it.last),
+            last: all.end.as_ref().map_or(LogSeq::ZERO, |it| it.last),
             basis,
             compared,
             partition: all.partition,
@@ -146,7 +146,7 @@ fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntrie
 ///
 /// Invariant: each arriving copy has all its pieces so far, without a gap.
 #[derive(Debug, Default)]
-pub(super) struct Incoming(BTreeMap<(Instance, u16), Arriving>);
+pub(super) struct Incoming(BTreeMap<(Instance, PartitionId), Arriving>);
 
 #[derive(Debug)]
 struct Arriving {
@@ -182,9 +182,9 @@ impl Incoming {
     pub(super) fn finish(
         &mut self,
         from: Instance,
-        partition: u16,
+        partition: PartitionId,
         end: End,
-        offer: Option<u64>,
+        offer: Option<OfferSeq>,
         now: Time,
     ) -> Option<Whole> {
         let Arriving {
@@ -231,7 +231,7 @@ impl Incoming {
 /// Whether the numbers in a copy are consistent. Another node sent them, so they can be anything.
 fn is_sound(all: &Part, end: &End) -> bool {
     let mut records = all.unfinished.iter().map(|it| &it.logged);
-    let is_partition = zmesh_partition::Partition::new(all.partition).is_some();
+    let is_partition = all.partition.is_valid();
     let are_sound = records.all(|it| it.is_sound() && it.record.partition() == all.partition);
     is_partition && are_sound && end.is_sound()
 }

@@ -10,6 +10,7 @@ use super::context::Context;
 use super::log::Log;
 use crate::mesh::Instance;
 use crate::wire::values::Record;
+use crate::wire::{MessageSeq, PartitionId};
 
 /// The origins whose records this node has refused, until they resend them.
 ///
@@ -18,7 +19,7 @@ use crate::wire::values::Record;
 pub(super) struct Refusals {
     /// The number of the last refused record of each origin in a partition. If the origin sends
     /// more before it knows this, they are refused, too.
-    last: BTreeMap<(Instance, u16), u64>,
+    last: BTreeMap<(Instance, PartitionId), MessageSeq>,
 }
 
 impl Refusals {

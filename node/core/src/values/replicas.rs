@@ -8,8 +8,8 @@ use super::offers::Offers;
 use super::pieces::Whole;
 use crate::copies::SyncWaiters;
 use crate::mesh::Instance;
-use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Stamped};
+use crate::wire::{PartitionId, PartitionSet, ReplicationSeq, SyncSeq};
 
 /// The streams of changes from owners.
 ///
@@ -21,20 +21,20 @@ pub(super) struct Replicas {
     /// Owners that an ack is due for.
     unacked: BTreeSet<Instance>,
     /// The last request to sync of each owner.
-    asked: SyncWaiters<BTreeMap<Instance, u64>>,
+    asked: SyncWaiters<BTreeMap<Instance, SyncSeq>>,
 }
 
 #[derive(Debug, Default)]
 struct Receiving {
-    stream: u64,
+    stream: ReplicationSeq,
     count: u64,
     /// Partitions with refused changes, and without a copy since.
-    refused: BTreeSet<u16>,
+    refused: BTreeSet<PartitionId>,
 }
 
 impl Replicas {
     /// An owner begins a new stream.
-    pub(super) fn handle_begin(&mut self, from: Instance, stream: u64) {
+    pub(super) fn handle_begin(&mut self, from: Instance, stream: ReplicationSeq) {
         let receiving = Receiving {
             stream,
             ..Receiving::default()
@@ -81,7 +81,7 @@ impl Replicas {
         &mut self,
         context: &mut Context,
         from: Instance,
-        partition: u16,
+        partition: PartitionId,
     ) {
         self.refuse(context, from, partition, Message::Incomplete(partition));
         self.note_stored(context, from, 1);
@@ -116,7 +116,13 @@ impl Replicas {
         self.note_stored(context, from, count);
     }
 
-    fn refuse(&mut self, context: &mut Context, owner: Instance, partition: u16, refusal: Message) {
+    fn refuse(
+        &mut self,
+        context: &mut Context,
+        owner: Instance,
+        partition: PartitionId,
+        refusal: Message,
+    ) {
         context.reply(owner, refusal);
         self.stream(owner).refused.insert(partition);
     }
@@ -168,7 +174,7 @@ impl Replicas {
     }
 
     /// An owner asks this node to sync.
-    pub(super) fn handle_sync(&mut self, context: &mut Context, from: Instance, request: u64) {
+    pub(super) fn handle_sync(&mut self, context: &mut Context, from: Instance, request: SyncSeq) {
         if !context.mesh.has_disk(context.me) {
             return context.reply(from, Message::Synced(request));
         }
@@ -217,7 +223,7 @@ impl Receiving {
 }
 
 /// The refusal for a node that no longer owns a partition.
-fn superseded(copies: &Copies, partition: u16) -> Message {
+fn superseded(copies: &Copies, partition: PartitionId) -> Message {
     let term = copies.term(partition).unwrap_or_default();
     Message::Superseded(vec![(partition, term)])
 }

@@ -8,17 +8,17 @@ use super::copies::Copies;
 use super::replicas::Replicas;
 use super::timers::REPLICA_ACK_TIMEOUT;
 use crate::mesh::{Instance, Time};
-use crate::wire::PartitionSet;
 use crate::wire::values::Message;
+use crate::wire::{LogSeq, PartitionId, PartitionSet, ReplicationSeq};
 
 /// A record or a copy that was sent to a replica.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Change {
-    pub(super) partition: u16,
+    pub(super) partition: PartitionId,
     /// The last number of the log after the change.
-    pub(super) last: u64,
+    pub(super) last: LogSeq,
     /// The number of the copy that this change is, or follows. See [`Replica::copy`].
-    pub(super) copy: u64,
+    pub(super) copy: ReplicationSeq,
 }
 
 /// The replica of a partition, as its owner sees it.
@@ -27,7 +27,7 @@ pub(super) struct Replica {
     pub(super) node: Instance,
     /// The number of the last queued copy. An ack also counts refused changes, but each
     /// refusal arrives first and leads to a new copy. So only the acks since that copy are valid.
-    pub(super) copy: u64,
+    pub(super) copy: ReplicationSeq,
     /// Whether the replica has acked the last queued copy.
     pub(super) is_complete: bool,
 }
@@ -39,7 +39,7 @@ pub(super) struct Replica {
 #[derive(Debug, Default)]
 pub(super) struct Replication {
     /// The number of the last stream or copy.
-    last: u64,
+    last: ReplicationSeq,
     sending: BTreeMap<Instance, Sending>,
     /// Replicas that have moved away from each node, until it is notified.
     dismissed: BTreeMap<Instance, PartitionSet>,
@@ -47,7 +47,7 @@ pub(super) struct Replication {
 
 #[derive(Debug)]
 struct Sending {
-    stream: u64,
+    stream: ReplicationSeq,
     /// How many changes were acked.
     acked: u64,
     unacked: VecDeque<Change>,
@@ -127,7 +127,7 @@ impl Replication {
     pub(super) fn handle_ack(
         &mut self,
         from: Instance,
-        stream: u64,
+        stream: ReplicationSeq,
         count: u64,
         now: Time,
     ) -> Vec<Change> {
@@ -142,14 +142,14 @@ impl Replication {
     }
 
     /// The replica of a partition has moved away from a node.
-    pub(super) fn dismiss(&mut self, node: Instance, partition: u16) {
+    pub(super) fn dismiss(&mut self, node: Instance, partition: PartitionId) {
         self.dismissed.entry(node).or_default().insert(partition);
     }
 
     /// Notifies nodes of the replicas that have moved away and have not returned.
     pub(super) fn send_dismissals(&mut self, context: &mut Context, copies: &Copies) {
         while let Some((node, mut partitions)) = self.dismissed.pop_first() {
-            let is_back = |it: &u16| copies.replica(*it).is_some_and(|it| it.node == node);
+            let is_back = |it: &PartitionId| copies.replica(*it).is_some_and(|it| it.node == node);
             partitions.subtract(&partitions.iter().filter(is_back).collect());
             context.send(node, Message::Dismissed(partitions));
         }

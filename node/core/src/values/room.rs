@@ -15,6 +15,7 @@ use super::topic::cost_of;
 use crate::mesh::{Awake, Coverage, Instance, Time};
 use crate::output::Output;
 use crate::wire::values::{Contents, Message};
+use crate::wire::{OfferSeq, PartitionId};
 
 /// The partitions whose values this node has skipped for lack of memory.
 ///
@@ -23,9 +24,9 @@ use crate::wire::values::{Contents, Message};
 pub(super) struct Room {
     /// The memory limit of the process, if it has one.
     memory: Option<usize>,
-    skipped: BTreeMap<u16, Skipped>,
+    skipped: BTreeMap<PartitionId, Skipped>,
     /// The last merged offer by partition and sender. The map is cleared at `merged_until`.
-    merged: BTreeMap<(u16, Instance), u64>,
+    merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     merged_until: Awake,
     has_evicted: bool,
 }
@@ -110,7 +111,7 @@ impl Room {
         &mut self,
         copies: &mut Copies,
         whole: &mut Whole,
-        offer: Option<u64>,
+        offer: Option<OfferSeq>,
         awake: Awake,
     ) -> bool {
         if self.memory.is_none() && self.skipped.is_empty() {
@@ -201,17 +202,18 @@ impl Room {
 mod tests {
     use super::*;
     use crate::wire::values::{End, TopicEntries};
+    use crate::wire::{LogSeq, Stamp, Term};
 
     fn offer(from: u64) -> Whole {
         let topic = TopicEntries {
             name: b"a".to_vec(),
             silent_ms: 0,
-            forgotten: 1,
+            forgotten: Stamp::new(1),
             entries: Vec::new(),
         };
         Whole {
             from: Instance(from),
-            partition: 7,
+            partition: PartitionId::new(7),
             contents: Contents {
                 topics: vec![topic],
                 ..Contents::default()
@@ -219,9 +221,9 @@ mod tests {
             records: Vec::new(),
             end: End {
                 was_owner: false,
-                term: 0,
-                last: 0,
-                stored: 0,
+                term: Term::ZERO,
+                last: LogSeq::ZERO,
+                stored: LogSeq::ZERO,
                 last_records: Vec::new(),
             },
             is_replica: false,
@@ -249,10 +251,10 @@ mod tests {
         for does_die in [false, true] {
             let (mut room, mut copies) = (Room::default(), Copies::default());
             let mut context = Context::new(Instance(1));
-            context.mine.insert(7);
+            context.mine.insert(PartitionId::new(7));
             set_live(&mut context, &[2, 3]);
-            copies.note_merged(7, false);
-            copies.take_over(7, 1);
+            copies.note_merged(PartitionId::new(7), false);
+            copies.take_over(PartitionId::new(7), Term::FIRST);
             room.set_memory(Some(0));
             for from in [2, 3] {
                 assert!(room.skip(&mut copies, &mut offer(from), None, Awake::default()));
@@ -260,7 +262,7 @@ mod tests {
             room.set_memory(None);
             assert!(!room.skip(&mut copies, &mut offer(2), None, Awake::default()));
             room.check(&mut context, &mut copies, &Parked::default());
-            assert!(copies.ownership().withheld().contains(7));
+            assert!(copies.ownership().withheld().contains(PartitionId::new(7)));
             if does_die {
                 set_live(&mut context, &[]);
                 room.check(&mut context, &mut copies, &Parked::default());
@@ -276,7 +278,12 @@ mod tests {
         let (mut room, mut copies) = (Room::default(), Copies::default());
         for (memory, number, is_lacking) in [(1 << 20, 1, false), (0, 1, false), (0, 2, true)] {
             room.set_memory(Some(memory));
-            room.skip(&mut copies, &mut offer(2), Some(number), Awake::default());
+            room.skip(
+                &mut copies,
+                &mut offer(2),
+                Some(OfferSeq::new(number)),
+                Awake::default(),
+            );
             assert_eq!(room.skipped_bytes() > 0, is_lacking);
         }
     }

@@ -5,7 +5,7 @@ use super::copies::Scope;
 use super::pieces::{PIECE_BYTES, Snapshot};
 use super::transfers::{Purpose, Transfer};
 use crate::mesh::Instance;
-use crate::wire::PartitionSet;
+use crate::wire::{OfferSeq, PartitionId, PartitionSet, SyncSeq};
 
 /// A copy below this size is sent whole. A digest would save too little to risk another round trip.
 const LEAST_COMPARED_BYTES: usize = 1 << 10;
@@ -29,7 +29,7 @@ impl LastValues {
     /// messages. Copies that its claim awaits may follow, because it serves nobody without them.
     pub fn has_handed_off(&mut self, to: Instance) -> bool {
         self.send_copies();
-        let is_theirs = |it: &u16| self.context.owner_of(*it) == Some(to);
+        let is_theirs = |it: &PartitionId| self.context.owner_of(*it) == Some(to);
         let mut others = self.owned().clone();
         others.subtract(&self.context.mine);
         let mut held: PartitionSet = self.copies.partitions().filter(is_theirs).collect();
@@ -105,7 +105,7 @@ impl LastValues {
     }
 
     /// A node has the values of an offer, or gets them before the next message.
-    fn note_delivered(&mut self, to: Instance, partition: u16) {
+    fn note_delivered(&mut self, to: Instance, partition: PartitionId) {
         self.offers
             .note_delivered(&self.context, &self.copies, partition);
         self.answers.grant(to, partition);
@@ -115,8 +115,8 @@ impl LastValues {
     pub(super) fn handle_compared(
         &mut self,
         from: Instance,
-        partition: u16,
-        offer: u64,
+        partition: PartitionId,
+        offer: OfferSeq,
         is_equal: bool,
     ) {
         let (context, purpose) = (&mut self.context, Purpose::Offer(partition));
@@ -143,7 +143,7 @@ impl LastValues {
     pub(super) fn handle_peer_synced(
         &mut self,
         from: Instance,
-        request: u64,
+        request: SyncSeq,
         lagging: PartitionSet,
     ) {
         let (context, syncs) = (&mut self.context, self.owner.syncs_mut());

@@ -14,11 +14,11 @@ pub(super) use self::edges::age_of_write;
 use super::context::Context;
 use super::log::Log;
 use super::store::{Store, key_of};
-use crate::copies::Id;
-use crate::mesh::{ClientId, TRANSIT, Time};
+use crate::mesh::{ClientId, TRANSIT};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
-use crate::wire::values::Record;
+use crate::wire::Stamp;
+use crate::wire::values::{Id, Record};
 
 /// At most this many unpublished messages are searched for a topic. Beyond that, a late message
 /// fails, which is always safe.
@@ -29,13 +29,13 @@ const MOST_SEARCHED: u32 = 1024;
 pub(super) struct Arrival {
     pub(super) record: Record,
     /// The stamp that the origin has given the record, if any.
-    pub(super) stamp: Option<u64>,
+    pub(super) stamp: Option<Stamp>,
     /// Whether the record has waited for an owner, at its origin or at this node.
     pub(super) has_waited: bool,
 }
 
 impl Arrival {
-    pub(super) fn new(mut record: Record, stamp: Option<u64>) -> Self {
+    pub(super) fn new(mut record: Record, stamp: Option<Stamp>) -> Self {
         let has_waited = record.header.is_resent();
         record.header.set_resent(false);
         Self {
@@ -56,7 +56,7 @@ impl Arrival {
     }
 
     /// Chooses the record's stamp in the log. A record that comes too late is returned empty.
-    pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, u64) {
+    pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, Stamp) {
         let (record, now) = (self.record, context.now);
         let present = values.clock().read(now);
         let entered = self.stamp.unwrap_or(present);
@@ -66,7 +66,7 @@ impl Arrival {
         {
             return placed;
         }
-        let age = Time::from_nanos(present.saturating_sub(entered));
+        let age = present.since(entered);
         let latest = values.latest_stamp(record.partition());
         let was_whole = context.mesh.whole_since().is_some_and(|it| it + age <= now);
         let is_late = entered <= latest
@@ -79,7 +79,7 @@ impl Arrival {
             if self.stamp.is_some() && values.has_seen(&record) {
                 return (record, entered);
             }
-            let stamp = values.give_stamp(&record, entered.max(latest.saturating_add(1)), now);
+            let stamp = values.give_stamp(&record, entered.max(latest.next()), now);
             return (record, stamp);
         };
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
@@ -88,7 +88,7 @@ impl Arrival {
         if last > entered && !is_earlier {
             return (record.emptied(), entered);
         }
-        let least = last.saturating_add(1);
+        let least = last.next();
         let stamp = values.give_stamp(&record, entered.max(least), now);
         (record, stamp)
     }
@@ -102,7 +102,7 @@ pub(super) fn is_of_edge(record: &Record) -> bool {
 /// The last stamp and id of the latest unpublished record with the topic `name`. Records before
 /// `stamp` may be ignored. After `most` messages, the search gives up and returns the highest
 /// stamp.
-fn last_since(stamp: u64, name: &[u8], log: &Log, most: u32) -> (u64, Option<Id>) {
+fn last_since(stamp: Stamp, name: &[u8], log: &Log, most: u32) -> (Stamp, Option<Id>) {
     let (entries, mut searched) = (log.unfinished.iter().rev(), 0_u32);
     for entry in entries.take_while(|it| it.logged.first > log.stored) {
         let (record, count) = (&entry.logged.record, entry.logged.record.header.count);
@@ -110,13 +110,13 @@ fn last_since(stamp: u64, name: &[u8], log: &Log, most: u32) -> (u64, Option<Id>
         let is_read = last >= stamp || count == 1;
         searched = searched.saturating_add(if is_read { count } else { 1 });
         if searched > most {
-            return (u64::MAX, None);
+            return (Stamp::MAX, None);
         }
         if is_read && has_topic(record, name) {
             return (last, Some((record.origin, record.header.last())));
         }
     }
-    (0, None)
+    (Stamp::ZERO, None)
 }
 
 fn has_topic(record: &Record, name: &[u8]) -> bool {
@@ -138,7 +138,7 @@ pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
     let mut all = Vec::from_iter(arrivals.map(|it| {
         let stream = (it.record.origin, it.record.partition());
         let before = last.and_then(|(of, stamp)| (of == stream).then_some(stamp));
-        let stamp = it.stamp.max(before).unwrap_or(0);
+        let stamp = it.stamp.max(before).unwrap_or(Stamp::ZERO);
         last = Some((stream, stamp));
         (stamp, it)
     }));

@@ -22,7 +22,6 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
 
 use self::index::Index;
@@ -34,15 +33,15 @@ use super::stamping::{age_of_write, is_of_edge};
 use super::timers::AGE_CLOCK_OFFSET;
 use super::topic::{Entry, Length, Topic, stand_in};
 use super::{Stats, topic};
-use crate::copies::{Id, Ids};
+use crate::copies::Ids;
 use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time, mix};
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
-use crate::wire::PartitionSet;
 use crate::wire::pubsub::Restored;
-use crate::wire::values::Record;
+use crate::wire::values::{Id, Record};
+use crate::wire::{MessageSeq, PartitionId, PartitionSet, Stamp};
 
 fn clock(now: Time) -> Time {
     now + AGE_CLOCK_OFFSET
@@ -59,7 +58,7 @@ pub(super) struct Store {
     /// The wall clock, and the time at which it was read.
     wall: (Time, Time),
     stamps: StampClock,
-    copies: PartitionMap<PartitionCopy>,
+    copies: PartitionMap<PartitionId, PartitionCopy>,
     index: Index,
     keys: Keys,
     /// A reused buffer for consecutive messages of one topic. It is empty between calls.
@@ -68,17 +67,17 @@ pub(super) struct Store {
     evicted: u64,
     /// For each partition, when the newest entry arrived that has since been forgotten completely.
     /// Disks from before that time are stale.
-    forgotten_at: BTreeMap<u16, Time>,
+    forgotten_at: BTreeMap<PartitionId, Time>,
     /// When the messages beyond a lowered `keep` are forgotten.
     trim_at: Option<Time>,
     /// The partitions that may still have messages beyond a lowered `keep`.
-    untrimmed: Vec<u16>,
+    untrimmed: Vec<PartitionId>,
     /// The partitions that are still to be searched for expired topics.
-    unsearched: BTreeSet<u16>,
+    unsearched: BTreeSet<PartitionId>,
     /// The last partition that was searched for expired topics.
-    searched: u16,
+    searched: PartitionId,
     /// The previous rules, and the partitions that may have topics which only those rules covered.
-    former: Option<(Orders, Vec<u16>)>,
+    former: Option<(Orders, Vec<PartitionId>)>,
     /// The partitions that have lost a value with `notify-expiry`.
     unannounced: PartitionSet,
     /// The topics whose value a merge has restored after a resend had overwritten it, until the
@@ -94,9 +93,9 @@ struct PartitionCopy {
     /// instead.
     numbers: Ids,
     /// The highest stamp that was seen or given out.
-    latest: u64,
+    latest: Stamp,
     /// The highest stamp of the topics that were removed from this copy completely.
-    forgotten: u64,
+    forgotten: Stamp,
     /// When another copy was last merged into this copy.
     merged_at: Time,
     /// No topic with `notify-expiry` expires before this time of [`clock`].
@@ -111,8 +110,8 @@ struct Run<'a> {
     spans: &'a [Span],
     /// The node at which the messages have entered the mesh.
     origin: Instance,
-    number: u64,
-    stamp: u64,
+    number: MessageSeq,
+    stamp: Stamp,
     /// Whether a merge may already have brought these messages, or later ones of their origin.
     may_be_seen: bool,
     /// How many overwritten entries the topic may retain for a later merge.
@@ -152,7 +151,7 @@ pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
 /// stamp orders it: it can be older than the messages that its origin has numbered before.
 fn id_of(record: &Record) -> Id {
     match is_of_edge(record) {
-        true => stand_in(record.origin.0 ^ mix(record.header.first)),
+        true => stand_in(record.origin.0 ^ mix(record.header.first.get())),
         false => (record.origin, record.header.first),
     }
 }
@@ -166,7 +165,7 @@ pub(super) fn is_acked(record: &Record) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstAttempt {
     /// The first attempt is the last message of its topic, and has this stamp.
-    Current(u64),
+    Current(Stamp),
     /// A later message has followed the first attempt.
     Outdated,
 }
@@ -174,7 +173,7 @@ pub(super) enum FirstAttempt {
 impl Store {
     pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
         self.wall = (wall, now);
-        self.stamps.estimate(nanos(wall), now);
+        self.stamps.estimate(Stamp::ZERO.after(wall), now);
     }
 
     /// The wall clock in nanoseconds.
@@ -190,13 +189,13 @@ impl Store {
         &mut self.stamps
     }
 
-    fn next_stamp(&self, partition: u16, now: Time) -> u64 {
+    fn next_stamp(&self, partition: PartitionId, now: Time) -> Stamp {
         let latest = self.latest_stamp(partition);
-        self.stamps.read(now).max(latest.saturating_add(1))
+        self.stamps.read(now).max(latest.next())
     }
 
     /// Notes that a record has this stamp, and returns it.
-    pub(super) fn give_stamp(&mut self, record: &Record, stamp: u64, now: Time) -> u64 {
+    pub(super) fn give_stamp(&mut self, record: &Record, stamp: Stamp, now: Time) -> Stamp {
         let copy = self.copies.get_or_default(record.partition());
         copy.latest = copy
             .latest
@@ -210,14 +209,14 @@ impl Store {
     }
 
     /// The highest stamp that a topic has had, and the id of its last entry.
-    pub(super) fn last_of(&self, name: &[u8]) -> (u64, Option<Id>) {
+    pub(super) fn last_of(&self, name: &[u8]) -> (Stamp, Option<Id>) {
         let last = |it: &Topic| (it.stamp(), it.entries().back().map(Entry::id));
-        self.topic(name).map_or((0, None), last)
+        self.topic(name).map_or((Stamp::ZERO, None), last)
     }
 
     /// Stores the last messages of each topic in a record. Returns `false` if later ones are
     /// already here, so that subscribers who get this record do not have the last values.
-    pub(super) fn store(&mut self, record: &Record, stamp: u64, now: Time) -> bool {
+    pub(super) fn store(&mut self, record: &Record, stamp: Stamp, now: Time) -> bool {
         if record.is_empty() {
             self.hurry_rows(record.partition());
             return true;
@@ -227,7 +226,7 @@ impl Store {
         let age = is_of_edge(record).then(|| age_of_write(stamp, self.stamps.read(now)));
         let copy = self.copies.get_or_default(partition);
         let mut spans = std::mem::take(&mut self.run);
-        let may_be_seen = copy.numbers.contains((record.origin, header.first));
+        let may_be_seen = copy.numbers.contains((record.origin, header.first.get()));
         let may_have_resends = self.keys.may_have_resends(partition);
         let (mut index, mut is_last) = (0, true);
         let mut store_run = |spans: &[Span]| {
@@ -259,7 +258,7 @@ impl Store {
         self.run = spans;
         copy.latest = copy.latest.max(stamp.saturating_add(index));
         copy.numbers
-            .insert(record.origin, 1..=header.last(), clock(now));
+            .insert(record.origin, 1..=header.last().get(), clock(now));
         self.index.note_numbers(partition);
         if self.index.changed.is_some() && is_acked(record) {
             self.hurry_rows(partition);
@@ -288,11 +287,14 @@ impl Store {
     /// Whether a record was stored, or a later one of its origin.
     pub(super) fn has_seen(&self, record: &Record) -> bool {
         let copy = self.copies.get(&record.partition());
-        copy.is_some_and(|it| it.numbers.contains((record.origin, record.header.last())))
+        copy.is_some_and(|it| {
+            it.numbers
+                .contains((record.origin, record.header.last().get()))
+        })
     }
 
     fn topic(&self, name: &[u8]) -> Option<&Topic> {
-        let copy = self.copies.get(&Partition::of_topic(name).get())?;
+        let copy = self.copies.get(&PartitionId::of_topic(name))?;
         copy.topics.get(name)
     }
 
@@ -326,24 +328,25 @@ impl Store {
     }
 
     /// Whether the partition has had deleted, evicted or expired topics whose names are forgotten.
-    pub(super) fn has_lost_names(&self, partition: u16) -> bool {
+    pub(super) fn has_lost_names(&self, partition: PartitionId) -> bool {
         let copy = self.copies.get(&partition);
-        copy.is_some_and(|it| it.forgotten > 0)
+        copy.is_some_and(|it| it.forgotten > Stamp::ZERO)
     }
 
     /// The highest number of each origin that was stored in a partition.
-    pub(super) fn last_seen(&self, partition: u16) -> impl Iterator<Item = Id> {
+    pub(super) fn last_seen(&self, partition: PartitionId) -> impl Iterator<Item = Id> {
         let copy = self.copies.get(&partition).into_iter();
-        copy.flat_map(|it| it.numbers.highest())
+        let highest = copy.flat_map(|it| it.numbers.highest());
+        highest.map(|(origin, number)| (origin, MessageSeq::new(number)))
     }
 
     /// Number of a partition's topics, including deleted ones.
-    pub(super) fn topics_in(&self, partition: u16) -> usize {
+    pub(super) fn topics_in(&self, partition: PartitionId) -> usize {
         self.copies.get(&partition).map_or(0, |it| it.topics.len())
     }
 
     /// The work of forgetting a partition, as the number of small topics that would take as long.
-    pub(super) fn work_in(&self, partition: u16) -> usize {
+    pub(super) fn work_in(&self, partition: PartitionId) -> usize {
         self.topics_in(partition) + self.bytes_in(partition) / (16 << 10)
     }
 
@@ -397,7 +400,7 @@ impl PartitionCopy {
         let attempt = Attempt {
             stamp: run.stamp,
             id: id_of(record),
-            displaced: topic.map_or(0, |it| it.displaced(is_deletion, keep)),
+            displaced: topic.map_or(Stamp::ZERO, |it| it.displaced(is_deletion, keep)),
             at: run.clock,
         };
         let Attempt { stamp, id, .. } = keys.admit(record.partition(), key, attempt);
@@ -444,7 +447,7 @@ impl PartitionCopy {
         let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
         index.change(run.record.partition(), &mut self.topics, name, |topic| {
             // Another node has chosen the partition, so it can be wrong.
-            if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
+            if topic.is_void() && PartitionId::of_topic(name) != run.record.partition() {
                 return true;
             }
             // Expired messages stay until the next sweep. A new message must not revive them.

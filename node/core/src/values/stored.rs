@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zmesh_partition::Partition;
 
 use super::syncs::Ack;
 use super::{LastValues, backup};
 use crate::disk::{Clocks, KeyRow, Outcomes, PartitionRows, RecentIds, Rows};
 use crate::mesh::Time;
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet};
 
 impl LastValues {
     /// The wall clock, as the time since 1970.
@@ -42,7 +41,7 @@ impl LastValues {
     }
 
     /// The least age of the deletions that were forgotten since the last call, by partition.
-    pub(crate) fn take_forgotten(&mut self, now: Time) -> BTreeMap<u16, Time> {
+    pub(crate) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
         self.copies.values_mut().take_forgotten(now)
     }
 
@@ -60,14 +59,14 @@ impl LastValues {
     /// Merges a partition from this node's disk.
     pub(crate) fn restore(
         &mut self,
-        partition: u16,
+        partition: PartitionId,
         stored: (PartitionRows, Vec<KeyRow>),
         clocks: Clocks,
         now: Time,
     ) {
         self.context.now = now;
         self.activate();
-        if Partition::new(partition).is_some() {
+        if partition.is_valid() {
             self.copies
                 .values_mut()
                 .restore(partition, stored, clocks, now);
@@ -77,7 +76,7 @@ impl LastValues {
 
     /// Passes on values that were merged into a copy: to the replica if this node is the owner, and
     /// otherwise to the owner.
-    pub(super) fn spread(&mut self, partition: u16) {
+    pub(super) fn spread(&mut self, partition: PartitionId) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         copies.note_merged(partition, true);
         if copies.owns(partition) {
@@ -175,7 +174,7 @@ impl LastValues {
     /// Adds the topics of a backup that this node owns, and returns their partitions.
     pub(crate) fn add_backup(
         &mut self,
-        partitions: impl IntoIterator<Item = (u16, PartitionRows)>,
+        partitions: impl IntoIterator<Item = (PartitionId, PartitionRows)>,
         clocks: Clocks,
         again: bool,
         outcomes: &mut Outcomes,

@@ -9,20 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::copies::Copies;
-use crate::copies::{Id, SyncWaiters};
+use crate::copies::SyncWaiters;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
-use crate::wire::PartitionSet;
-use crate::wire::values::{LastRecord, Message, Receipt};
+use crate::wire::values::{Id, LastRecord, Message, Receipt};
+use crate::wire::{MessageSeq, OfferSeq, PartitionId, PartitionSet, ReplicationSeq, SyncSeq};
 
 /// An ack that may have to wait for disks or a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Ack {
     /// A record of this origin is done: its last number, and how many nodes have it.
-    Done(Instance, u64, u32),
+    Done(Instance, MessageSeq, u32),
     /// The receipt for an offer: the offering node, and the number of its offer.
-    Receipt(Instance, u64),
+    Receipt(Instance, OfferSeq),
     /// Topics of a backup were added.
     Restored,
 }
@@ -34,20 +34,20 @@ struct Wait {
     number: u64,
     /// The number of the replica's copy, and of the request to sync that the replica must answer.
     /// The request is 0 once it is answered.
-    request: Option<(u64, u64)>,
+    request: Option<(ReplicationSeq, SyncSeq)>,
 }
 
 /// The numbers of the last requests to sync that are needed from, sent to and answered by a
 /// replica.
 #[derive(Debug, Default)]
 struct Requests {
-    needed: u64,
-    sent: u64,
-    answered: u64,
+    needed: SyncSeq,
+    sent: SyncSeq,
+    answered: SyncSeq,
     /// The partitions that the replica's last sync has left out.
     lagging: PartitionSet,
     /// The partitions that the replica must write first, because acks of messages wait for them.
-    hurried: BTreeSet<u16>,
+    hurried: BTreeSet<PartitionId>,
 }
 
 /// The acks that an owner holds back until the disks have the data.
@@ -56,7 +56,7 @@ struct Requests {
 /// synced a batch that was taken after the ack was added, and did not leave out its partition.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
-    waiting: BTreeMap<(u16, Ack), Wait>,
+    waiting: BTreeMap<(PartitionId, Ack), Wait>,
     /// The number of the last ack that waits for each batch of this node's disk.
     batches: SyncWaiters<Option<u64>>,
     last_ack: u64,
@@ -64,7 +64,7 @@ pub(super) struct Syncs {
     /// The partitions with awaited changes that the last synced batch has left out.
     lagging: PartitionSet,
     replicas: BTreeMap<Instance, Requests>,
-    last_request: u64,
+    last_request: SyncSeq,
     /// The unsent receipts for each node, and whether that node must park its copies. Both are sent
     /// together, so that a new session cannot drop only the order to park.
     receipts: BTreeMap<Instance, (Vec<Receipt>, bool)>,
@@ -75,19 +75,22 @@ impl Syncs {
         self.waiting.is_empty()
     }
 
-    pub(super) fn is_waiting(&self, partition: u16, ack: Ack) -> bool {
+    pub(super) fn is_waiting(&self, partition: PartitionId, ack: Ack) -> bool {
         self.waiting.contains_key(&(partition, ack))
     }
 
     /// Whether the ack of this message waits for a disk.
-    pub(super) fn holds_ack(&self, partition: u16, (origin, number): Id) -> bool {
+    pub(super) fn holds_ack(&self, partition: PartitionId, (origin, number): Id) -> bool {
         let key = |receivers| (partition, Ack::Done(origin, number, receivers));
         self.waiting.range(key(0)..=key(u32::MAX)).next().is_some()
     }
 
     /// Whether the ack of any message in a partition waits for a disk.
-    pub(super) fn holds_any_ack(&self, partition: u16) -> bool {
-        let [first, end] = [Ack::Done(Instance(0), 0, 0), Ack::Receipt(Instance(0), 0)];
+    pub(super) fn holds_any_ack(&self, partition: PartitionId) -> bool {
+        let [first, end] = [
+            Ack::Done(Instance(0), MessageSeq::ZERO, 0),
+            Ack::Receipt(Instance(0), OfferSeq::ZERO),
+        ];
         self.waiting
             .range((partition, first)..(partition, end))
             .next()
@@ -95,7 +98,7 @@ impl Syncs {
     }
 
     /// The partitions that this node's last batch has left out, although acks of messages wait.
-    pub(super) fn delayed(&self) -> impl Iterator<Item = u16> {
+    pub(super) fn delayed(&self) -> impl Iterator<Item = PartitionId> {
         let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
         let done = all
             .into_iter()
@@ -118,7 +121,7 @@ impl Syncs {
         &mut self,
         context: &mut Context,
         copies: &Copies,
-        partition: u16,
+        partition: PartitionId,
         ack: Ack,
     ) {
         if !context.mesh.defers_acks() {
@@ -143,7 +146,7 @@ impl Syncs {
         &mut self,
         context: &mut Context,
         copies: &mut Copies,
-        partition: u16,
+        partition: PartitionId,
     ) {
         for it in copies.take_skipped(partition) {
             let ack = Ack::Done(it.origin, it.number, it.receivers);
@@ -161,8 +164,14 @@ impl Syncs {
     }
 
     /// Sends the acks of one partition that need not wait any longer.
-    pub(super) fn check_acks_of(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
-        let all = (partition, Ack::Done(Instance(0), 0, 0))..=(partition, Ack::Restored);
+    pub(super) fn check_acks_of(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        partition: PartitionId,
+    ) {
+        let all =
+            (partition, Ack::Done(Instance(0), MessageSeq::ZERO, 0))..=(partition, Ack::Restored);
         let waiting = self.waiting.range(all).map(|(key, wait)| (*key, *wait));
         for (key, mut wait) in Vec::from_iter(waiting) {
             match self.try_ack(context, copies, partition, key.1, &mut wait) {
@@ -177,7 +186,7 @@ impl Syncs {
         &mut self,
         context: &mut Context,
         copies: &Copies,
-        partition: u16,
+        partition: PartitionId,
         mut ack: Ack,
         wait: &mut Wait,
     ) -> bool {
@@ -205,15 +214,19 @@ impl Syncs {
                 let requests = self.replicas.entry(replica.node).or_default();
                 let known = wait.request.filter(|(copy, _)| *copy == replica.copy);
                 let mut request = known.map_or(self.last_request + 1, |it| it.1);
-                if (1..=requests.answered).contains(&request) {
+                if (SyncSeq::FIRST..=requests.answered).contains(&request) {
                     let is_lagging = requests.lagging.contains(partition);
                     let is_hurried = is_lagging && matches!(ack, Ack::Done(..));
                     requests.hurried.extend(is_hurried.then_some(partition));
-                    request = if is_lagging { requests.answered + 1 } else { 0 };
+                    request = if is_lagging {
+                        requests.answered + 1
+                    } else {
+                        SyncSeq::ZERO
+                    };
                 }
                 wait.request = Some((replica.copy, request));
                 requests.needed = requests.needed.max(request);
-                request == 0
+                request == SyncSeq::ZERO
             }
         };
         if self.synced >= wait.number && !self.lagging.contains(partition) {
@@ -226,7 +239,13 @@ impl Syncs {
         is_due
     }
 
-    fn send_ack(&mut self, context: &mut Context, copies: &Copies, partition: u16, ack: Ack) {
+    fn send_ack(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        partition: PartitionId,
+        ack: Ack,
+    ) {
         match ack {
             Ack::Done(origin, number, receivers) => {
                 let done = LastRecord {
@@ -253,7 +272,7 @@ impl Syncs {
     }
 
     /// Asks a node to sync at once, and returns the number of the request.
-    pub(super) fn request(&mut self, context: &mut Context, node: Instance) -> u64 {
+    pub(super) fn request(&mut self, context: &mut Context, node: Instance) -> SyncSeq {
         self.last_request += 1;
         let requests = self.replicas.entry(node).or_default();
         (requests.needed, requests.sent) = (self.last_request, self.last_request);
@@ -298,7 +317,7 @@ impl Syncs {
         context: &mut Context,
         copies: &Copies,
         from: Instance,
-        request: u64,
+        request: SyncSeq,
         lagging: PartitionSet,
     ) {
         if let Some(requests) = self.replicas.get_mut(&from) {

@@ -5,11 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use zmesh_zmtp::frames::{self, Item, WIDEST, item_at};
 
-use crate::copies::{Id, STAND_IN};
+use crate::copies::STAND_IN;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
-use crate::wire::values::{StoredEntry, TopicEntries};
+use crate::wire::values::{Id, StoredEntry, TopicEntries};
+use crate::wire::{MessageSeq, Stamp};
 
 /// The estimated memory of a stored message, without its bytes.
 pub(super) const MESSAGE_BYTES: usize = 64;
@@ -28,16 +29,16 @@ pub(crate) struct Entry {
     /// The node that received the message from the publisher.
     pub(crate) origin: Instance,
     /// The message's sequence number in the origin's stream for the partition.
-    pub(crate) number: u64,
+    pub(crate) number: MessageSeq,
     /// Orders the entries of a topic: a reading of the [clock](super::clock) of the mesh.
-    pub(crate) stamp: u64,
+    pub(crate) stamp: Stamp,
     pub(crate) message: Bytes,
 }
 
 /// A made-up id for a message that only its stamp may order. The number is even, because version
 /// 0.2.0 gives odd numbers another meaning.
 pub(super) fn stand_in(seed: u64) -> Id {
-    (STAND_IN, mix(seed) & !1)
+    (STAND_IN, MessageSeq::new(mix(seed) & !1))
 }
 
 impl Entry {
@@ -46,7 +47,7 @@ impl Entry {
     }
 
     /// Of two entries, the one with the higher rank is the later one.
-    pub(super) fn rank(&self) -> (u64, Id) {
+    pub(super) fn rank(&self) -> (Stamp, Id) {
         (self.stamp, self.id())
     }
 
@@ -90,7 +91,7 @@ pub(super) struct Topic {
     /// The memory of the entries, without the hidden ones.
     bytes: usize,
     /// The stamp of the last evicted or expired entry, or 0. No older entry can become the value.
-    pub(super) forgotten: u64,
+    pub(super) forgotten: Stamp,
     /// When the last entry arrived, or was forgotten.
     pub(super) touched: Time,
     /// The topic's key in the order of eviction. It follows `touched` in coarse steps.
@@ -111,8 +112,8 @@ pub(super) struct Length {
 pub(super) struct Outline {
     pub(super) entries: usize,
     /// The stamp of the last entry.
-    pub(super) last: Option<u64>,
-    pub(super) forgotten: u64,
+    pub(super) last: Option<Stamp>,
+    pub(super) forgotten: Stamp,
     pub(super) edits: u32,
 }
 
@@ -126,7 +127,7 @@ impl Topic {
             has_deletion: false,
             hidden: Vec::new(),
             bytes: 0,
-            forgotten: 0,
+            forgotten: Stamp::ZERO,
             touched: Time::ZERO,
             listed: Time::ZERO,
             edits: 0,
@@ -158,14 +159,14 @@ impl Topic {
     }
 
     /// The highest stamp that the topic has had.
-    pub(super) fn stamp(&self) -> u64 {
+    pub(super) fn stamp(&self) -> Stamp {
         let last = self.entries.back();
-        last.map_or(0, |it| it.stamp).max(self.forgotten)
+        last.map_or(Stamp::ZERO, |it| it.stamp).max(self.forgotten)
     }
 
     /// Whether the topic has neither an entry nor a forgotten stamp, so that it can be removed.
     pub(super) fn is_void(&self) -> bool {
-        self.entries.is_empty() && self.forgotten == 0
+        self.entries.is_empty() && self.forgotten == Stamp::ZERO
     }
 
     /// The memory of the topic, without its hidden entries.
@@ -184,12 +185,12 @@ impl Topic {
     }
 
     /// The stamp of the latest entry that a new one displaces, or 0.
-    pub(super) fn displaced(&self, is_deletion: bool, keep: usize) -> u64 {
+    pub(super) fn displaced(&self, is_deletion: bool, keep: usize) -> Stamp {
         let staying = if is_deletion { 0 } else { keep - 1 };
         self.entries
             .iter()
             .nth_back(staying)
-            .map_or(0, |it| it.stamp)
+            .map_or(Stamp::ZERO, |it| it.stamp)
     }
 
     /// Adds a new entry with the highest stamp.
@@ -287,7 +288,7 @@ fn rank(entries: &mut Vec<Entry>) -> bool {
     let mut pairs = entries.windows(2);
     let mut is_lowered = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
     entries.dedup_by_key(|it| it.id());
-    let mut later = (STAND_IN, 0_u64);
+    let mut later = (STAND_IN, Stamp::ZERO);
     for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
         if entry.origin == later.0 && entry.stamp >= later.1 {
             (entry.stamp, is_lowered) = (later.1.saturating_sub(1), true);

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use super::pieces::Snapshot;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
+use crate::wire::PartitionId;
 
 /// Why a copy is sent. Offers go first, because their owner may lack values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
-    Offer(u16),
-    Replica(u16),
+    Offer(PartitionId),
+    Replica(PartitionId),
 }
 
 /// A copy that is not completely sent.
@@ -38,7 +39,7 @@ struct Lane {
 }
 
 impl Purpose {
-    pub(super) fn partition(self) -> u16 {
+    pub(super) fn partition(self) -> PartitionId {
         let (Self::Offer(partition) | Self::Replica(partition)) = self;
         partition
     }

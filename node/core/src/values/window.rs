@@ -3,6 +3,7 @@
 use super::timers::WINDOW_TIMEOUT;
 use crate::invariants::invariant;
 use crate::mesh::Time;
+use crate::wire::SyncSeq;
 
 /// How many bytes of copies may be on their way to one node: about 5000 small values. Copies for
 /// which an operation waits may use as much again.
@@ -16,7 +17,7 @@ const SPAN_BYTES: usize = WINDOW_BYTES / 4;
 #[derive(Debug, Default)]
 pub(super) struct Window {
     /// Each unanswered request to sync, with the bytes sent between the previous request and it.
-    closed: Vec<(u64, usize)>,
+    closed: Vec<(SyncSeq, usize)>,
     /// The bytes sent since the last request to sync.
     open: usize,
     /// When a request to sync was last sent or answered.
@@ -30,7 +31,7 @@ impl Window {
     }
 
     /// A piece was sent. `sync` sends a request to sync, and returns its number.
-    pub(super) fn add(&mut self, bytes: usize, now: Time, sync: impl FnOnce() -> u64) {
+    pub(super) fn add(&mut self, bytes: usize, now: Time, sync: impl FnOnce() -> SyncSeq) {
         invariant("a piece is sent only into an open window", || {
             self.has_room(true)
         });
@@ -43,7 +44,7 @@ impl Window {
     }
 
     /// The receiver has merged what was sent before a request, and synced a batch since.
-    pub(super) fn handle_synced(&mut self, request: u64, now: Time) {
+    pub(super) fn handle_synced(&mut self, request: SyncSeq, now: Time) {
         self.active_at = now;
         self.closed.retain(|it| it.0 > request);
     }

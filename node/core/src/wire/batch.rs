@@ -12,15 +12,12 @@ use zmesh_zmtp::frames::FrameError;
 use super::BadMessage;
 use crate::memory::compact;
 use crate::mesh::Instance;
+use crate::wire::{MessageSeq, StreamId};
 
 /// A batch with this many bytes is full. Larger writes gain nothing, and a broken link would repeat
 /// more.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_RECORDS: usize = 4096;
-
-/// The stream of all topics that have no order of their own. Its messages are in the order in which
-/// the origin read them.
-pub const DIRECT: u16 = u16::MAX;
 
 /// The bit of [`Header::publisher`] that marks a resent record. No client's number has this bit.
 const RESENT: u32 = 1 << 31;
@@ -28,12 +25,12 @@ const RESENT: u32 = 1 << 31;
 /// Describes a record: neighbouring messages of one publisher and one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Header {
-    /// The partition, if its topics have one order for all publishers, or [`DIRECT`].
-    pub partition: u16,
+    /// The stream in which the origin has numbered the messages.
+    pub stream: StreamId,
     /// The publisher's connection at the origin.
     pub publisher: u32,
-    /// Sequence number of the first message: 1, 2, 3 … for each origin and partition.
-    pub first: u64,
+    /// Sequence number of the first message: 1, 2, 3 … for each origin and stream.
+    pub first: MessageSeq,
     /// How many sequence numbers the record uses.
     pub count: u32,
     /// Messages in the body: fewer than `count` if the receiver wants only some of them.
@@ -44,7 +41,7 @@ pub struct Header {
 
 impl Header {
     /// Sequence number of the last message.
-    pub fn last(&self) -> u64 {
+    pub fn last(&self) -> MessageSeq {
         self.first + u64::from(self.count) - 1
     }
 
@@ -66,7 +63,8 @@ impl Header {
 
     /// Whether the numbers are consistent. Another node sent them, so they can be anything.
     fn is_sound(&self) -> bool {
-        let is_numbered = self.first > 0 && self.count > 0 && self.messages <= self.count;
+        let is_numbered =
+            self.first > MessageSeq::ZERO && self.count > 0 && self.messages <= self.count;
         is_numbered && self.first.checked_add(u64::from(self.count)).is_some()
     }
 }
@@ -237,9 +235,9 @@ mod tests {
     fn neighbours_in_a_buffer_become_one_slice() {
         let source = Bytes::from_static(b"0123456789");
         let header = Header {
-            partition: 1,
+            stream: StreamId::new(1),
             publisher: 1,
-            first: 1,
+            first: MessageSeq::FIRST,
             count: 1,
             messages: 1,
             length: 2,

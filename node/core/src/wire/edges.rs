@@ -8,6 +8,7 @@ pub(crate) mod guard;
 mod notices;
 pub(crate) mod offers;
 pub mod waits;
+mod write_stamp;
 
 use bytes::{BufMut, Bytes};
 use postcard::ser_flavors::{Flavor, Size};
@@ -18,8 +19,10 @@ use self::comparison::Compare;
 use self::custody::Custody;
 pub(crate) use self::notices::{Contact, EdgeWaits, Fact, Notice, Profile, Published};
 use self::waits::Wait;
+pub(crate) use self::write_stamp::WriteStamp;
 use crate::mesh::Time;
 use crate::names::Prefixes;
+use crate::wire::{MessageSeq, StreamId};
 
 /// The newest version of the protocol between an edge and its hub.
 pub const UPLINK_PROTOCOL: u16 = 3;
@@ -31,19 +34,20 @@ pub(crate) const HAS_NOTICES: u64 = 0;
 /// The longest list in a frame. An item can take far more memory than it takes on the line.
 pub(crate) const MAX_ITEMS: usize = 8192;
 
-/// The stamp of a write that counts only if the hub has lost every trace of its topic.
-pub(crate) const IF_LOST: u64 = 0;
-
-/// This bit of a stamp forbids the hub to defer an edge's write, because the edge drains or has no
-/// disk.
-pub(crate) const URGENT: u64 = 1 << 63;
-
 /// The code of a write that has failed with `timeout` while the hub's data may be missing.
 pub(crate) const DEFERRED: &str = "deferred";
 
-/// How far a leaving hub node has forwarded a stream: origin, partition and publisher, and the last
-/// sequence number.
-pub(crate) type Passed = ((u64, u16, u32), u64);
+/// The messages that reach a hub's node in the order of their sequence numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Source {
+    pub(crate) origin: u64,
+    pub(crate) stream: StreamId,
+    /// The publisher's connection in the direct stream, and 0 in other streams.
+    pub(crate) publisher: u32,
+}
+
+/// The last message of a source that a leaving hub node has forwarded.
+pub(crate) type Passed = (Source, MessageSeq);
 
 /// An edge learns at most this many groups of its hub.
 pub(crate) const MAX_GROUPS: usize = 256;
@@ -194,7 +198,7 @@ pub(crate) enum Frame {
     /// earlier writes of the edge.
     Gap,
     /// Edge → hub: a value from the outbox, with its stamp in the hub's time.
-    Write(OutboxId, u64, Bytes),
+    Write(OutboxId, WriteStamp, Bytes),
     /// Hub → edge: marks the position of the edge's own write among the values, without repeating
     /// the message.
     Echo(OutboxId),
@@ -234,7 +238,7 @@ pub(crate) enum Frame {
     Compare(Compare),
     /// Edge → hub: a value that counts only if the hub has lost its topic, with the time of the
     /// original write.
-    Offer(OutboxId, u64, Bytes),
+    Offer(OutboxId, WriteStamp, Bytes),
     /// Edge → hub: another hub node gets the new work. This session ends when its open work is
     /// done.
     Move,
@@ -404,14 +408,4 @@ fn list<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Vec<T>, 
         }
     }
     from.deserialize_seq(List(Vec::new()))
-}
-
-/// Puts the stamp of an edge's write into bits 32 to 95 of its deduplication key, which carries it
-/// to the owner at the hub.
-pub(crate) fn stamped_key(key: u128, stamp: u64) -> u128 {
-    key & !(u128::from(u64::MAX) << 32) | u128::from(stamp) << 32
-}
-
-pub(crate) fn stamp_in(key: u128) -> u64 {
-    (key >> 32) as u64
 }

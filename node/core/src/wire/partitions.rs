@@ -9,6 +9,8 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use zmesh_partition::PARTITIONS;
 
+use crate::wire::PartitionId;
+
 const WORDS: usize = PARTITIONS as usize / 64;
 
 /// This bit of the encoded length says that a list of partitions follows instead of a bitmap. Small
@@ -50,31 +52,31 @@ impl PartitionSet {
     }
 
     /// Adds a partition. Returns whether it is new.
-    pub(crate) fn insert(&mut self, partition: u16) -> bool {
-        let at = usize::from(partition) / 64;
+    pub(crate) fn insert(&mut self, partition: PartitionId) -> bool {
+        let at = partition.index() / 64;
         if at >= WORDS {
             return false;
         }
         self.words.resize(self.words.len().max(at + 1), 0);
         let word = &mut self.words[at];
-        let bit = 1 << (partition % 64);
+        let bit = 1 << (partition.index() % 64);
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
     }
 
     /// Removes a partition. Returns whether it was there.
-    pub(crate) fn remove(&mut self, partition: u16) -> bool {
+    pub(crate) fn remove(&mut self, partition: PartitionId) -> bool {
         let had = self.contains(partition);
         if had {
-            self.words[usize::from(partition) / 64] &= !(1 << (partition % 64));
+            self.words[partition.index() / 64] &= !(1 << (partition.index() % 64));
         }
         had
     }
 
-    pub(crate) fn contains(&self, partition: u16) -> bool {
-        let word = self.words.get(usize::from(partition) / 64).copied();
-        word.unwrap_or_default() & (1 << (partition % 64)) != 0
+    pub(crate) fn contains(&self, partition: PartitionId) -> bool {
+        let word = self.words.get(partition.index() / 64).copied();
+        word.unwrap_or_default() & (1 << (partition.index() % 64)) != 0
     }
 
     /// Whether the set has no partition.
@@ -127,7 +129,7 @@ impl PartitionSet {
     }
 
     /// The partitions in ascending order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = u16> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = PartitionId> {
         let words = self.words.iter().take(WORDS).enumerate();
         words.flat_map(|(index, word)| {
             let mut rest = *word;
@@ -135,7 +137,7 @@ impl PartitionSet {
                 let bit = rest.trailing_zeros();
                 (rest != 0).then(|| {
                     rest &= rest - 1;
-                    (index * 64) as u16 + bit as u16
+                    PartitionId::new((index * 64) as u16 + bit as u16)
                 })
             };
             std::iter::from_fn(next)
@@ -159,7 +161,7 @@ impl fmt::Debug for PartitionSet {
 
 impl Encode for PartitionSet {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        if self.len() * size_of::<u16>() >= size_of_val(&self.words[..]) {
+        if self.len() * size_of::<PartitionId>() >= size_of_val(&self.words[..]) {
             return self.words.encode(encoder);
         }
         (LIST | self.iter().count() as u64).encode(encoder)?;
@@ -175,23 +177,25 @@ impl<Context> Decode<Context> for PartitionSet {
                 let words = (0..length).map(|_| u64::decode(decoder));
                 words.collect::<Result<_, _>>().map(Self::of_words)
             }
-            _ => (0..length & !LIST).map(|_| u16::decode(decoder)).collect(),
+            _ => (0..length & !LIST)
+                .map(|_| PartitionId::decode(decoder))
+                .collect(),
         }
     }
 }
 
 bincode::impl_borrow_decode!(PartitionSet);
 
-impl Extend<u16> for PartitionSet {
-    fn extend<I: IntoIterator<Item = u16>>(&mut self, partitions: I) {
+impl Extend<PartitionId> for PartitionSet {
+    fn extend<I: IntoIterator<Item = PartitionId>>(&mut self, partitions: I) {
         for partition in partitions {
             self.insert(partition);
         }
     }
 }
 
-impl FromIterator<u16> for PartitionSet {
-    fn from_iter<I: IntoIterator<Item = u16>>(partitions: I) -> Self {
+impl FromIterator<PartitionId> for PartitionSet {
+    fn from_iter<I: IntoIterator<Item = PartitionId>>(partitions: I) -> Self {
         let mut set = Self::default();
         set.extend(partitions);
         set
@@ -204,10 +208,18 @@ mod tests {
 
     #[test]
     fn a_set_contains_what_was_added_and_not_removed() {
-        let mut set: PartitionSet = [3, 64, PARTITIONS - 1, PARTITIONS].into_iter().collect();
-        assert_eq!(set.iter().collect::<Vec<_>>(), [3, 64, PARTITIONS - 1]);
-        assert!(!set.insert(3) && set.remove(64) && !set.remove(64));
-        assert!(!set.contains(PARTITIONS) && !PartitionSet::default().contains(0));
+        let ids = [3, 64, PARTITIONS - 1, PARTITIONS].map(PartitionId::new);
+        let mut set = PartitionSet::from_iter(ids);
+        assert_eq!(set.iter().collect::<Vec<_>>(), ids[..3]);
+        assert!(
+            !set.insert(PartitionId::new(3))
+                && set.remove(PartitionId::new(64))
+                && !set.remove(PartitionId::new(64))
+        );
+        assert!(
+            !set.contains(PartitionId::new(PARTITIONS))
+                && !PartitionSet::default().contains(PartitionId::new(0))
+        );
         assert_eq!(set.and(&PartitionSet::all()), set);
         assert_eq!(PartitionSet::from_bytes(&set.to_bytes()), Some(set.clone()));
         for wrong in [&[0; 7][..], &[0; 8 * (WORDS + 1)]] {

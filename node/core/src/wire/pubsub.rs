@@ -15,6 +15,7 @@ use super::trailing::Trailing;
 use super::values::Page;
 use crate::mesh::Instance;
 use crate::settings::QueuePolicy;
+use crate::wire::{MessageSeq, PartitionId, Stamp, StreamId};
 
 /// A message of publish/subscribe.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,16 +51,16 @@ pub enum Message {
     },
     /// Origin → owner: messages on topics with one order. The list has a stamp for each record,
     /// where 0 or a missing entry means none.
-    Publish(Batch, Trailing<u64>),
+    Publish(Batch, Trailing<Stamp>),
     /// Messages for the receiver's clients. For last values, the list has each record's stamp in
     /// the owner's log.
-    Deliver(Batch, Trailing<u64>),
+    Deliver(Batch, Trailing<Stamp>),
     /// A part of a batch that is large.
     Part(Part),
     /// Reports to an origin that messages are done: all interested nodes have them.
     Done {
-        /// The partition of each record, its last sequence number, and how many nodes got it.
-        records: Vec<(u16, u64, u32)>,
+        /// The ack of each record.
+        records: Vec<RecordAck>,
     },
     /// These publishers have to wait, because queues with the policy `block` are full. The list
     /// replaces the previous one.
@@ -87,8 +88,8 @@ pub enum Message {
     Gap(Gap),
     /// Reports to an origin that only dead nodes lack messages. [`Message::Done`] follows.
     Reached {
-        /// The partition of each record, its last sequence number, and how many nodes got it.
-        records: Vec<(u16, u64, u32)>,
+        /// The ack of each record.
+        records: Vec<RecordAck>,
     },
     /// Subscriptions of the sender became ready before the receiver had them.
     Missed {
@@ -131,9 +132,9 @@ pub struct Restored {
     /// The name of the topic.
     pub name: Vec<u8>,
     /// The stamp with which subscribers have got the resend.
-    pub resend: u64,
+    pub resend: Stamp,
     /// The stamp of the restored value, which is lower than the stamp of the resend.
-    pub current: u64,
+    pub current: Stamp,
 }
 
 /// A prefix that was added (`true`) or removed.
@@ -174,15 +175,25 @@ impl<Context> Decode<Context> for Part {
     }
 }
 
-/// Identifies a sequence of numbered messages: the origin, and a partition or
-/// [`super::batch::DIRECT`].
-pub(crate) type Stream = (Instance, u16);
+/// One origin's part of a stream: the messages that this origin numbers together.
+pub(crate) type OriginStream = (Instance, StreamId);
+
+/// Tells an origin how many nodes have one of its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct RecordAck {
+    /// The record's stream.
+    pub stream: StreamId,
+    /// The sequence number of the record's last message.
+    pub last: MessageSeq,
+    /// How many nodes have received the record.
+    pub receivers: u32,
+}
 
 /// A position in a stream, as one client sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Position {
     /// The last sequence number of a record.
-    pub last: u64,
+    pub last: MessageSeq,
     /// How many messages of the record the client has received.
     pub messages: u32,
 }
@@ -211,7 +222,7 @@ pub struct ClientState {
     /// Whether this state answers a state in which the receiver has set `asks`.
     pub answers: bool,
     /// Up to which position the client has received each stream, as far as this has changed.
-    pub received: Vec<(Stream, Position)>,
+    pub received: Vec<(OriginStream, Position)>,
 }
 
 /// Messages that a node has dropped instead of sending them here.
@@ -221,7 +232,7 @@ pub struct Gap {
     /// matching subscription or queue rule, which matches the same clients as its topic.
     pub counts: BTreeMap<Vec<u8>, u64>,
     /// The partitions in which last values were dropped.
-    pub kept: BTreeSet<u16>,
+    pub kept: BTreeSet<PartitionId>,
 }
 
 /// The load of a node, which it sends to its peers after each change.

@@ -12,10 +12,10 @@ use bytes::Bytes;
 
 pub use self::inquiries::{Inquiry, Verdict};
 pub use self::jobs::{AckedTask, Job, Note};
+pub(crate) use self::piece::PauseCommand;
 pub use self::piece::{Entry, FinishedIds, IdRange, MessageId, NewEntry, Piece};
 pub use self::relayed::{Outcome, Relayed, ReportedTask};
-pub(crate) use self::task::{AGAIN, failures, mark, merge};
-pub use self::task::{Carried, Pushed, Standing, TaskId};
+pub use self::task::{Attempts, Carried, Pushed, Standing, TaskId};
 use super::{Body, Frame, Retired, Trailing};
 use crate::memory::compact;
 use crate::mesh::{ClientId, WorkerId};
@@ -112,7 +112,7 @@ pub enum Change {
         /// The task.
         id: TaskId,
         /// The task's new [`Carried::attempt`].
-        attempt: u8,
+        attempt: Attempts,
         /// Whether the task is a dead letter now.
         dead: bool,
     },

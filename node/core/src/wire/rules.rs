@@ -36,6 +36,27 @@ pub struct MemberRules {
 /// plus the index of each rule with `notify-expiry`.
 pub type Positions = Vec<u32>;
 
+/// A setting of a topic rule that travels in [`Positions`], with its offset there.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RuleFlag {
+    /// The rule has `when-full = refuse`.
+    Protected = 0,
+    /// The rule has `notify-expiry`. Older nodes find no rule at this offset, and ignore the flag.
+    Notifying = 1 << 16,
+}
+
+impl RuleFlag {
+    /// The position that sets this flag for the rule at `index`.
+    pub(crate) fn position(self, index: u32) -> u32 {
+        self as u32 + index
+    }
+
+    /// The index of the rule for which a position sets this flag. The index can be out of range.
+    pub(crate) fn index_in(self, position: u32) -> Option<usize> {
+        Some(position.checked_sub(self as u32)? as usize)
+    }
+}
+
 /// Optional additions at the end of a message with rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 pub struct RuleNotes {

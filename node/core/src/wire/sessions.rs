@@ -1,5 +1,7 @@
 //! The messages that number and ack all other messages between two nodes.
 
+use crate::wire::{SessionEpoch, SessionSeq};
+
 /// A message about a session. These are the only messages without a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -7,15 +9,15 @@ pub enum Message {
     /// with this message.
     Begin {
         /// Sessions between two processes have rising epochs.
-        epoch: u64,
+        epoch: SessionEpoch,
         /// The sequence number of the next message.
-        next: u64,
+        next: SessionSeq,
     },
     /// Acks the peer's session up to a sequence number. It is sent back over the peer's link.
     Ack {
         /// The session's epoch.
-        epoch: u64,
+        epoch: SessionEpoch,
         /// The sequence number of the last accepted message.
-        number: u64,
+        number: SessionSeq,
     },
 }

@@ -1,29 +1,31 @@
 //! Messages between nodes about last values.
 
 mod contents;
+mod fetch_id;
 mod page;
 
 use bincode::{Decode, Encode};
 
 pub use self::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
-pub use self::page::Page;
-pub(crate) use self::page::{
-    FIRST_GET, FIRST_REFRESH, FIRST_SNAPSHOT, RETIRED, SESSION_START, is_refresh,
-};
+pub use self::fetch_id::{FetchId, FetchKind};
+pub(crate) use self::page::RETIRED;
+pub use self::page::{LastHeard, Page};
 use super::batch::Header;
 use super::partitions::PartitionSet;
 use super::{Body, Frame, Retired};
 use crate::mesh::Instance;
-
-/// This bit of a partition's number marks the stream of its topics with `keep`, which is numbered
-/// separately.
-pub const KEPT: u16 = 1 << 14;
+use crate::wire::{
+    LogSeq, MessageSeq, OfferSeq, PartitionId, ReplicationSeq, Stamp, SyncSeq, Term,
+};
 
 /// The link version that has added [`Message::Delta`] and the messages after it.
 pub(crate) const DELTA_PROTOCOL: u16 = 15;
 
 /// No sequence number gets this high, so adding to one cannot overflow.
 const HIGHEST: u64 = u64::MAX / 2;
+
+/// Identifies a message in its partition: its origin, and its sequence number there.
+pub(crate) type Id = (Instance, MessageSeq);
 
 /// Published messages of one publisher in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -42,7 +44,7 @@ pub struct Record {
 #[bincode(decode_context = "Frame")]
 pub struct Logged {
     /// The number of the record's first message in the log.
-    pub first: u64,
+    pub first: LogSeq,
     /// The record.
     pub record: Record,
 }
@@ -53,7 +55,7 @@ pub struct LastRecord {
     /// The node that has received the record from its publisher.
     pub origin: Instance,
     /// The sequence number of the record's last message.
-    pub number: u64,
+    pub number: MessageSeq,
     /// How many nodes received the last finished record.
     pub receivers: u32,
 }
@@ -64,11 +66,11 @@ pub struct End {
     /// Whether the sender was the owner until now.
     pub was_owner: bool,
     /// The term of the owner that wrote the records.
-    pub term: u64,
+    pub term: Term,
     /// The number of the last message in the log.
-    pub last: u64,
+    pub last: LogSeq,
     /// The copy's values include all records of the log up to this number.
-    pub stored: u64,
+    pub stored: LogSeq,
     /// The last record of each origin.
     pub last_records: Vec<LastRecord>,
 }
@@ -78,7 +80,7 @@ pub struct End {
 #[bincode(decode_context = "Frame")]
 pub struct Stamped {
     /// The stamp of the record's first message.
-    pub stamp: u64,
+    pub stamp: Stamp,
     /// The record, with its position in the log.
     pub logged: Logged,
 }
@@ -88,12 +90,12 @@ pub struct Stamped {
 #[bincode(decode_context = "Frame")]
 pub struct Part {
     /// The partition.
-    pub partition: u16,
+    pub partition: PartitionId,
     /// The position of this piece in the copy, from 0.
     pub index: u32,
     /// If the copy is offered to the owner: the number that the owner repeats in its receipt.
     /// `None` if the owner sends the copy to its replica.
-    pub offer: Option<u64>,
+    pub offer: Option<OfferSeq>,
     /// The values and idempotency keys in this piece.
     pub contents: Contents,
     /// Records that some subscribers may not have yet, in the order of the log.
@@ -127,9 +129,9 @@ pub struct Digest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Receipt {
     /// The partition.
-    pub partition: u16,
+    pub partition: PartitionId,
     /// The number under which the receiver has offered its copy.
-    pub offer: u64,
+    pub offer: OfferSeq,
     /// Whether the receiver has the replica. Otherwise, it can forget its copy.
     pub is_replica: bool,
 }
@@ -141,42 +143,42 @@ pub enum Message {
     /// Owner → replica: a new stream of changes begins.
     Begin {
         /// The number of the stream. Each new stream of an owner has a higher number.
-        stream: u64,
+        stream: ReplicationSeq,
     },
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Replicate(Retired),
     /// No longer sent. The variant stays so that later variants keep their numbers.
     State(Retired),
     /// Owner → replica: all subscribers have the records of these partitions up to these numbers.
-    Finished(Vec<(u16, u64)>),
+    Finished(Vec<(PartitionId, LogSeq)>),
     /// Replica → owner: how many records and partitions of the stream it has stored.
     Replicated {
         /// The number of the owner's stream of changes.
-        stream: u64,
+        stream: ReplicationSeq,
         /// How many records and partitions of the stream the replica has stored.
         count: u64,
     },
     /// Replica → owner: a record does not follow the last one. Asks for the whole partition.
-    Incomplete(u16),
+    Incomplete(PartitionId),
     /// Tells a former owner that these partitions have a new owner, with the term of each.
-    Superseded(Vec<(u16, u64)>),
+    Superseded(Vec<(PartitionId, Term)>),
     /// New owner → other nodes: asks for their copies of these partitions.
     Claim {
         /// The term of the new owner, which is higher than all that it knows.
-        term: u64,
+        term: Term,
         /// The partitions that the sender takes over.
         partitions: PartitionSet,
     },
     /// Answers [`Message::Claim`], after the sender's copies of the claimed partitions.
     Claimed {
         /// The term of the claim that is answered.
-        term: u64,
+        term: Term,
         /// Partitions that the sender does not hand over, because its ring has another owner for
         /// them.
         refused: PartitionSet,
     },
     /// To an origin: the sender does not own this partition.
-    Elsewhere(u16),
+    Elsewhere(PartitionId),
     /// Subscriber's node → all nodes: asks for last values.
     Fetch(Fetch),
     /// Owner → replica: records to store.
@@ -189,9 +191,9 @@ pub enum Message {
     Dismissed(PartitionSet),
     /// Owner → replica: asks to write all changes so far to the disk. Each such request has a
     /// higher number.
-    Sync(u64),
+    Sync(SyncSeq),
     /// Replica → owner: the [`Message::Sync`] with this number is complete.
-    Synced(u64),
+    Synced(SyncSeq),
     /// Node with parked copies → owner: asks for the deleted and overwritten values in these
     /// partitions.
     AskFinished(PartitionSet),
@@ -209,46 +211,46 @@ pub enum Message {
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Held(Retired),
     /// To all nodes: the current reading of the clock with which the sender stamps values.
-    Clock(u64),
+    Clock(Stamp),
     /// Entries for topics that the receiver has in a partition. Answers [`Message::AskFinished`].
-    Overwritten(u16, Vec<TopicEntries>),
+    Overwritten(PartitionId, Vec<TopicEntries>),
     /// Owner → all nodes: asks whether they have offered their copies of these partitions.
-    AskOffered(u64, PartitionSet),
+    AskOffered(Term, PartitionSet),
     /// Answers the [`Message::AskOffered`] with this number, after the last copy that it asked
     /// about.
-    Offered(u64),
+    Offered(Term),
     /// A [`Message::Merge`] that omits the data that the receiver probably has.
     Delta(Basis, Box<Part>),
     /// Owner → a node that has offered only the digest of its copy: says whether the owner has the
     /// same data.
     Compared {
         /// The partition.
-        partition: u16,
+        partition: PartitionId,
         /// The number under which the receiver has offered its copy.
-        offer: u64,
+        offer: OfferSeq,
         /// Whether the digest has matched. Otherwise, the whole copy must follow.
         is_equal: bool,
     },
     /// A partial answer to the claim with this term: the sender has sent its copies of these
     /// partitions.
-    Granted(u64, PartitionSet),
+    Granted(Term, PartitionSet),
     /// Owner → other nodes: operations wait for the copies of these partitions, or for their sync.
     Hurry(PartitionSet),
     /// New owner → other nodes: asks which partitions of the claim with this term have no topic
     /// with this prefix. A reader need not wait for those.
-    Search(u64, Vec<u8>),
+    Search(Term, Vec<u8>),
     /// Answers [`Message::Search`]: the sender's copies of these partitions have no topic with the
     /// prefix.
-    Searched(u64, Vec<u8>, PartitionSet),
+    Searched(Term, Vec<u8>, PartitionSet),
     /// Like [`Message::Synced`], but these partitions are not on the disk yet.
-    SyncedExcept(u64, PartitionSet),
+    SyncedExcept(SyncSeq, PartitionSet),
 }
 
 /// A request for the last values of topics with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Fetch {
     /// An id that the answering page repeats.
-    pub id: u64,
+    pub id: FetchId,
     /// The prefix of the wanted topics.
     pub prefix: Vec<u8>,
     /// The partitions that are still to be read.
@@ -315,8 +317,8 @@ impl Message {
 
 impl Record {
     /// The record's partition.
-    pub(crate) fn partition(&self) -> u16 {
-        self.header.partition & !KEPT
+    pub(crate) fn partition(&self) -> PartitionId {
+        self.header.stream.partition()
     }
 
     /// Removes the messages of a refused record. The empty record stays in the log, so that its
@@ -339,19 +341,14 @@ impl Logged {
     pub(crate) fn is_sound(&self) -> bool {
         let header = &self.record.header;
         let is_number = |number| (1..=HIGHEST).contains(&number);
-        header.count > 0 && is_number(header.first) && is_number(self.first)
+        header.count > 0 && is_number(header.first.get()) && is_number(self.first.get())
     }
 }
 
 impl End {
     /// Whether the received numbers are low enough that adding to them cannot overflow.
     pub(crate) fn is_sound(&self) -> bool {
-        let numbers = self.last_records.iter().map(|it| it.number);
-        numbers.chain([self.last]).all(|it| it <= HIGHEST)
+        let numbers = self.last_records.iter().map(|it| it.number.get());
+        numbers.chain([self.last.get()]).all(|it| it <= HIGHEST)
     }
-}
-
-/// Whether a stream's number has the bit that marks topics with `keep`.
-pub(crate) fn is_kept(partition: u16) -> bool {
-    (KEPT..2 * KEPT).contains(&partition)
 }

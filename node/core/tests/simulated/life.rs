@@ -8,9 +8,9 @@ use zmesh_core::life::{Act, Connections, Event, JOIN_TIMEOUT, Life, Reach};
 use zmesh_core::mesh::{Coverage, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::settings::TopicRule;
-use zmesh_core::wire::Carried;
 use zmesh_core::wire::mesh::{DiskNews, DiskStatus, Message};
 use zmesh_core::wire::sessions::Message::Begin;
+use zmesh_core::wire::{Carried, SessionEpoch, SessionSeq};
 use zmesh_gossip::Standby::{self, DiskFailing, Flapping, Unreachable, Weightless};
 use zmesh_gossip::{Member, Role, State};
 
@@ -278,7 +278,10 @@ fn beside_disk(has_disk: bool) -> Node {
             forgotten_ms: 0,
             keeps_groups_ms: 0,
         });
-        let begin = Begin { epoch: 1, next: 1 };
+        let begin = Begin {
+            epoch: SessionEpoch::FIRST,
+            next: SessionSeq::FIRST,
+        };
         for message in [Carried::Session(begin), Carried::Mesh(status)] {
             let taken = node.core.handle_message(peer, message, node.now);
             taken.unwrap();

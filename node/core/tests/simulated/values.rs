@@ -16,8 +16,8 @@ use zmesh_core::mesh::{Instance, Ring, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::settings::TopicRule;
 use zmesh_core::values::LastValues;
-use zmesh_core::wire::values::{Fetch, KEPT, Message, Page, Record};
-use zmesh_core::wire::{Header, PartitionSet};
+use zmesh_core::wire::values::{Fetch, FetchId, Message, Page, Record};
+use zmesh_core::wire::{Header, MessageSeq, PartitionId, PartitionSet, StreamId, Term};
 use zmesh_partition::Partition;
 
 use crate::mesh::{Driven, Mesh, START as NOW};
@@ -119,9 +119,9 @@ impl Owners {
 /// A record of one message, with this number at its origin.
 fn record(origin: Instance, topic: &[u8], number: u64, body: Bytes) -> Record {
     let header = Header {
-        partition: Partition::of_topic(topic).get() | KEPT,
+        stream: StreamId::values(PartitionId::of_topic(topic)),
         publisher: 1,
-        first: number,
+        first: MessageSeq::new(number),
         count: 1,
         messages: 1,
         length: body.len() as u32,
@@ -184,9 +184,9 @@ fn a_dead_node_does_not_delay_a_drain() {
     mesh.carry_all();
     mesh.separated.insert((owner, other));
     let kept = mesh.nodes.get_mut(&owner).expect("it lives");
-    let partitions = [0].into_iter().collect();
+    let partitions = [PartitionId::new(0)].into_iter().collect();
     let claim = Message::Claim {
-        term: 9,
+        term: Term::new(9),
         partitions,
     };
     kept.handle_message(Instance(other), claim, NOW);
@@ -275,9 +275,9 @@ fn a_restarted_owner_that_was_alone_first_asks_the_others() {
     mesh.at(owner, |it, now| it.handle_joined(now));
     mesh.carry_all();
     (1..=3).for_each(|node| mesh.view(node, &[1, 2, 3]));
-    let partition = Partition::of_topic(b"a").get();
+    let partition = PartitionId::of_topic(b"a");
     let fetch = Fetch {
-        id: 1,
+        id: FetchId::new(1),
         prefix: Vec::new(),
         partitions: [partition].into_iter().collect(),
     };

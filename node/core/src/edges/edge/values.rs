@@ -9,7 +9,7 @@ use super::clock::HubClock;
 use super::comparison::Comparison;
 use super::mirror::Mirror;
 use super::rules::EdgeRules;
-use super::write::{self, Stamp};
+use super::write::{self, WrittenAt};
 use super::writes::Writes;
 use crate::base::Base;
 use crate::clients::ClientKind;
@@ -20,6 +20,7 @@ use crate::edges::stream::{PIECE_BYTES, Stream};
 use crate::edges::timers::{MIN_OFFER_AGE, VALUES_RETRY_EVERY};
 use crate::mesh::{ClientId, Time, mix};
 use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
+use crate::wire::Stamp;
 use crate::wire::edges::clocks::{Era, Nanos, nanos};
 use crate::wire::edges::comparison::Salt;
 use crate::wire::edges::{Frame, Terms};
@@ -144,7 +145,7 @@ impl EdgeValues {
     pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading {
             let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
-            values.for_each(|it| write::append(context, it.1, Stamp::Oldest));
+            values.for_each(|it| write::append(context, it.1, WrittenAt::Oldest));
         }
         self.phase != Phase::Reading
     }
@@ -314,10 +315,13 @@ impl EdgeValues {
 }
 
 /// When the edge has stored a value, in the hub's time.
-fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<u64> {
-    let stamp = context.base.router().stamp_of(name, value)?;
+fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<Stamp> {
+    let stamp = context.base.router().stamp_of(name, value)?.get();
     let latest = context
         .clock()
         .saturating_sub(MIN_OFFER_AGE.as_nanos() as u64);
-    stamp.min(latest).checked_add_signed(clock.offset(context)?)
+    stamp
+        .min(latest)
+        .checked_add_signed(clock.offset(context)?)
+        .map(Stamp::new)
 }

@@ -18,19 +18,17 @@ use crate::mesh::Time;
 use crate::names::{VALUES_OUTBOX, groups, name_of};
 use crate::output::Grouped;
 use crate::pubsub::{plain, subject};
+use crate::wire::Stamp;
 use crate::wire::edges::clocks::{Era, stamp_of};
-use crate::wire::edges::{IF_LOST, OutboxId, encode};
+use crate::wire::edges::{OutboxId, WriteStamp, encode};
 
 pub(super) const OUTBOX: Bytes = Bytes::from_static(VALUES_OUTBOX);
 
-/// The stamp at the hub of a value from before the first contact.
-const OLDEST: u64 = IF_LOST + 1;
-
 /// When a value was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Stamp {
+pub(super) enum WrittenAt {
     /// The time of the write by the hub's clock. Only disks of earlier versions have this variant.
-    Measured(u64),
+    Measured(Stamp),
     /// The time of the write by the edge's clock, and the last known offset to the hub's clock.
     /// Only disks of earlier versions have this variant.
     Estimated(u64, i64),
@@ -55,7 +53,7 @@ pub(super) struct Moment {
 impl Moment {
     /// The hub's time at this moment, corrected by the writing process's `eras`: the periods
     /// between steps of the hub's clock.
-    fn time(&self, mut eras: Vec<&Era>) -> u64 {
+    fn time(&self, mut eras: Vec<&Era>) -> Stamp {
         eras.sort_by_key(|it| it.since - it.start);
         let uptime = Saturating(i128::from(self.uptime));
         let mut time = Saturating(self.at_hub.into());
@@ -83,7 +81,7 @@ impl Moment {
                 time = since + Saturating((time - since).0.isqrt());
             }
         }
-        stamp_of(time).max(OLDEST + 1)
+        Stamp::new(stamp_of(time)).max(Stamp::OLDEST.next())
     }
 }
 
@@ -105,7 +103,7 @@ pub(super) fn redirect(
         let topic = subject(first_frame(&message.body));
         let crosses = hub.keep_of(topic) > 0 && !rules.local().covers(topic);
         if crosses {
-            let stamp = Stamp::At(clock.next_moment(context, stored_offset));
+            let stamp = WrittenAt::At(clock.next_moment(context, stored_offset));
             *message = Grouped {
                 receipt: message.receipt,
                 ..task(&message.body, stamp)
@@ -124,8 +122,8 @@ pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Ser
 }
 
 /// Adds a value that the hub may have lost. Older nodes ignore the time after its stamp.
-pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<u64>) {
-    append(context, message, (Stamp::IfLost, time));
+pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<Stamp>) {
+    append(context, message, (WrittenAt::IfLost, time));
 }
 
 fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
@@ -156,9 +154,9 @@ pub(super) fn first_frame(message: &[u8]) -> &[u8] {
 pub(super) struct Write {
     pub(super) position: u64,
     pub(super) id: OutboxId,
-    pub(super) stamp: Stamp,
+    pub(super) stamp: WrittenAt,
     /// For a value that the hub may have lost: when it was first written, in the hub's time.
-    pub(super) first_written: Option<u64>,
+    pub(super) first_written: Option<Stamp>,
     pub(super) name: Bytes,
     pub(super) message: Bytes,
 }
@@ -182,19 +180,19 @@ impl Write {
 
     /// The write's stamp in the hub's time. It depends only on stored data, so a resend has the
     /// same stamp.
-    pub(super) fn time(&self, eras: &[Era]) -> u64 {
+    pub(super) fn time(&self, eras: &[Era]) -> Stamp {
         match self.stamp {
-            Stamp::At(at) => at.time(eras.iter().filter(|it| it.node == self.id.0).collect()),
-            Stamp::Measured(time) => time,
-            Stamp::Estimated(own, offset) => own.saturating_add_signed(offset),
-            Stamp::Oldest => OLDEST,
-            Stamp::IfLost => IF_LOST,
+            WrittenAt::At(at) => at.time(eras.iter().filter(|it| it.node == self.id.0).collect()),
+            WrittenAt::Measured(time) => time,
+            WrittenAt::Estimated(own, offset) => Stamp::new(own.saturating_add_signed(offset)),
+            WrittenAt::Oldest => Stamp::OLDEST,
+            WrittenAt::IfLost => WriteStamp::IF_LOST,
         }
     }
 
     /// Whether this write counts only if the hub has no value for the topic.
     pub(super) fn is_filler(&self) -> bool {
-        matches!(self.stamp, Stamp::Oldest | Stamp::IfLost)
+        matches!(self.stamp, WrittenAt::Oldest | WrittenAt::IfLost)
     }
 
     /// Whether this write was made after `other`. Positions in the outbox do not tell that after a
@@ -206,16 +204,16 @@ impl Write {
         match (other.stamp, self.stamp) {
             _ if self.is_filler() => false,
             _ if other.id.0 == self.id.0 => other.id.1 < self.id.1,
-            (Stamp::At(before), Stamp::At(own)) => {
+            (WrittenAt::At(before), WrittenAt::At(own)) => {
                 match (uptime(other.id.0, before), uptime(self.id.0, own)) {
                     (Some(before), Some(own)) => before <= own,
                     _ => before.at_edge <= own.at_edge,
                 }
             }
             // Stamps of different kinds come from different clocks.
-            (_, Stamp::At(_))
-            | (Stamp::Measured(_), Stamp::Estimated(..))
-            | (Stamp::Estimated(..), Stamp::Measured(_)) => true,
+            (_, WrittenAt::At(_))
+            | (WrittenAt::Measured(_), WrittenAt::Estimated(..))
+            | (WrittenAt::Estimated(..), WrittenAt::Measured(_)) => true,
             _ => other.time(&[]) <= self.time(&[]),
         }
     }

@@ -6,15 +6,16 @@ use bytes::Bytes;
 
 use super::clock::HubClock;
 use super::rules::EdgeRules;
-use super::write::{OUTBOX, Stamp, Write};
+use super::write::{OUTBOX, Write, WrittenAt};
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::settings::Right;
+use crate::wire::Stamp;
 use crate::wire::edges::clocks::Era;
-use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms, URGENT};
+use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms, WriteStamp};
 
 /// How many writes may wait for the hub's answer.
 const WINDOW: usize = 2048;
@@ -42,12 +43,12 @@ pub(super) struct Writes {
     /// The unsent writes before this position are *held*: the hub lacks a right or rule for them.
     next: u64,
     /// The writes that await the hub's answer, each with its stamp in the hub's time.
-    sent: BTreeMap<OutboxId, (u64, Write)>,
+    sent: BTreeMap<OutboxId, (Stamp, Write)>,
     /// The writes to retry because the hub was busy or timed out, each with its stamp.
-    postponed: Vec<(u64, Write)>,
+    postponed: Vec<(Stamp, Write)>,
     /// The writes that wait while the hub's data may be missing. They delay no other write, and no
     /// get.
-    deferred: VecDeque<(u64, Write)>,
+    deferred: VecDeque<(Stamp, Write)>,
     /// Whether the hub has deferred a write since the last retry.
     is_deferring: bool,
     topics: BTreeMap<Bytes, Topic>,
@@ -70,9 +71,9 @@ struct Topic {
     /// Whether the hub has sent a message of this topic since the topic's last write was sent.
     is_known: bool,
     /// The latest write that was sent, with its stamp at the hub.
-    latest: Option<(u64, Write)>,
+    latest: Option<(Stamp, Write)>,
     /// The highest stamp that the hub has taken.
-    taken: u64,
+    taken: Stamp,
     /// Whether the topic has a real write, and not only values that are offered in case the hub has
     /// lost them.
     is_written: bool,
@@ -162,7 +163,7 @@ impl Writes {
                 replaced.push(task.id);
                 continue;
             }
-            topic.is_written |= write.stamp != Stamp::IfLost;
+            topic.is_written |= write.stamp != WrittenAt::IfLost;
             self.ids.insert(write.id);
             self.unsent.insert(position, write.name.clone());
             let at = topic
@@ -215,7 +216,7 @@ impl Writes {
             let topic = self.topics.get_mut(name).expect("it has a write");
             topic.is_held |= topic.keep == 0 || !terms.allowed(Right::Publish).covers(name);
             let Write { id, stamp, .. } = topic.unsent[0];
-            if topic.is_held && stamp != Stamp::IfLost {
+            if topic.is_held && stamp != WrittenAt::IfLost {
                 self.next = position + 1;
                 continue;
             }
@@ -233,7 +234,11 @@ impl Writes {
                     time = time.min(latest.saturating_sub(1));
                 }
                 latest => {
-                    time = time.max(latest.as_ref().map_or(0, |it| it.0.saturating_add(1)));
+                    time = time.max(
+                        latest
+                            .as_ref()
+                            .map_or(Stamp::ZERO, |it| it.0.saturating_add(1)),
+                    );
                     topic.latest = Some((time, write.clone()));
                 }
             }
@@ -290,13 +295,13 @@ impl Writes {
         }
     }
 
-    fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: u64, write: Write) {
+    fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: Stamp, write: Write) {
         let can_wait = context.base.mesh().has_intact_disk() && !context.common.is_leaving;
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
         // The hub never defers a topic with `keep` above 1, and recognises its resends by their
         // stamps. So its stamps get no flag.
         let is_urgent = !can_wait && topic.keep == 1;
-        let stamp = |time: u64| time.min(URGENT - 1) | if is_urgent { URGENT } else { 0 };
+        let stamp = |time| WriteStamp { time, is_urgent };
         let (id, message) = (write.id, write.message.clone());
         stream.send(&match write.first_written.filter(|_| stream.speaks(2)) {
             Some(first) => Frame::Offer(id, stamp(first), message),
@@ -343,7 +348,7 @@ impl Writes {
         if topic.sent + topic.postponed + topic.unsent.len() == 0 {
             self.topics.remove(&write.name);
         }
-        let refusal = refusal.filter(|_| write.stamp != Stamp::IfLost);
+        let refusal = refusal.filter(|_| write.stamp != WrittenAt::IfLost);
         let queues = &mut context.base.patterns.queues;
         queues.end_in_outbox(&OUTBOX, &[write.id], refusal, context.now);
     }

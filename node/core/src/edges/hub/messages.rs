@@ -18,10 +18,7 @@ use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
-use crate::wire::edges::guard::GUARDED;
-use crate::wire::edges::{
-    Frame, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, cost_of, encode, stamped_key,
-};
+use crate::wire::edges::{Frame, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, WriteStamp, cost_of, encode};
 
 const NO_RECEIVER: &str =
     "nobody at the hub subscribes to it any more: start the subscriber, and retry";
@@ -311,7 +308,7 @@ impl Messages {
             if is_value {
                 // The topic has got `keep` since the edge stored the message. The owner lowers this
                 // stamp to the present.
-                key = stamped_key(key, GUARDED - 1);
+                key = WriteStamp::LATEST.put_into(key);
             }
             let router = &mut base.patterns.router;
             router.set_sibling(client, Some(*subscriber));

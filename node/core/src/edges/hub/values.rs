@@ -17,9 +17,9 @@ use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::{is_reserved, name_of};
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
-use crate::wire::edges::guard::GUARDED;
+use crate::wire::Stamp;
 use crate::wire::edges::offers::dated_key;
-use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, URGENT, encode, stamped_key};
+use crate::wire::edges::{DEFERRED, Frame, OutboxId, WriteStamp, encode};
 
 /// No further write is taken while this many have no answer.
 const MAX_WRITES: usize = 4096;
@@ -93,8 +93,11 @@ impl HubValues {
                     self.write(context, id, stamp, None, &message)?
                 }
                 Frame::Offer(id, stamp, message) => {
-                    let time = Some(stamp & !URGENT);
-                    self.write(context, id, IF_LOST | stamp & URGENT, time, &message)?
+                    let if_lost = WriteStamp {
+                        time: WriteStamp::IF_LOST,
+                        ..stamp
+                    };
+                    self.write(context, id, if_lost, Some(stamp.time), &message)?
                 }
                 Frame::Compare(step) => self.known.handle(context, owner, step)?,
                 _ => return Err(Broken),
@@ -162,8 +165,8 @@ impl HubValues {
         &mut self,
         context: &mut Context<'_>,
         id: OutboxId,
-        stamp: u64,
-        first_written: Option<u64>,
+        stamp: WriteStamp,
+        first_written: Option<Stamp>,
         message: &[u8],
     ) -> Result<(), Broken> {
         let digest = blake3::hash(message).into();
@@ -173,7 +176,7 @@ impl HubValues {
         if self.writes.insert(id, digest).is_some() {
             return Err(Broken);
         }
-        if stamp & !URGENT != IF_LOST {
+        if !stamp.is_if_lost() {
             self.by_message.insert(digest, id);
         }
         let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
@@ -188,7 +191,6 @@ impl HubValues {
                 ("busy", REFUSAL.into())
             } else {
                 let id = Address::NONE.join(&encode(&id));
-                let stamp = stamp.min(GUARDED - 1);
                 let key = match first_written {
                     Some(time) => dated_key(time, name_of(&span, message)),
                     None => rights.message_key(self.publisher, b"", &id),
@@ -197,7 +199,7 @@ impl HubValues {
                     &mut context.base.context.sessions,
                     self.publisher,
                     id,
-                    stamped_key(key, stamp),
+                    stamp.put_into(key),
                     (topic, rest),
                     context.now,
                 );

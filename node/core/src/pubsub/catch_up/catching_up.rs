@@ -26,8 +26,8 @@ use crate::output::{Inner, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::named::progress::Progress;
 use crate::pubsub::subscribers::large::LargeValues;
-use crate::wire::PartitionSet;
-use crate::wire::values::FIRST_SNAPSHOT;
+use crate::wire::values::{FetchId, FetchKind};
+use crate::wire::{PartitionId, PartitionSet};
 
 /// The next page is read when fewer bytes than this wait for the client.
 const READ_AHEAD_BYTES: usize = 256 << 10;
@@ -53,7 +53,7 @@ pub(crate) struct CatchingUp {
     /// The unfinished reads, by client and prefix.
     clients: BTreeMap<ClientId, BTreeMap<Vec<u8>, Reading>>,
     /// The client and the prefix of each request for a page, by the request's id.
-    asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
+    asked: HashMap<FetchId, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
     owners: arrival::Owners,
@@ -116,7 +116,7 @@ impl CatchingUp {
     }
 
     /// A client does not get a new message, because the last values will include it.
-    fn note_left_out(&mut self, client: ClientId, partition: u16, topic: &[u8]) {
+    fn note_left_out(&mut self, client: ClientId, partition: PartitionId, topic: &[u8]) {
         let Some(readings) = self.clients.get_mut(&client) else {
             return;
         };
@@ -136,7 +136,7 @@ impl CatchingUp {
     }
 
     /// Whether a client's current read of a partition's last values may repeat an earlier read.
-    fn reads_again(&self, client: ClientId, partition: u16, topic: &[u8]) -> bool {
+    fn reads_again(&self, client: ClientId, partition: PartitionId, topic: &[u8]) -> bool {
         let Some(readings) = self.clients.get(&client) else {
             return false;
         };
@@ -149,7 +149,7 @@ impl CatchingUp {
     fn has_read(
         &self,
         client: ClientId,
-        partition: u16,
+        partition: PartitionId,
         topic: &[u8],
         subscribes: impl Fn(&[u8]) -> bool,
     ) -> bool {
@@ -290,7 +290,10 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     let Some(readings) = catching_up.clients.get_mut(&client) else {
         return;
     };
-    let first_id = FIRST_SNAPSHOT * u64::from(context.snapshots.is_watcher(client));
+    let kind = match context.snapshots.is_watcher(client) {
+        true => FetchKind::Snapshot,
+        false => FetchKind::Subscription,
+    };
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
     for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
@@ -299,7 +302,7 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
         let nodes = nodes[..nodes.len() - usize::from(skips_own)]
             .iter()
             .copied();
-        let mut last_id = first_id + catching_up.last_id;
+        let mut last_id = kind.id(catching_up.last_id);
         for (node, fetch) in reading.reader.ask(nodes, &mut last_id, context.now) {
             catching_up.last_id += 1;
             catching_up.asked.insert(fetch.id, (client, prefix.clone()));
@@ -346,7 +349,12 @@ pub(crate) fn has_read_other(
 }
 
 /// Whether a subscriber has finished its first read of last values in a topic's partition.
-pub(crate) fn has_read(context: &Context, client: ClientId, partition: u16, topic: &[u8]) -> bool {
+pub(crate) fn has_read(
+    context: &Context,
+    client: ClientId,
+    partition: PartitionId,
+    topic: &[u8],
+) -> bool {
     has_read_except(context, client, partition, topic, None)
 }
 
@@ -354,7 +362,7 @@ pub(crate) fn has_read(context: &Context, client: ClientId, partition: u16, topi
 pub(crate) fn has_read_except(
     context: &Context,
     client: ClientId,
-    partition: u16,
+    partition: PartitionId,
     topic: &[u8],
     except: Option<&[u8]>,
 ) -> bool {
@@ -370,7 +378,7 @@ pub(crate) fn has_read_except(
 pub(crate) fn that_have_read(
     context: &mut Context,
     ids: &[u32],
-    partition: u16,
+    partition: PartitionId,
     topic: &[u8],
 ) -> Vec<u32> {
     let (clients, catching_up) = (&context.clients, &mut context.catching_up);

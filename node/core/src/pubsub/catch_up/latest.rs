@@ -9,10 +9,11 @@ use foldhash::fast::RandomState;
 use zmesh_zmtp::frames::{Span, message};
 
 use super::digest::{Digest, for_each_topic};
-use super::stamps::{Deletions, Stamp};
+use super::stamps::{Deletions, OriginStamp};
 use crate::invariants::invariant;
 use crate::memory::{PartitionMap, Shrink};
 use crate::names::deletes;
+use crate::wire::{PartitionId, Stamp};
 
 /// Estimated memory of a topic, without its name.
 const TOPIC_BYTES: usize = 168;
@@ -20,13 +21,13 @@ const TOPIC_BYTES: usize = 168;
 /// A topic's name and partition, and whether its messages have a single frame.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Name<'a> {
-    partition: u16,
+    partition: PartitionId,
     bytes: &'a [u8],
     is_one_frame: bool,
 }
 
 impl<'a> Name<'a> {
-    pub(crate) fn new(partition: u16, bytes: &'a [u8], message: &Span) -> Self {
+    pub(crate) fn new(partition: PartitionId, bytes: &'a [u8], message: &Span) -> Self {
         Self {
             partition,
             bytes,
@@ -47,7 +48,7 @@ impl<'a> Name<'a> {
 pub(crate) struct Latest {
     topics: HashMap<Rc<[u8]>, Value, RandomState>,
     names: BTreeSet<Rc<[u8]>>,
-    by_partition: BTreeSet<(u16, Rc<[u8]>)>,
+    by_partition: BTreeSet<(PartitionId, Rc<[u8]>)>,
     bytes: usize,
     /// The memory that the remembered values may take. A forgotten value can be sent again, and its
     /// deletion can be missed.
@@ -55,17 +56,17 @@ pub(crate) struct Latest {
     /// Rises whenever a value is set or deleted.
     version: u64,
     deletions: Deletions,
-    highest: PartitionMap<u64>,
+    highest: PartitionMap<PartitionId, Stamp>,
 }
 
 /// The value of one topic.
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
-    pub(crate) partition: u16,
+    pub(crate) partition: PartitionId,
     pub(crate) digest: Digest,
     is_one_frame: bool,
     version: u64,
-    stamp: Stamp,
+    stamp: OriginStamp,
 }
 
 /// What all subscribers had of a topic before a message, if that is known: a value, or none.
@@ -97,8 +98,8 @@ impl Latest {
     /// replace.
     pub(crate) fn note_published(
         &mut self,
-        partition: u16,
-        stamp: Stamp,
+        partition: PartitionId,
+        stamp: OriginStamp,
         messages: &[u8],
     ) -> Replaced {
         let mut replaced: Option<Replaced> = None;
@@ -128,22 +129,22 @@ impl Latest {
     }
 
     /// The stamp of a topic's value or deletion.
-    pub(crate) fn stamp_of(&self, name: &[u8]) -> Stamp {
+    pub(crate) fn stamp_of(&self, name: &[u8]) -> OriginStamp {
         self.find_stamp(name).unwrap_or_default()
     }
 
     /// The stamp of a topic's value or deletion, or `None` if subscribers have received neither.
-    pub(crate) fn find_stamp(&self, name: &[u8]) -> Option<Stamp> {
+    pub(crate) fn find_stamp(&self, name: &[u8]) -> Option<OriginStamp> {
         self.find(name).map(|it| it.0)
     }
 
-    fn find(&self, name: &[u8]) -> Option<(Stamp, u64)> {
+    fn find(&self, name: &[u8]) -> Option<(OriginStamp, u64)> {
         let known = self.get(name).map(|it| (it.stamp, it.version));
         known.or_else(|| self.deletions.get(name))
     }
 
     /// Lowers the stamp of a topic's value or deletion, if it is `from`. Returns whether it was.
-    pub(crate) fn lower_stamp(&mut self, name: &[u8], from: u64, to: u64) -> bool {
+    pub(crate) fn lower_stamp(&mut self, name: &[u8], from: Stamp, to: Stamp) -> bool {
         let Some((mut stamp, version)) = self.find(name).filter(|it| it.0.time == from) else {
             return false;
         };
@@ -166,17 +167,17 @@ impl Latest {
 
     /// Whether any topic of a partition may have a later stamp than `stamp`. This cheap check saves
     /// a lookup for each message.
-    pub(crate) fn may_supersede(&self, partition: u16, stamp: Stamp) -> bool {
+    pub(crate) fn may_supersede(&self, partition: PartitionId, stamp: OriginStamp) -> bool {
         let highest = self.highest.get(&partition);
-        highest.is_some_and(|it| (1..*it).contains(&stamp.time))
+        highest.is_some_and(|it| stamp.time.is_known_before(*it))
     }
 
     /// Records the value that all subscribers of a topic have; `None` stands for a deletion.
-    pub(crate) fn set(&mut self, name: Name<'_>, digest: Option<Digest>, stamp: Stamp) {
+    pub(crate) fn set(&mut self, name: Name<'_>, digest: Option<Digest>, stamp: OriginStamp) {
         self.replace(name, digest, stamp);
     }
 
-    fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>, stamp: Stamp) -> Before {
+    fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>, stamp: OriginStamp) -> Before {
         let (partition, name) = (topic.partition, topic.bytes);
         let highest = self.highest.get_or_default(partition);
         (*highest, self.version) = (stamp.time.max(*highest), self.version + 1);
@@ -218,7 +219,11 @@ impl Latest {
     }
 
     /// The names in a partition that have a prefix.
-    pub(crate) fn names_in(&self, partition: u16, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn names_in(
+        &self,
+        partition: PartitionId,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = &[u8]> {
         let names = self.by_partition.range((partition, prefix.into())..);
         let names = names.take_while(move |it| it.0 == partition && it.1.starts_with(prefix));
         names.map(|it| &it.1[..])
@@ -287,12 +292,12 @@ mod tests {
             for (partition, bytes) in [(0, b"ok"), (number % 7, &number.to_le_bytes())] {
                 latest.set(
                     Name {
-                        partition,
+                        partition: PartitionId::new(partition),
                         bytes,
                         is_one_frame: false,
                     },
                     digest,
-                    Stamp::default(),
+                    OriginStamp::default(),
                 );
             }
             assert_eq!(latest.by_partition.len(), latest.topics.len());

@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
-use zmesh_partition::PARTITIONS;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::digest::{Digest, for_each_topic};
 use super::latest::Before;
 use crate::names::deletes;
 use crate::pubsub::subscribers::held::Held;
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet};
 
 /// How many topics are remembered for all subscribers together: about 100 MiB. Beyond that, a
 /// subscriber gets the last value of every topic in the partition, even if it has it.
@@ -29,7 +28,7 @@ const MOST_SEARCHED: usize = 10_000;
 const WHOLE_AT_ONCE: usize = 64;
 
 /// A partition, and the name of a topic in it.
-pub(crate) type Key = (u16, Digest);
+pub(crate) type Key = (PartitionId, Digest);
 
 /// The number of topics with missed values, summed over all subscribers.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +47,7 @@ pub(crate) struct Missed {
     /// [`Missed::record_written`] is in effect.
     written: Option<BTreeMap<Key, Digest>>,
     /// The partition at which the next search begins, so that each gets its turn.
-    next: u16,
+    next: PartitionId,
     count: Count,
 }
 
@@ -203,7 +202,7 @@ impl Missed {
     }
 
     /// The deletions that the subscriber has missed in a partition. Values may have followed them.
-    pub(crate) fn deletions_in(&self, partition: u16) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn deletions_in(&self, partition: PartitionId) -> impl Iterator<Item = &[u8]> {
         self.deletions.range(keys_of(partition)).map(|it| &it.1[..])
     }
 
@@ -224,7 +223,7 @@ impl Missed {
     }
 
     /// Notes that the subscriber may have missed any value of these partitions.
-    pub(crate) fn add_whole(&mut self, partitions: Vec<u16>) {
+    pub(crate) fn add_whole(&mut self, partitions: Vec<PartitionId>) {
         self.whole.extend(partitions);
     }
 
@@ -233,7 +232,7 @@ impl Missed {
     }
 
     /// Whether the subscriber may have missed any value of this partition.
-    pub(crate) fn lacks_whole(&self, partition: u16) -> bool {
+    pub(crate) fn lacks_whole(&self, partition: PartitionId) -> bool {
         self.whole.contains(partition)
     }
 
@@ -247,7 +246,7 @@ impl Missed {
 
     /// Forgets a partition's open gaps, after the subscriber has got all values that the owner has.
     /// The remaining topics have expired, or are no longer subscribed to.
-    pub(crate) fn settle(&mut self, partition: u16, start: u64) {
+    pub(crate) fn settle(&mut self, partition: PartitionId, start: u64) {
         self.whole.remove(partition);
         let topics = self.topics.range(keys_of(partition));
         let open = topics.filter(|(_, gap)| gap.is_open(start));
@@ -277,7 +276,7 @@ impl Missed {
         let whole = later.chain(self.whole.iter().take_while(|it| *it < from));
         for partition in whole.take(WHOLE_AT_ONCE) {
             chosen.insert(partition);
-            self.next = (partition + 1) % PARTITIONS;
+            self.next = partition.wrapping_next();
         }
         chosen
     }
@@ -360,7 +359,7 @@ fn weight(deletion: &[u8]) -> usize {
     deletion.len().div_ceil(TOPIC_BYTES)
 }
 
-fn keys_of(partition: u16) -> RangeInclusive<Key> {
+fn keys_of(partition: PartitionId) -> RangeInclusive<Key> {
     (partition, Digest::MIN)..=(partition, Digest::MAX)
 }
 
@@ -382,7 +381,7 @@ mod tests {
 
     use super::*;
     use crate::pubsub::catch_up::latest::Latest;
-    use crate::pubsub::catch_up::stamps::Stamp;
+    use crate::pubsub::catch_up::stamps::OriginStamp;
     use crate::pubsub::subscribers::held::{Kept, Memory};
     use crate::pubsub::subscribers::queue::Segment;
 
@@ -392,18 +391,22 @@ mod tests {
         latest.limit = usize::MAX;
         let [first, refill, last] = [b"1", b"2", b"3"].map(|value| {
             let bytes = message(&[&b"topic"[..], value]);
-            let replaced = latest.note_published(0, Stamp::default(), &bytes);
+            let replaced =
+                latest.note_published(PartitionId::new(0), OriginStamp::default(), &bytes);
             let segment = Segment {
                 bytes: bytes.into(),
                 messages: 1,
             };
             let partition = 0;
             Held::new(segment, &Memory::default(), false).of(Some(Kept {
-                partition,
+                partition: PartitionId::new(partition),
                 replaced,
             }))
         });
-        let (mut missed, key) = (Missed::default(), (0, Digest::of(b"topic")));
+        let (mut missed, key) = (
+            Missed::default(),
+            (PartitionId::new(0), Digest::of(b"topic")),
+        );
         missed.note_dropped(&first, 0..3);
         missed.note_dropped(&last, 2..3);
         missed.note_taken(&refill, 1);
@@ -417,10 +420,23 @@ mod tests {
         count.0.set(MOST_TOPICS - 1);
         let mut missed = Missed::new(&count);
         for partition in [3, 5] {
-            missed.add((partition, Digest::MIN), None, b"message", 0);
+            missed.add(
+                (PartitionId::new(partition), Digest::MIN),
+                None,
+                b"message",
+                0,
+            );
         }
-        assert_eq!([3, 5].map(|it| missed.lacks_whole(it)), [false, true]);
-        assert_eq!(missed.next_partitions(0, 100), [3, 5].into_iter().collect());
+        assert_eq!(
+            [3, 5]
+                .map(PartitionId::new)
+                .map(|it| missed.lacks_whole(it)),
+            [false, true]
+        );
+        assert_eq!(
+            missed.next_partitions(0, 100),
+            [3, 5].map(PartitionId::new).into_iter().collect()
+        );
         drop(missed);
         assert_eq!(count.0.get(), MOST_TOPICS - 1);
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::mesh::{Instance, Time};
 use crate::pubsub::timers::{READ_RETRY_AFTER, READ_TICK};
-use crate::wire::PartitionSet;
-use crate::wire::values::{Fetch, Page};
+use crate::wire::values::{Fetch, FetchId, Page};
+use crate::wire::{PartitionId, PartitionSet};
 
 /// The partitions that are still to be read, and the nodes to read them from.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(crate) struct Reader {
     /// Partitions that are not read yet.
     pub(crate) pending: PartitionSet,
     /// The unanswered requests to each node.
-    asked: BTreeMap<Instance, Vec<u64>>,
+    asked: BTreeMap<Instance, Vec<FetchId>>,
     /// When the last request was sent, or a page arrived.
     active_at: Option<Time>,
     /// How long to wait for a page before all nodes are asked again. This doubles each time: if
@@ -22,7 +22,7 @@ pub(crate) struct Reader {
     /// add to that.
     patience: Time,
     /// Since when pages of former owners have been ignored, by partition.
-    ignored: BTreeMap<u16, Time>,
+    ignored: BTreeMap<PartitionId, Time>,
     /// The nodes to ask for a further page, once the client has room.
     more: BTreeSet<Instance>,
 }
@@ -45,7 +45,7 @@ impl Reader {
     pub(crate) fn ask(
         &mut self,
         nodes: impl Iterator<Item = Instance>,
-        last_id: &mut u64,
+        last_id: &mut FetchId,
         now: Time,
     ) -> Vec<(Instance, Fetch)> {
         let since = |at| now.saturating_sub(at);
@@ -61,7 +61,7 @@ impl Reader {
             self.patience *= 2;
         }
         let ask = |node| {
-            *last_id += 1;
+            *last_id = last_id.next();
             self.asked.entry(node).or_default().push(*last_id);
             self.active_at = Some(now);
             let fetch = Fetch {
@@ -97,7 +97,7 @@ impl Reader {
     }
 
     /// Whether a request has not been answered yet.
-    pub(crate) fn is_waiting_for(&self, id: u64) -> bool {
+    pub(crate) fn is_waiting_for(&self, id: FetchId) -> bool {
         self.asked.values().flatten().any(|it| *it == id)
     }
 
@@ -151,14 +151,17 @@ mod tests {
     const OWNER: Instance = Instance(1);
 
     /// Asks the only other node, and returns the id of the request, if there is one.
-    fn ask(reader: &mut Reader, last_id: &mut u64, seconds: u64) -> Option<u64> {
+    fn ask(reader: &mut Reader, last_id: &mut FetchId, seconds: u64) -> Option<FetchId> {
         let asked = reader.ask([OWNER].into_iter(), last_id, Time::from_secs(seconds));
         asked.first().map(|(_, fetch)| fetch.id)
     }
 
     #[test]
     fn a_slow_page_is_not_asked_for_more_and_more() {
-        let (mut reader, mut last_id) = (Reader::new(Vec::new(), PartitionSet::all()), 0);
+        let (mut reader, mut last_id) = (
+            Reader::new(Vec::new(), PartitionSet::all()),
+            FetchId::SESSION_START,
+        );
         let first = ask(&mut reader, &mut last_id, 0);
         let again: Vec<u64> = (1..60)
             .filter(|seconds| ask(&mut reader, &mut last_id, *seconds).is_some())
@@ -182,8 +185,11 @@ mod tests {
 
     #[test]
     fn a_page_without_progress_is_not_asked_for_again_at_once() {
-        let (mut reader, mut last_id) = (Reader::new(Vec::new(), PartitionSet::all()), 0);
-        let partitions: PartitionSet = [1].into_iter().collect();
+        let (mut reader, mut last_id) = (
+            Reader::new(Vec::new(), PartitionSet::all()),
+            FetchId::SESSION_START,
+        );
+        let partitions: PartitionSet = [PartitionId::new(1)].into_iter().collect();
         let page = Page {
             id: ask(&mut reader, &mut last_id, 0).expect("it asks at once"),
             partitions: partitions.clone(),
@@ -202,10 +208,10 @@ mod tests {
     #[test]
     fn a_page_of_a_former_owner_is_ignored_for_a_while_in_each_partition() {
         let mut reader = Reader::new(Vec::new(), PartitionSet::all());
-        let mut take = |partition: u16, seconds: u64| {
-            let partitions: PartitionSet = [partition].into_iter().collect();
+        let mut take = |number: u16, seconds: u64| {
+            let partitions: PartitionSet = [PartitionId::new(number)].into_iter().collect();
             let page = Page {
-                id: 1,
+                id: FetchId::new(1),
                 partitions: partitions.clone(),
                 more: false,
                 batch: Batch::received(OWNER, Vec::new(), Bytes::new()),

@@ -29,9 +29,9 @@ use crate::pubsub::context::Context;
 use crate::pubsub::timers::{
     MAX_REFRESH_TIMEOUT, OLD_MESSAGES_TIMEOUT, REFRESH_TIMEOUT, STALE_PAGE_RETRY_EVERY, TICK,
 };
-use crate::wire::PartitionSet;
 use crate::wire::pubsub::Restored;
-use crate::wire::values::{FIRST_REFRESH, Fetch};
+use crate::wire::values::{Fetch, FetchId, FetchKind};
+use crate::wire::{PartitionId, PartitionSet};
 
 /// About this many bytes of missed values wait for a subscriber at a time.
 const READ_AHEAD_BYTES: usize = 256 << 10;
@@ -74,7 +74,7 @@ struct Waiting {
 
 #[derive(Debug)]
 struct Request {
-    id: u64,
+    id: FetchId,
     prefix: Vec<u8>,
     partitions: PartitionSet,
     /// The partitions that this request has taken out of [`Refresh::unsure`].
@@ -96,7 +96,7 @@ impl Refresh {
     }
 
     /// This node may have missed values of these partitions.
-    pub(crate) fn doubt(&mut self, partitions: impl Iterator<Item = u16>) {
+    pub(crate) fn doubt(&mut self, partitions: impl Iterator<Item = PartitionId>) {
         if self.prefix.is_some() {
             self.unsure.extend(partitions);
         }
@@ -119,7 +119,7 @@ impl Refresh {
     }
 
     /// The values of a partition of this node have changed by a merge.
-    pub(crate) fn note_merged(&mut self, partition: u16) {
+    pub(crate) fn note_merged(&mut self, partition: PartitionId) {
         self.merged.insert(partition);
     }
 
@@ -138,7 +138,7 @@ impl Refresh {
     /// Partitions have new owners. Their last messages may be lost with the former ones.
     pub(crate) fn handle_ring(&mut self, before: &Ring, ring: &Ring) {
         let moved = Partition::all().filter(|it| before.owner(*it) != ring.owner(*it));
-        self.doubt(moved.map(Partition::get));
+        self.doubt(moved.map(PartitionId::from));
         self.discard_requests();
     }
 
@@ -147,7 +147,7 @@ impl Refresh {
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
         let (name, below) = (&restored.name, restored.current.saturating_sub(1));
         if self.latest.lower_stamp(name, restored.resend, below) {
-            self.doubt([Partition::of_topic(name).get()].into_iter());
+            self.doubt([PartitionId::of_topic(name)].into_iter());
             // A page from before the merge would raise the stamp again.
             self.discard_requests();
         }
@@ -164,7 +164,7 @@ impl Refresh {
     pub(crate) fn handle_session(&mut self, node: Instance, ring: &Ring) {
         self.requests.remove(&node);
         let owned = Partition::all().filter(|it| ring.owner(*it) == Some(node));
-        self.doubt(owned.map(Partition::get));
+        self.doubt(owned.map(PartitionId::from));
     }
 }
 
@@ -305,7 +305,7 @@ fn ask(context: &mut Context) {
     }
     let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();
     for partition in wanted.iter() {
-        if let Some(owner) = Partition::new(partition).and_then(|it| context.ring.owner(it)) {
+        if let Some(owner) = partition.checked().and_then(|it| context.ring.owner(it)) {
             owners.entry(owner).or_default().insert(partition);
         }
     }
@@ -341,7 +341,7 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
     refresh.unsure.subtract(&partitions);
     refresh.sent += 1;
     let fetch = Fetch {
-        id: FIRST_REFRESH + refresh.sent,
+        id: FetchKind::Refresh.id(refresh.sent),
         prefix,
         partitions: partitions.clone(),
     };

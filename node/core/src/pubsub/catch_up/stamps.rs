@@ -10,43 +10,44 @@ use foldhash::fast::FixedState;
 
 use super::digest::Digest;
 use crate::mesh::Instance;
+use crate::wire::Stamp;
 
 /// At least this many of the last deletions are remembered, and at most twice as many: 11 MiB.
 const DELETIONS: usize = 100_000;
 
 /// The place of a message among those of its topic. The default is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct OriginStamp {
     /// The message's stamp in the owner's log, or 0 if it is unknown.
-    pub(crate) time: u64,
+    pub(crate) time: Stamp,
     /// The publisher's node. `None` for a value from a page, which names no origin, and for a
     /// message from an uplink, which can be older than the messages before it.
     pub(crate) origin: Option<Instance>,
 }
 
-impl Stamp {
+impl OriginStamp {
     /// Whether this message wins a merge against `other`. Between messages of the same origin,
     /// sequence numbers decide instead, so the result is `false`.
     pub(crate) fn supersedes(self, other: Self) -> bool {
         let is_numbered = other.origin.is_some() && self.origin == other.origin;
-        (1..self.time).contains(&other.time) && !is_numbered
+        other.time.is_known_before(self.time) && !is_numbered
     }
 }
 
 /// The stamps and versions of the last deletions, by the names of their topics.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    recent: HashMap<Digest, (Stamp, u64), FixedState>,
-    older: HashMap<Digest, (Stamp, u64), FixedState>,
+    recent: HashMap<Digest, (OriginStamp, u64), FixedState>,
+    older: HashMap<Digest, (OriginStamp, u64), FixedState>,
 }
 
 impl Deletions {
-    pub(super) fn get(&self, name: &[u8]) -> Option<(Stamp, u64)> {
+    pub(super) fn get(&self, name: &[u8]) -> Option<(OriginStamp, u64)> {
         let name = Digest::of(name);
         self.recent.get(&name).or(self.older.get(&name)).copied()
     }
 
-    pub(super) fn insert(&mut self, name: &[u8], stamp: (Stamp, u64)) {
+    pub(super) fn insert(&mut self, name: &[u8], stamp: (OriginStamp, u64)) {
         self.recent.insert(Digest::of(name), stamp);
         if self.recent.len() >= DELETIONS {
             self.older = std::mem::take(&mut self.recent);
@@ -58,9 +59,12 @@ impl Deletions {
 mod tests {
     use super::*;
 
-    fn stamp(time: u64, origin: u64) -> Stamp {
+    fn stamp(time: u64, origin: u64) -> OriginStamp {
         let origin = Some(Instance(origin));
-        Stamp { time, origin }
+        OriginStamp {
+            time: Stamp::new(time),
+            origin,
+        }
     }
 
     #[test]

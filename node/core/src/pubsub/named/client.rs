@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::progress::READ;
 use crate::invariants::invariant;
 use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Output;
@@ -15,7 +14,7 @@ use crate::pubsub::timers::{
     TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE,
 };
 use crate::wire::pubsub::{ClientState, Tenure};
-use crate::wire::values::is_kept;
+use crate::wire::{SessionEpoch, StreamId};
 
 /// How a node that is about to stop ends its work for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +54,7 @@ pub(super) struct NamedClient {
 #[derive(Debug)]
 struct Other {
     /// The epoch of the session to the other node. In a new session, everything is reported again.
-    epoch: u64,
+    epoch: SessionEpoch,
     /// The version of the received positions that were reported to the other node.
     reported: u64,
     /// Since when the client is connected to the other node.
@@ -364,12 +363,12 @@ impl NamedClient {
         let (was_mine, mut crossed) = (self.tenure.node == Some(context.me), Vec::new());
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
-                if is_kept(stream.1) && progress.received.get(*stream) < *position {
+                if stream.1.is_values() && progress.received.get(*stream) < *position {
                     // The other node has delivered a value, which this node will leave out.
                     context.snapshots.doubt(self.client);
                 }
                 crossed.extend(progress.crossed(*stream, *position));
-                if !is_former || stream.1 != READ {
+                if !is_former || stream.1 != StreamId::MARKS {
                     progress.received.learn(*stream, *position);
                 }
             }

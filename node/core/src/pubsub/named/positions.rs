@@ -4,25 +4,25 @@ use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::wire::pubsub::{Position, Stream};
+use crate::wire::pubsub::{OriginStream, Position};
 
 /// Up to which position a client has received each stream.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     /// Each position, and the version that changed it.
-    positions: HashMap<Stream, (Position, u64), FixedState>,
-    by_version: BTreeMap<u64, Stream>,
+    positions: HashMap<OriginStream, (Position, u64), FixedState>,
+    by_version: BTreeMap<u64, OriginStream>,
     version: u64,
 }
 
 impl Positions {
-    pub(crate) fn get(&self, stream: Stream) -> Position {
+    pub(crate) fn get(&self, stream: OriginStream) -> Position {
         let known = self.positions.get(&stream);
         known.map_or(Position::default(), |(position, _)| *position)
     }
 
     /// The client has received everything up to this position from this node.
-    pub(crate) fn confirm(&mut self, stream: Stream, position: Position) {
+    pub(crate) fn confirm(&mut self, stream: OriginStream, position: Position) {
         let known = self.positions.entry(stream).or_default();
         if known.0 < position {
             self.by_version.remove(&known.1);
@@ -33,7 +33,7 @@ impl Positions {
     }
 
     /// Another node reports that the client has received everything up to this position.
-    pub(crate) fn learn(&mut self, stream: Stream, position: Position) {
+    pub(crate) fn learn(&mut self, stream: OriginStream, position: Position) {
         match self.positions.get_mut(&stream) {
             // No new version is needed: the reporting node tells the client's other nodes itself.
             Some((known, _)) => *known = position.max(*known),
@@ -42,7 +42,7 @@ impl Positions {
     }
 
     /// The next changes after a version, at most this many, and the version after them.
-    pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(Stream, Position)>, u64) {
+    pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(OriginStream, Position)>, u64) {
         let changes = self.by_version.range(version + 1..).take(most);
         let changes: Vec<_> = changes.collect();
         let last = match changes.last() {
@@ -60,14 +60,14 @@ impl Positions {
         self.version
     }
 
-    pub(crate) fn forget(&mut self, stream: Stream) {
+    pub(crate) fn forget(&mut self, stream: OriginStream) {
         if let Some((_, version)) = self.positions.remove(&stream) {
             self.by_version.remove(&version);
         }
     }
 
     /// Forgets the streams for which `is_needed` returns `false`.
-    pub(crate) fn retain(&mut self, is_needed: impl Fn(Stream) -> bool) {
+    pub(crate) fn retain(&mut self, is_needed: impl Fn(OriginStream) -> bool) {
         self.positions.retain(|stream, _| is_needed(*stream));
         self.by_version.retain(|_, stream| is_needed(*stream));
     }
@@ -77,17 +77,18 @@ impl Positions {
 mod tests {
     use super::*;
     use crate::mesh::Instance;
+    use crate::wire::{MessageSeq, StreamId};
 
-    const STREAM: Stream = (Instance(1), 7);
+    const STREAM: OriginStream = (Instance(1), StreamId::new(7));
 
     #[test]
     fn forgotten_positions_are_not_reported() {
         let mut positions = Positions::default();
         let position = Position {
-            last: 1,
+            last: MessageSeq::FIRST,
             messages: 1,
         };
-        let gone = (Instance(2), 7);
+        let gone = (Instance(2), StreamId::new(7));
         positions.confirm(STREAM, position);
         positions.confirm(gone, position);
         positions.retain(|it| it != gone);

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use zmesh_zmtp::frames::WIDEST;
 
-pub(crate) use self::marks::READ;
 use self::terms::Terms;
 use super::positions::Positions;
 use crate::invariants::invariant;
@@ -17,15 +16,15 @@ use crate::names::CLIENT;
 use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::timers::RECHECK_TENURE_AFTER;
-use crate::wire::PartitionSet;
-use crate::wire::pubsub::{Position, Stream};
+use crate::wire::pubsub::{OriginStream, Position};
+use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 
 /// A node writes nothing more while the client's host has to ack this much. If the node fails, at
 /// most this much and one more segment arrive twice, and what was acked since the last report.
 const WINDOW_BYTES: usize = 128 << 10;
 
 /// The stream and the last sequence number of a record that is being delivered.
-pub(crate) type Record = (Stream, u64);
+pub(crate) type Record = (OriginStream, MessageSeq);
 
 /// Tracks which messages a named client has received, and which are queued or unacked here.
 #[derive(Debug, Default)]
@@ -39,9 +38,9 @@ pub(crate) struct Progress {
     /// Another node has taken over for good, because this node is about to stop.
     is_over: bool,
     /// The stream position of the latest message.
-    latest: Option<(Stream, Position)>,
+    latest: Option<(OriginStream, Position)>,
     /// Stream positions of the queued messages, by their queue position.
-    waiting: VecDeque<(u64, Stream, Position)>,
+    waiting: VecDeque<(u64, OriginStream, Position)>,
     /// Written messages that the client's host has not acked.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
@@ -72,9 +71,9 @@ struct Sent {
     /// The number of the segment on its connection.
     number: u64,
     bytes: usize,
-    position: Option<(Stream, Position)>,
+    position: Option<(OriginStream, Position)>,
     /// The segment's partition, if it has values.
-    kept: Option<u16>,
+    kept: Option<PartitionId>,
 }
 
 impl Progress {
@@ -193,9 +192,9 @@ impl Progress {
     }
 
     /// Notes that a page of last values includes all messages up to these sequence numbers.
-    pub(crate) fn cover(&mut self, streams: &[(Stream, u64)]) {
+    pub(crate) fn cover(&mut self, streams: &[(OriginStream, MessageSeq)]) {
         let messages = u32::MAX;
-        let position = |(stream, last): &(Stream, u64)| {
+        let position = |(stream, last): &(OriginStream, MessageSeq)| {
             let last = *last;
             (*stream, Position { last, messages })
         };
@@ -204,7 +203,7 @@ impl Progress {
 
     /// The client needs no messages up to these stream positions, except those that are queued.
     /// They count as received together with the last queued ones before them.
-    fn include(&mut self, mut positions: BTreeMap<Stream, Position>) {
+    fn include(&mut self, mut positions: BTreeMap<OriginStream, Position>) {
         let waiting = self.waiting.iter_mut().rev();
         let waiting = waiting.map(|(_, of, position)| (*of, position));
         let sent = self.sent.iter_mut().rev().flat_map(|it| &mut it.position);
@@ -284,8 +283,9 @@ impl Progress {
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
         let waiting = self.waiting.iter().map(|(_, (origin, _), _)| *origin);
         let waiting: BTreeSet<Instance> = waiting.collect();
-        self.received
-            .retain(|(it, stream)| stream == READ || is_here(it) || waiting.contains(&it));
+        self.received.retain(|(it, stream)| {
+            stream == StreamId::MARKS || is_here(it) || waiting.contains(&it)
+        });
         if self.is_active {
             self.passed = 0;
             return;
@@ -304,7 +304,12 @@ impl Progress {
         }
     }
 
-    fn without_received(&self, segment: Segment, stream: Stream, position: Position) -> Segment {
+    fn without_received(
+        &self,
+        segment: Segment,
+        stream: OriginStream,
+        position: Position,
+    ) -> Segment {
         let known = self.received.get(stream);
         let start = position.messages.saturating_sub(segment.messages);
         if known.last != position.last || known.messages <= start {
@@ -326,7 +331,7 @@ impl Progress {
 
     /// The client's host has acked all segments up to `number`. Returns the partitions of values
     /// that have taken so long that another node may have delivered later ones.
-    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<u16> {
+    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<PartitionId> {
         let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_TENURE_AFTER, Vec::new());
         while self.sent.front().is_some_and(|it| it.number <= number)
             && let Some(sent) = self.sent.pop_front()
@@ -357,7 +362,7 @@ mod tests {
     use crate::pubsub::system::event;
     use crate::settings::{QueueConfig, QueuePolicy};
 
-    const STREAM: Stream = (Instance(1), 7);
+    const STREAM: OriginStream = (Instance(1), StreamId::new(7));
     const NOW: Time = Time::ZERO;
 
     fn segment(messages: u32) -> Segment {
@@ -370,7 +375,7 @@ mod tests {
 
     /// Queues messages of a record, unless the client has received them.
     fn push(progress: &mut Progress, at: u64, last: u64, messages: u64) -> bool {
-        let is_new = progress.admit(Some((STREAM, last)), messages);
+        let is_new = progress.admit(Some((STREAM, MessageSeq::new(last))), messages);
         if is_new {
             progress.queued(at, Some(0));
         }
@@ -381,7 +386,10 @@ mod tests {
     fn the_rest_of_a_record_is_sent_if_another_node_has_sent_its_beginning() {
         let mut progress = Progress::new(b"$client.a");
         assert!(push(&mut progress, 0, 9, 2) && push(&mut progress, 1, 9, 3));
-        let position = |messages| Position { last: 9, messages };
+        let position = |messages| Position {
+            last: MessageSeq::new(9),
+            messages,
+        };
         progress.received.learn(STREAM, position(1));
         assert!(!progress.is_received(0));
         assert_eq!(progress.send(0, 1, segment(2), NOW), segment(1));
@@ -400,14 +408,14 @@ mod tests {
         let mut progress = Progress::new(b"$client.a");
         push(&mut progress, 0, 1, 1);
         progress.send(0, 1, segment(1), NOW);
-        progress.admit(Some((STREAM, 2)), 1);
+        progress.admit(Some((STREAM, MessageSeq::new(2))), 1);
         progress.skip();
         assert_eq!(progress.received.get(STREAM), Position::default());
         progress.handle_acked(1, NOW);
-        assert_eq!(progress.received.get(STREAM).last, 2);
-        progress.admit(Some((STREAM, 3)), 1);
+        assert_eq!(progress.received.get(STREAM).last, MessageSeq::new(2));
+        progress.admit(Some((STREAM, MessageSeq::new(3))), 1);
         progress.skip();
-        assert_eq!(progress.received.get(STREAM).last, 3);
+        assert_eq!(progress.received.get(STREAM).last, MessageSeq::new(3));
     }
 
     #[test]
@@ -454,16 +462,16 @@ mod tests {
     #[test]
     fn messages_covered_by_kept_ones_count_as_received_after_earlier_queued_ones() {
         let mut progress = Progress::new(b"$client.a");
-        let other = (Instance(1), 8);
+        let other = (Instance(1), StreamId::new(8));
         push(&mut progress, 0, 4, 1);
-        progress.cover(&[(STREAM, 9), (other, 5)]);
+        progress.cover(&[(STREAM, MessageSeq::new(9)), (other, MessageSeq::new(5))]);
         // A former owner sends an older page.
-        progress.cover(&[(STREAM, 3)]);
+        progress.cover(&[(STREAM, MessageSeq::new(3))]);
         assert_eq!(progress.received.get(STREAM), Position::default());
-        assert_eq!(progress.received.get(other).last, 5);
+        assert_eq!(progress.received.get(other).last, MessageSeq::new(5));
         progress.send(0, 1, segment(1), NOW);
         progress.handle_acked(1, NOW);
-        assert_eq!(progress.received.get(STREAM).last, 9);
+        assert_eq!(progress.received.get(STREAM).last, MessageSeq::new(9));
     }
 
     #[test]
@@ -478,7 +486,7 @@ mod tests {
         clients.set_name(id, b"$client.a");
         let held = clients.hold(segment(1), lane);
         for last in 1..100 {
-            clients.set_record(Some((STREAM, last)));
+            clients.set_record(Some((STREAM, MessageSeq::new(last))));
             clients.push(id, &held, lane, &mut Stats::default(), NOW);
         }
         let progress = clients.progress(id);

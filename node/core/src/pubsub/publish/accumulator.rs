@@ -14,6 +14,7 @@ use super::gather::{Run, join};
 use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::stats::Amount;
+use crate::wire::StreamId;
 
 /// The number of ranges of partitions. With the default budget, a bucket fits into the processor's
 /// cache while it is sorted.
@@ -41,15 +42,15 @@ pub(crate) struct Bucket {
 
 #[derive(Debug)]
 struct Entry {
-    partition: u16,
+    stream: StreamId,
     /// A hash of the topic's key, for sorting. If a topic's messages are neighbours, nodes need to
     /// store only the last of them.
     key: u16,
     length: u32,
 }
 
-fn bucket_of(partition: u16) -> usize {
-    usize::from(partition % PARTITIONS / (PARTITIONS / BUCKETS))
+fn bucket_of(stream: StreamId) -> usize {
+    stream.partition().index() / usize::from(PARTITIONS / BUCKETS)
 }
 
 impl Accumulator {
@@ -61,13 +62,13 @@ impl Accumulator {
         }
     }
 
-    pub(crate) fn add(&mut self, partition: u16, topic: &[u8], message: &[u8], now: Time) {
-        let bucket = &mut self.buckets[bucket_of(partition)];
+    pub(crate) fn add(&mut self, stream: StreamId, topic: &[u8], message: &[u8], now: Time) {
+        let bucket = &mut self.buckets[bucket_of(stream)];
         if bucket.entries.is_empty() {
-            self.filled.push_back((bucket_of(partition), now));
+            self.filled.push_back((bucket_of(stream), now));
         }
         bucket.entries.push(Entry {
-            partition,
+            stream,
             key: FixedState::default().hash_one(zmesh_partition::key(topic)) as u16,
             length: message.len() as u32,
         });
@@ -98,8 +99,8 @@ impl Accumulator {
     }
 
     /// Takes the bucket that has the messages of a partition.
-    pub(crate) fn take_partition(&mut self, partition: u16) -> Option<Bucket> {
-        let index = bucket_of(partition);
+    pub(crate) fn take_stream(&mut self, stream: StreamId) -> Option<Bucket> {
+        let index = bucket_of(stream);
         self.take(self.filled.iter().position(|it| it.0 == index)?)
     }
 
@@ -133,9 +134,9 @@ impl Bucket {
             end += entry.length as usize;
             (entry, end)
         }));
-        sorted.sort_by_key(|(it, _)| u32::from(it.partition) << 16 | u32::from(it.key));
+        sorted.sort_by_key(|(it, _)| u32::from(it.stream.get()) << 16 | u32::from(it.key));
         let runs = sorted.into_iter().map(|(entry, end)| Run {
-            partition: entry.partition,
+            stream: entry.stream,
             range: end - entry.length as usize..end,
             messages: 1,
         });

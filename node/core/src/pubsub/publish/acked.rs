@@ -15,6 +15,7 @@ use crate::mesh::{ClientId, Time};
 use crate::output::{Inner, Output, PublishError, Receipt};
 use crate::pubsub::context::Context;
 use crate::pubsub::timers::ACKED_PUBLISH_TIMEOUT;
+use crate::wire::PartitionId;
 
 /// Stands in place of a number of receivers if an interested node did not get the message.
 pub(crate) const MISSED: u32 = u32::MAX;
@@ -55,7 +56,7 @@ pub(crate) struct Awaited {
 pub(crate) struct AckedPublishing {
     awaited: BTreeMap<Receipt, Awaited>,
     /// Bytes of acked messages in flight, by the partition of their topic.
-    undone: HashMap<u16, usize, FixedState>,
+    undone: HashMap<PartitionId, usize, FixedState>,
 }
 
 impl AckedPublishing {
@@ -67,7 +68,7 @@ impl AckedPublishing {
         context: &mut Context,
         topic: &[u8],
         bytes: usize,
-        partition: u16,
+        partition: PartitionId,
     ) -> bool {
         let publishers = &context.publishers;
         if !publishers.full_nodes().is_empty() {
@@ -82,12 +83,12 @@ impl AckedPublishing {
     }
 
     /// Counts an acked message that is about to be sent.
-    pub(crate) fn charge(&mut self, of_topic: u16, bytes: usize) {
+    pub(crate) fn charge(&mut self, of_topic: PartitionId, bytes: usize) {
         *self.undone.entry(of_topic).or_default() += bytes;
     }
 
     /// Subtracts a finished acked message from the bytes in flight of its topic's partition.
-    pub(crate) fn discharge(&mut self, of_topic: u16, bytes: usize) {
+    pub(crate) fn discharge(&mut self, of_topic: PartitionId, bytes: usize) {
         if let Entry::Occupied(mut undone) = self.undone.entry(of_topic) {
             invariant("an acked message is discharged once", || {
                 bytes <= *undone.get()

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::mesh::Instance;
-use crate::wire::Header;
+use crate::wire::{Header, Stamp};
 
 /// A record in the buffer in which it arrived.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub(crate) struct Buffered<'a> {
     pub(crate) chunk: &'a Bytes,
     pub(crate) range: Range<usize>,
     /// The record's stamp in the owner's log, if it has values.
-    pub(crate) stamp: Option<u64>,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 impl<'a> Buffered<'a> {

@@ -8,7 +8,7 @@ use super::budgets::Publishers;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::DropReason;
-use crate::wire::Header;
+use crate::wire::{Header, MessageSeq, PartitionId, StreamId};
 
 /// Messages that were read together. Each batch that carries some of them holds a reference, until
 /// its receiver has acked it.
@@ -16,7 +16,7 @@ use crate::wire::Header;
 pub(crate) struct Flight {
     pub(crate) source: Source,
     /// Sequence number of the last message.
-    pub(crate) number: u64,
+    pub(crate) number: MessageSeq,
     pub(crate) messages: u64,
     pub(crate) bytes: usize,
     pub(crate) taken_at: Time,
@@ -59,12 +59,12 @@ pub(crate) enum Source {
     Client {
         client: ClientId,
         /// The partition of the topic, if this is an acked message.
-        acked_on: Option<u16>,
+        acked_on: Option<PartitionId>,
         /// The id of a trace, if this is its message.
         trace: Option<u64>,
     },
     /// The origin that gave the messages to this node, as the owner of their topic.
-    Stream { origin: Instance, partition: u16 },
+    Stream { origin: Instance, stream: StreamId },
 }
 
 /// The flights and counts to update when a node acks a batch.

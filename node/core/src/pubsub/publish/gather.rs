@@ -6,6 +6,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
+use crate::wire::StreamId;
+
 /// Whether a record may continue with more messages. Queues and links handle a record as a whole,
 /// so it grows no larger than an ordinary read buffer.
 #[inline]
@@ -16,7 +18,7 @@ pub(crate) fn may_join(record: &Range<usize>, next: &Range<usize>) -> bool {
 /// Neighbouring messages of one partition in a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
-    pub(crate) partition: u16,
+    pub(crate) stream: StreamId,
     pub(crate) range: Range<usize>,
     pub(crate) messages: u32,
 }
@@ -34,14 +36,14 @@ impl Gathered {
         self.runs.is_empty()
     }
 
-    pub(crate) fn add(&mut self, partition: u16, range: Range<usize>) {
+    pub(crate) fn add(&mut self, stream: StreamId, range: Range<usize>) {
         match self.runs.last_mut() {
-            Some(run) if run.partition == partition && may_join(&run.range, &range) => {
+            Some(run) if run.stream == stream && may_join(&run.range, &range) => {
                 run.range.end = range.end;
                 run.messages += 1;
             }
             _ => self.runs.push(Run {
-                partition,
+                stream,
                 range,
                 messages: 1,
             }),
@@ -52,8 +54,8 @@ impl Gathered {
     /// messages of each partition are neighbours already.
     pub(crate) fn take(&mut self, chunk: &Bytes) -> (Bytes, Vec<Run>) {
         let mut runs = std::mem::take(&mut self.runs);
-        runs.sort_by_key(|run| run.partition);
-        let is_grouped = runs.is_sorted_by(|one, next| one.partition < next.partition);
+        runs.sort_by_key(|run| run.stream);
+        let is_grouped = runs.is_sorted_by(|one, next| one.stream < next.stream);
         if is_grouped {
             self.records += runs.len() as u64;
             return (chunk.clone(), runs);
@@ -78,7 +80,7 @@ pub(crate) fn join(
         buffer.extend_from_slice(&source[run.range]);
         let range = start..buffer.len();
         match joined.last_mut() {
-            Some(last) if last.partition == run.partition && may_join(&last.range, &range) => {
+            Some(last) if last.stream == run.stream && may_join(&last.range, &range) => {
                 last.range.end = range.end;
                 last.messages += run.messages;
             }
@@ -94,16 +96,16 @@ mod tests {
 
     fn gather(partitions: &[u16]) -> (Bytes, Vec<Run>) {
         let mut gathered = Gathered::default();
-        for (at, partition) in partitions.iter().enumerate() {
-            gathered.add(*partition, at..at + 1);
+        for (at, stream) in partitions.iter().enumerate() {
+            gathered.add(StreamId::new(*stream), at..at + 1);
         }
         gathered.take(&Bytes::from_static(b"012345"))
     }
 
-    fn run(partition: u16, range: Range<usize>) -> Run {
+    fn run(stream: StreamId, range: Range<usize>) -> Run {
         let messages = range.len() as u32;
         Run {
-            partition,
+            stream,
             range,
             messages,
         }
@@ -113,17 +115,24 @@ mod tests {
     fn messages_of_a_partition_become_neighbours_and_keep_their_order() {
         let (buffer, runs) = gather(&[7, 3, 7, 7, 3, 1]);
         assert_eq!(buffer, &b"514023"[..]);
-        assert_eq!(runs, [run(1, 0..1), run(3, 1..3), run(7, 3..6)]);
+        assert_eq!(
+            runs,
+            [
+                run(StreamId::new(1), 0..1),
+                run(StreamId::new(3), 1..3),
+                run(StreamId::new(7), 3..6)
+            ]
+        );
     }
 
     #[test]
     fn a_large_buffer_gives_no_large_record() {
         let (mut gathered, step) = (Gathered::default(), ARENA_BYTES / 4 - 1);
         for at in 0..16 {
-            gathered.add(at as u16 % 2, at * step..(at + 1) * step);
+            gathered.add(StreamId::new(at as u16 % 2), at * step..(at + 1) * step);
         }
         let (_, runs) = gathered.take(&vec![0; 16 * step].into());
-        let runs = runs.iter().map(|it| (it.partition, it.messages));
+        let runs = runs.iter().map(|it| (it.stream.get(), it.messages));
         assert_eq!(Vec::from_iter(runs), [(0, 4), (0, 4), (1, 4), (1, 4)]);
         assert_eq!(gathered.records, 4);
     }
@@ -132,6 +141,9 @@ mod tests {
     fn messages_that_are_neighbours_already_are_not_copied() {
         let (buffer, runs) = gather(&[7, 7, 3, 3, 3]);
         assert_eq!(buffer, &b"012345"[..]);
-        assert_eq!(runs, [run(3, 2..5), run(7, 0..2)]);
+        assert_eq!(
+            runs,
+            [run(StreamId::new(3), 2..5), run(StreamId::new(7), 0..2)]
+        );
     }
 }

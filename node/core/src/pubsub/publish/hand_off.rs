@@ -12,9 +12,8 @@ use crate::output::Output;
 use crate::peers::Slot;
 use crate::pubsub::context::Context;
 use crate::pubsub::timers::HAND_OFF_TIMEOUT;
-use crate::wire::PartitionSet;
 use crate::wire::pubsub::Message;
-use crate::wire::values::is_kept;
+use crate::wire::{PartitionId, PartitionSet, StreamId, StreamKind};
 
 /// The link version that has [`Message::AskSwitched`].
 const VERSION: u16 = 15;
@@ -29,7 +28,7 @@ pub(crate) struct HandOff {
     /// members.
     number: u64,
     /// The streams that may have unfinished records at a former owner.
-    finishing: Vec<u16>,
+    finishing: Vec<StreamId>,
 }
 
 #[derive(Debug)]
@@ -61,7 +60,7 @@ impl HandOff {
             self.hold(context, |ring, it| ring.owner(it) != before.owner(it));
         }
         self.finishing = outbox.active();
-        self.finishing.retain(|it| !is_kept(*it));
+        self.finishing.retain(|it| !it.is_values());
         self.number += 1;
     }
 
@@ -72,7 +71,7 @@ impl HandOff {
                 until: context.awake_time() + HAND_OFF_TIMEOUT,
             });
             let moved = Partition::all().filter(|it| has_moved(&context.ring, *it));
-            wait.partitions.extend(moved.map(Partition::get));
+            wait.partitions.extend(moved.map(PartitionId::from));
         }
     }
 
@@ -82,8 +81,11 @@ impl HandOff {
     }
 
     /// Whether new records of a stream must wait.
-    pub(super) fn holds(&self, stream: u16) -> bool {
-        (self.wait.as_ref()).is_some_and(|it| !is_kept(stream) && it.partitions.contains(stream))
+    pub(super) fn holds(&self, stream: StreamId) -> bool {
+        match (&self.wait, stream.kind()) {
+            (Some(wait), StreamKind::Ordered(partition)) => wait.partitions.contains(partition),
+            _ => false,
+        }
     }
 
     /// Ends the wait if all members have switched to the new owners, or the wait has timed out.
@@ -99,7 +101,7 @@ impl HandOff {
 
     /// Notes which streams their former owners have finished.
     pub(super) fn review_streams(&mut self, context: &mut Context, outbox: &Outbox) {
-        let is_finished = |it: &mut u16| !outbox.awaits_former_owner(*it);
+        let is_finished = |it: &mut StreamId| !outbox.awaits_former_owner(*it);
         while self.finishing.pop_if(is_finished).is_some() {
             if self.finishing.is_empty() {
                 self.wake_links(context);

@@ -17,8 +17,8 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Inner, Output};
 use crate::pubsub::context::{Context, EXEMPT_SHARE};
 use crate::stats::Amount;
-use crate::wire::DIRECT;
-use crate::wire::values::is_kept;
+use crate::wire::pubsub::RecordAck;
+use crate::wire::{Stamp, StreamId};
 
 /// The unfinished messages of this node, as their origin or owner.
 ///
@@ -54,7 +54,7 @@ struct Direct {
 }
 
 impl InFlight {
-    pub(crate) fn set_clock_start(&mut self, stamp: u64) {
+    pub(crate) fn set_clock_start(&mut self, stamp: Stamp) {
         self.outbox.set_clock_start(stamp);
     }
 
@@ -65,20 +65,19 @@ impl InFlight {
         let publishers = &mut context.publishers;
         publishers.count_taken(new.client, new.count.into());
         publishers.charge(new.client, new.body.len());
-        let partition = new.partition;
-        let desired = || owners::desired(context, &self.hand_off, partition);
+        let stream = new.stream;
+        let desired = || owners::desired(context, &self.hand_off, stream);
         self.outbox.add(new, self.ring_version, desired)
     }
 
     /// An owner reports that messages from this node are done: `receivers` nodes have them.
-    pub(crate) fn finish(
-        &mut self,
-        context: &mut Context,
-        partition: u16,
-        last: u64,
-        receivers: u32,
-    ) {
-        let (record, is_free) = self.outbox.done(partition, last);
+    pub(crate) fn finish(&mut self, context: &mut Context, ack: RecordAck) {
+        let RecordAck {
+            stream,
+            last,
+            receivers,
+        } = ack;
+        let (record, is_free) = self.outbox.done(stream, last);
         if let Some(record) = record {
             let count = u64::from(record.header.count);
             context.stats.done_messages += count;
@@ -90,7 +89,7 @@ impl InFlight {
             self.release_publisher(context, &record, receivers);
         }
         if is_free {
-            self.revise(context, partition);
+            self.revise(context, stream);
             self.hand_off.review_streams(context, &self.outbox);
         }
     }
@@ -182,14 +181,18 @@ impl InFlight {
                 ..
             } if is_first => {
                 self.acked.discharge(of_topic, flight.bytes);
-                let receipt = (DIRECT, flight.number);
+                let receipt = (StreamId::DIRECT, flight.number);
                 self.acked.handle_published(context, receipt, receivers);
             }
             Source::Client { .. } => {}
             // The log protects the order of values, so their origin can forget them. A resend after
             // the ack could replace a later value.
-            Source::Stream { origin, partition } if is_kept(partition) => {
-                let record = (partition, flight.number, receivers);
+            Source::Stream { origin, stream } if stream.is_values() => {
+                let record = RecordAck {
+                    stream,
+                    last: flight.number,
+                    receivers,
+                };
                 context.outputs.push_back(Output::Inner(match stage {
                     Stage::Done => Inner::MarkDelivered(origin, record),
                     _ => Inner::MarkReached(origin, record),
@@ -198,8 +201,12 @@ impl InFlight {
                     self.report_done(context, origin, record);
                 }
             }
-            Source::Stream { origin, partition } => {
-                let record = (partition, flight.number, receivers);
+            Source::Stream { origin, stream } => {
+                let record = RecordAck {
+                    stream,
+                    last: flight.number,
+                    receivers,
+                };
                 match stage {
                     Stage::Done => self.report_done(context, origin, record),
                     _ => self.report_reached(context, origin, record),
@@ -208,7 +215,7 @@ impl InFlight {
         }
     }
 
-    fn report_reached(&mut self, context: &mut Context, origin: Instance, record: (u16, u64, u32)) {
+    fn report_reached(&mut self, context: &mut Context, origin: Instance, record: RecordAck) {
         if origin == context.me {
             self.handle_reached(context, origin, record);
         } else if let Some(peer) = context.peers.by_instance_mut(origin)
@@ -226,13 +233,17 @@ impl InFlight {
         &mut self,
         context: &mut Context,
         owner: Instance,
-        record: (u16, u64, u32),
+        record: RecordAck,
     ) {
-        let (partition, last, receivers) = record;
+        let RecordAck {
+            stream,
+            last,
+            receivers,
+        } = record;
         let max_bytes = context.limits.node_budget / EXEMPT_SHARE;
-        match self.outbox.reach(partition, last, max_bytes) {
+        match self.outbox.reach(stream, last, max_bytes) {
             Some(record) => self.release_publisher(context, &record, receivers),
-            None if !self.outbox.has(partition, last) => {}
+            None if !self.outbox.has(stream, last) => {}
             None if owner == context.me => self.handle_overfull(),
             None => {
                 if let Some(peer) = context.peers.by_instance_mut(owner) {
@@ -258,7 +269,7 @@ impl InFlight {
         let (header, bytes) = (record.header, record.body.len());
         if let Some(of_topic) = record.acked_on {
             self.acked.discharge(of_topic, bytes);
-            let receipt = (header.partition, header.last());
+            let receipt = (header.stream, header.last());
             self.acked.handle_published(context, receipt, receivers);
         }
         if !record.exempt {
@@ -271,11 +282,10 @@ impl InFlight {
         &mut self,
         context: &mut Context,
         origin: Instance,
-        record: (u16, u64, u32),
+        record: RecordAck,
     ) {
         if origin == context.me {
-            let (partition, last, receivers) = record;
-            self.finish(context, partition, last, receivers);
+            self.finish(context, record);
         } else if let Some(peer) = context.peers.by_instance_mut(origin)
             && peer.is_member()
         {
@@ -315,9 +325,9 @@ impl InFlight {
     }
 
     /// The number of a stream's messages that are not done, and whether it waits to move.
-    pub(crate) fn standing(&self, stream: u16) -> (u64, bool) {
+    pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
         match stream {
-            DIRECT => (self.direct.messages, false),
+            StreamId::DIRECT => (self.direct.messages, false),
             _ => self.outbox.standing(stream),
         }
     }

@@ -42,8 +42,8 @@ use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system;
 use crate::pubsub::timers::TICK;
 use crate::settings::TopicOrder;
-use crate::wire::values::{KEPT, Record, is_kept};
-use crate::wire::{Batch, DIRECT, Header};
+use crate::wire::values::Record;
+use crate::wire::{Batch, Header, MessageSeq, Stamp, StreamId};
 
 /// The origin's state: unfinished messages, topic orders and groups.
 ///
@@ -95,12 +95,12 @@ impl Origin {
                 context.stats.taken_messages += 1;
                 continue;
             }
-            let partition = Self::stream_of(context, topic);
-            if partition != DIRECT {
+            let stream = Self::stream_of(context, topic);
+            if stream != StreamId::DIRECT {
                 self.accumulated_messages += u64::from(accumulator.is_some());
                 match &mut accumulator {
-                    Some(it) => it.add(partition, topic, &chunk[span.range()], context.now),
-                    None => self.ordered.add(partition, span.range()),
+                    Some(it) => it.add(stream, topic, &chunk[span.range()], context.now),
+                    None => self.ordered.add(stream, span.range()),
                 }
                 continue;
             }
@@ -165,9 +165,9 @@ impl Origin {
         topic: &[u8],
     ) {
         let Segment { bytes, .. } = system::trace(id, topic);
-        let partition = Self::stream_of(context, topic);
+        let stream = Self::stream_of(context, topic);
         let range = 0..bytes.len();
-        if partition == DIRECT {
+        if stream == StreamId::DIRECT {
             let taken = Hop::Taken(Some(context.me));
             context.outputs.push_back(Output::Hop(id, taken));
             let source = Source::Client {
@@ -184,7 +184,7 @@ impl Origin {
             );
         } else {
             let new = New {
-                partition,
+                stream,
                 client: NOBODY,
                 count: 1,
                 body: bytes.clone(),
@@ -202,16 +202,15 @@ impl Origin {
         self.end_buffer(context, owner, receiver, &bytes);
     }
 
-    /// The partition of a topic with one order for all publishers, with the mark [`KEPT`] if it has
-    /// last values; otherwise [`DIRECT`].
-    pub(crate) fn stream_of(context: &mut Context, topic: &[u8]) -> u16 {
+    /// The stream that carries a topic's messages, according to the topic's rule.
+    pub(crate) fn stream_of(context: &mut Context, topic: &[u8]) -> StreamId {
         let Some(rule) = context.orders.rule_of(topic) else {
-            return DIRECT;
+            return StreamId::DIRECT;
         };
         match (rule.keep > 0, rule.order) {
-            (true, _) => context.partitions.of_topic(topic) | KEPT,
-            (false, TopicOrder::Topic) => context.partitions.of_topic(topic),
-            (false, TopicOrder::Publisher) => DIRECT,
+            (true, _) => StreamId::values(context.partitions.of_topic(topic)),
+            (false, TopicOrder::Topic) => StreamId::ordered(context.partitions.of_topic(topic)),
+            (false, TopicOrder::Publisher) => StreamId::DIRECT,
         }
     }
 
@@ -234,9 +233,9 @@ impl Origin {
             Source::Stream { .. } => 0,
         };
         let header = Header {
-            partition: DIRECT,
+            stream: StreamId::DIRECT,
             publisher,
-            first: context.stats.taken_messages + 1,
+            first: MessageSeq::FIRST + context.stats.taken_messages,
             count,
             messages: count,
             length: range.len() as u32,
@@ -266,12 +265,12 @@ impl Origin {
         receiver: &mut Receiver,
         target: Instance,
         record: Buffered<'_>,
-        stamp: u64,
+        stamp: Stamp,
     ) {
         let Buffered { header, chunk, .. } = record;
         let (me, in_flight) = (context.me, &mut self.in_flight);
-        let is_value = is_kept(header.partition);
-        let stamp = is_kept(header.partition).then_some(stamp);
+        let is_value = header.stream.is_values();
+        let stamp = is_value.then_some(stamp);
         if target == me && is_value {
             let (origin, body) = (me, chunk.slice(record.range).into());
             let keep = Inner::AppendToLog(
@@ -286,7 +285,7 @@ impl Origin {
         } else if target == me {
             let source = Source::Stream {
                 origin: me,
-                partition: header.partition,
+                stream: header.stream,
             };
             let served = owner.serve(context, receiver, in_flight, source, record);
             invariant("messages were found whole when they were taken", || {
@@ -322,7 +321,7 @@ impl Origin {
     ) {
         while let Some((target, record)) = self.in_flight.next_due() {
             let mut header = record.header;
-            if record.acked_on.is_some() && is_kept(header.partition) {
+            if record.acked_on.is_some() && header.stream.is_values() {
                 header.set_resent(true);
             }
             let whole = Buffered::whole(context.me, header, &record.body);

@@ -15,18 +15,17 @@ use crate::memory::{PartitionMap, Shrink, compact};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::timers::RESEND_VALUES_AFTER;
 use crate::stats::Times;
-use crate::wire::Header;
-use crate::wire::values::is_kept;
+use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 
 /// A record that is not done.
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) header: Header,
-    pub(crate) stamp: u64,
+    pub(crate) stamp: Stamp,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
     /// The partition of the record's topic, if it is an acked message.
-    pub(crate) acked_on: Option<u16>,
+    pub(crate) acked_on: Option<PartitionId>,
     /// The record waits for a stalled node, and does not count towards its publisher's budget.
     pub(crate) exempt: bool,
     /// Whether all living interested nodes have the record, and only dead nodes lack it.
@@ -36,18 +35,18 @@ pub(crate) struct Undone {
 /// All streams of this node, by partition.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    streams: PartitionMap<Stream>,
+    streams: PartitionMap<StreamId, StreamState>,
     /// The memory of the records that are exempt from their publishers' budgets.
     exempt_bytes: usize,
     /// The nodes' shared clock at the monotonic time zero, from which stamps are computed.
-    clock_start: u64,
-    next_stamp: u64,
+    clock_start: Stamp,
+    next_stamp: Stamp,
 }
 
 /// The records of one partition.
 #[derive(Debug)]
-pub(crate) struct Stream {
-    next: u64,
+pub(crate) struct StreamState {
+    next: MessageSeq,
     /// The owner that the assigned records go to.
     target: Instance,
     /// Ring version at which `target` was last looked up.
@@ -67,13 +66,13 @@ pub(crate) struct Stream {
 /// A new record.
 #[derive(Clone, Debug)]
 pub(crate) struct New {
-    pub(crate) partition: u16,
+    pub(crate) stream: StreamId,
     pub(crate) client: ClientId,
     pub(crate) count: u32,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
     /// The partition of the record's topic, if it is an acked message.
-    pub(crate) acked_on: Option<u16>,
+    pub(crate) acked_on: Option<PartitionId>,
 }
 
 /// Where a stream should go.
@@ -88,13 +87,13 @@ pub(crate) struct Desired {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Assigned {
     pub(crate) header: Header,
-    pub(crate) stamp: u64,
+    pub(crate) stamp: Stamp,
     /// `None` if the record waits until the stream has moved.
     pub(crate) to: Option<Instance>,
 }
 
 impl Outbox {
-    pub(crate) fn set_clock_start(&mut self, stamp: u64) {
+    pub(crate) fn set_clock_start(&mut self, stamp: Stamp) {
         self.clock_start = stamp;
     }
 
@@ -107,12 +106,10 @@ impl Outbox {
         desired: impl FnOnce() -> Desired,
     ) -> Assigned {
         let taken_at = new.taken_at;
-        let stamp = self
-            .next_stamp
-            .max(self.clock_start + taken_at.as_nanos() as u64);
-        self.next_stamp = stamp + u64::from(new.count) + 1;
-        let stream = self.streams.get_or_insert_with(new.partition, || Stream {
-            next: 1,
+        let stamp = self.next_stamp.max(self.clock_start.after(taken_at));
+        self.next_stamp = stamp.saturating_add(new.count.into()).next();
+        let state = self.streams.get_or_insert_with(new.stream, || StreamState {
+            next: MessageSeq::FIRST,
             target: Instance(0),
             checked: u64::MAX,
             undone: VecDeque::new(),
@@ -122,29 +119,29 @@ impl Outbox {
             sent_again: taken_at,
         });
         let New {
-            partition,
+            stream,
             client,
             count,
             body,
             taken_at,
             acked_on,
         } = new;
-        if stream.undone.is_empty() && stream.checked != version {
+        if state.undone.is_empty() && state.checked != version {
             let Desired { owner, is_held } = desired();
-            (stream.target, stream.checked) = (owner, version);
-            stream.moving = is_held.then_some(taken_at);
+            (state.target, state.checked) = (owner, version);
+            state.moving = is_held.then_some(taken_at);
         }
         let length = body.len() as u32;
         let header = Header {
-            partition,
+            stream,
             publisher: client.0,
-            first: stream.next,
+            first: state.next,
             count,
             messages: count,
             length,
         };
-        stream.next += u64::from(count);
-        stream.undone.push_back(Undone {
+        state.next += u64::from(count);
+        state.undone.push_back(Undone {
             header,
             stamp,
             body,
@@ -153,38 +150,43 @@ impl Outbox {
             exempt: false,
             is_reached: false,
         });
-        let to = stream.moving.is_none().then_some(stream.target);
-        stream.assigned += usize::from(to.is_some());
+        let to = state.moving.is_none().then_some(state.target);
+        state.assigned += usize::from(to.is_some());
         Assigned { header, stamp, to }
     }
 
     /// The owner has finished the record that ends with this sequence number. Returns the record,
     /// and whether the stream can now move.
-    pub(crate) fn done(&mut self, partition: u16, last: u64) -> (Option<Undone>, bool) {
-        let Some(stream) = self.streams.get_mut(&partition) else {
+    pub(crate) fn done(&mut self, stream: StreamId, last: MessageSeq) -> (Option<Undone>, bool) {
+        let Some(state) = self.streams.get_mut(&stream) else {
             return (None, false);
         };
-        let undone = &stream.undone;
+        let undone = &state.undone;
         let found = undone.binary_search_by_key(&last, |record| record.header.last());
         let Ok(index) = found else {
             return (None, false);
         };
         // The record may no longer count as assigned: an ack that has waited for disks can follow
         // the refusal of a later record.
-        stream.assigned -= usize::from(index < stream.assigned);
-        stream.compacted -= usize::from(index < stream.compacted);
-        let record = stream.undone.remove(index);
-        stream.undone.shrink();
+        state.assigned -= usize::from(index < state.assigned);
+        state.compacted -= usize::from(index < state.compacted);
+        let record = state.undone.remove(index);
+        state.undone.shrink();
         let exempt = record.iter().filter(|record| record.exempt);
         self.exempt_bytes -= exempt.map(Undone::cost).sum::<usize>();
-        (record, stream.moving.is_some() && stream.assigned == 0)
+        (record, state.moving.is_some() && state.assigned == 0)
     }
 
     /// Notes that only dead nodes lack a record, and exempts it from its publisher's budget.
     /// Returns the record as it was before, or `None` if it is unknown or the exempt records would
     /// exceed `max_bytes`.
-    pub(crate) fn reach(&mut self, partition: u16, last: u64, max_bytes: usize) -> Option<Undone> {
-        let undone = &mut self.streams.get_mut(&partition)?.undone;
+    pub(crate) fn reach(
+        &mut self,
+        stream: StreamId,
+        last: MessageSeq,
+        max_bytes: usize,
+    ) -> Option<Undone> {
+        let undone = &mut self.streams.get_mut(&stream)?.undone;
         let index = undone.binary_search_by_key(&last, |it| it.header.last());
         let record = &mut undone[index.ok()?];
         let bytes = self.exempt_bytes + if record.exempt { 0 } else { record.cost() };
@@ -195,22 +197,20 @@ impl Outbox {
     }
 
     /// Whether the record that ends with this sequence number is not done.
-    pub(crate) fn has(&self, partition: u16, last: u64) -> bool {
-        let find = |it: &Stream| it.undone.binary_search_by_key(&last, |it| it.header.last());
-        self.streams
-            .get(&partition)
-            .is_some_and(|it| find(it).is_ok())
+    pub(crate) fn has(&self, stream: StreamId, last: MessageSeq) -> bool {
+        let find = |it: &StreamState| it.undone.binary_search_by_key(&last, |it| it.header.last());
+        self.streams.get(&stream).is_some_and(|it| find(it).is_ok())
     }
 
     /// The owner that a stream goes to.
-    pub(crate) fn target(&self, partition: u16) -> Option<Instance> {
-        self.streams.get(&partition).map(|it| it.target)
+    pub(crate) fn target(&self, stream: StreamId) -> Option<Instance> {
+        self.streams.get(&stream).map(|it| it.target)
     }
 
     /// Whether the owner of a stream waits only for dead nodes.
-    pub(crate) fn is_reached(&self, partition: u16) -> bool {
-        let stream = self.streams.get(&partition);
-        stream.is_some_and(|it| {
+    pub(crate) fn is_reached(&self, stream: StreamId) -> bool {
+        let state = self.streams.get(&stream);
+        state.is_some_and(|it| {
             it.undone
                 .iter()
                 .take(it.assigned)
@@ -220,9 +220,9 @@ impl Outbox {
     }
 
     /// Whether a stream waits to move, and a living node lacks records that its owner has got.
-    pub(crate) fn awaits_former_owner(&self, partition: u16) -> bool {
-        let stream = self.streams.get(&partition);
-        stream.is_some_and(|it| it.moving.is_some()) && !self.is_reached(partition)
+    pub(crate) fn awaits_former_owner(&self, stream: StreamId) -> bool {
+        let state = self.streams.get(&stream);
+        state.is_some_and(|it| it.moving.is_some()) && !self.is_reached(stream)
     }
 
     /// Exempts the records taken by `since` from their publishers' budgets, up to a total of
@@ -235,8 +235,8 @@ impl Outbox {
     ) -> Vec<(ClientId, usize)> {
         let mut exempt = Vec::new();
         let is_meant = &is_meant;
-        let records = self.streams.values_mut().flat_map(|stream| {
-            let (owner, records) = (stream.target, stream.undone.iter_mut());
+        let records = self.streams.values_mut().flat_map(|state| {
+            let (owner, records) = (state.target, state.undone.iter_mut());
             records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
         });
         for record in records.filter(|record| !record.exempt && record.taken_at <= since) {
@@ -254,47 +254,47 @@ impl Outbox {
     /// send to it, in order. `waited` counts how long the stream waited.
     pub(crate) fn revise(
         &mut self,
-        partition: u16,
+        stream: StreamId,
         desired: Desired,
         version: u64,
         gone: impl FnOnce(Instance) -> bool,
         now: Time,
         waited: &mut Times,
     ) -> Option<(Instance, Vec<Undone>)> {
-        let stream = self.streams.get_mut(&partition)?;
-        stream.checked = version;
+        let state = self.streams.get_mut(&stream)?;
+        state.checked = version;
         invariant(
             "a stream holds records back only while it waits to move",
             || {
-                stream.assigned == stream.undone.len()
-                    || stream.moving.is_some() && stream.assigned < stream.undone.len()
+                state.assigned == state.undone.len()
+                    || state.moving.is_some() && state.assigned < state.undone.len()
             },
         );
-        let moves = stream.target != desired.owner && (stream.assigned == 0 || gone(stream.target));
+        let moves = state.target != desired.owner && (state.assigned == 0 || gone(state.target));
         if moves {
-            (stream.target, stream.assigned) = (desired.owner, 0);
+            (state.target, state.assigned) = (desired.owner, 0);
         }
-        if desired.is_held || stream.target != desired.owner {
-            stream.moving.get_or_insert(now);
+        if desired.is_held || state.target != desired.owner {
+            state.moving.get_or_insert(now);
             return None;
         }
-        let since = stream.moving.take();
+        let since = state.moving.take();
         // A stream of values also waits after its owner has refused a record. That wait is not
         // counted as a move.
-        let has_moved = moves || since.is_some() && !is_kept(partition);
-        if has_moved && !stream.undone.is_empty() {
+        let has_moved = moves || since.is_some() && !stream.is_values();
+        if has_moved && !state.undone.is_empty() {
             waited.observe(now.saturating_sub(since.unwrap_or(now)), 1);
         }
-        stream.assign_from(stream.assigned)
+        state.assign_from(state.assigned)
     }
 
     /// The node that got a partition's records has refused them, because it is not the owner. The
     /// records wait until the stream's owner is chosen again.
-    pub(crate) fn refuse(&mut self, partition: u16, now: Time) {
-        let stream = self.streams.get_mut(&partition);
-        if let Some(stream) = stream.filter(|stream| !stream.undone.is_empty()) {
-            stream.assigned = 0;
-            stream.moving.get_or_insert(now);
+    pub(crate) fn refuse(&mut self, stream: StreamId, now: Time) {
+        let state = self.streams.get_mut(&stream);
+        if let Some(state) = state.filter(|state| !state.undone.is_empty()) {
+            state.assigned = 0;
+            state.moving.get_or_insert(now);
         }
     }
 
@@ -310,12 +310,12 @@ impl Outbox {
     pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
         let mut late = Vec::new();
         let streams = self.streams.iter_mut();
-        for (_, stream) in streams.filter(|(partition, _)| is_kept(*partition)) {
-            let since = stream.undone.front().map_or(now, |record| record.taken_at);
-            if now.saturating_sub(since.max(stream.sent_again)) >= RESEND_VALUES_AFTER {
-                stream.sent_again = now;
-                let assigned = stream.undone.iter().take(stream.assigned);
-                late.extend(assigned.map(|record| (stream.target, record.clone())));
+        for (_, state) in streams.filter(|(stream, _)| stream.is_values()) {
+            let since = state.undone.front().map_or(now, |record| record.taken_at);
+            if now.saturating_sub(since.max(state.sent_again)) >= RESEND_VALUES_AFTER {
+                state.sent_again = now;
+                let assigned = state.undone.iter().take(state.assigned);
+                late.extend(assigned.map(|record| (state.target, record.clone())));
             }
         }
         late
@@ -323,27 +323,27 @@ impl Outbox {
 
     /// Copies records that have waited since the last call out of their read buffers.
     pub(crate) fn compact(&mut self) {
-        for stream in self.streams.values_mut() {
-            for record in stream.undone.iter_mut().skip(stream.compacted) {
+        for state in self.streams.values_mut() {
+            for record in state.undone.iter_mut().skip(state.compacted) {
                 record.body = compact(&record.body);
             }
-            stream.compacted = stream.undone.len();
+            state.compacted = state.undone.len();
         }
     }
 
     /// Partitions with records that are not done.
-    pub(crate) fn active(&self) -> Vec<u16> {
+    pub(crate) fn active(&self) -> Vec<StreamId> {
         let active = self
             .streams
             .iter()
-            .filter(|(_, stream)| !stream.undone.is_empty());
-        active.map(|(partition, _)| partition).collect()
+            .filter(|(_, state)| !state.undone.is_empty());
+        active.map(|(stream, _)| stream).collect()
     }
 
     /// Every unfinished record, with its owner.
     pub(crate) fn undone(&self) -> impl Iterator<Item = (Instance, &Undone)> {
         let streams = self.streams.values();
-        streams.flat_map(|stream| stream.undone.iter().map(|record| (stream.target, record)))
+        streams.flat_map(|state| state.undone.iter().map(|record| (state.target, record)))
     }
 
     /// Number of unfinished messages.
@@ -353,22 +353,22 @@ impl Outbox {
     }
 
     /// The number of a partition's unfinished messages, and whether its stream waits to move.
-    pub(crate) fn standing(&self, partition: u16) -> (u64, bool) {
-        let Some(stream) = self.streams.get(&partition) else {
+    pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
+        let Some(state) = self.streams.get(&stream) else {
             return (0, false);
         };
-        let counts = stream
+        let counts = state
             .undone
             .iter()
             .map(|record| u64::from(record.header.count));
-        (counts.sum(), stream.is_waiting())
+        (counts.sum(), state.is_waiting())
     }
 
     /// Number of streams that wait to move.
     pub(crate) fn moving(&self) -> usize {
         self.streams
             .values()
-            .filter(|stream| stream.is_waiting())
+            .filter(|state| state.is_waiting())
             .count()
     }
 }
@@ -379,7 +379,7 @@ impl Undone {
     }
 }
 
-impl Stream {
+impl StreamState {
     fn is_waiting(&self) -> bool {
         self.moving.is_some() && !self.undone.is_empty()
     }

@@ -24,9 +24,8 @@ use crate::pubsub::remote::batches::Addition;
 use crate::pubsub::remote::slow_links::{self, Verdict};
 use crate::pubsub::subscribers::receiver::{Receiver, Routed};
 use crate::pubsub::system::{Mark, marked, subject};
-use crate::wire;
 use crate::wire::values::Record;
-use crate::wire::{BadMessage, Batch, DIRECT, Header};
+use crate::wire::{BadMessage, Batch, Header, Stamp, StreamId};
 
 /// Matches messages, and counts the busiest topics.
 ///
@@ -80,17 +79,17 @@ impl Owner {
         receiver: &mut Receiver,
         in_flight: &mut InFlight,
         batch: &Batch,
-        stamps: &[u64],
+        stamps: &[Stamp],
     ) -> Result<(), BadMessage> {
         context.nodes.trim();
         context.clients.matcher.trim();
         let (origin, mut stamps) = (batch.origin, stamps.iter().copied());
         let served = batch.for_each_record(|header, chunk, range| {
-            let (partition, stamp) = (header.partition, stamps.next().filter(|it| *it > 0));
-            if partition == DIRECT {
+            let (stream, stamp) = (header.stream, stamps.next().filter(|it| *it > Stamp::ZERO));
+            if stream == StreamId::DIRECT {
                 return Err(FrameError::BadFlags);
             }
-            if wire::values::is_kept(partition) {
+            if stream.is_values() {
                 let body = chunk.slice(range).into();
                 let keep = Inner::AppendToLog(
                     Record {
@@ -103,7 +102,7 @@ impl Owner {
                 context.outputs.push_back(Output::Inner(keep));
                 return Ok(());
             }
-            let source = Source::Stream { origin, partition };
+            let source = Source::Stream { origin, stream };
             let record = Buffered {
                 origin,
                 header,

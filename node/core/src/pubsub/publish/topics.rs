@@ -10,6 +10,7 @@ use zmesh_partition::Partition;
 
 use crate::mesh::Time;
 use crate::pubsub::timers::RANK_TOPICS_EVERY;
+use crate::wire::PartitionId;
 
 /// How many messages are counted exactly between two ticks, before sampling begins.
 const EXACT_A_TICK: u32 = 2000;
@@ -58,7 +59,7 @@ pub(crate) struct Topics {
 
 #[derive(Debug, Default)]
 struct Traffic {
-    partition: u16,
+    partition: PartitionId,
     listed: bool,
     listed_messages: u64,
     /// The messages since the last update of the rates.
@@ -112,7 +113,7 @@ impl Topics {
                 return;
             }
             let traffic = Traffic {
-                partition: Partition::of_key(key).get(),
+                partition: Partition::of_key(key).into(),
                 ..Traffic::default()
             };
             self.topics.insert(key.into(), traffic);
@@ -187,7 +188,7 @@ impl Topics {
         let mut listed: Vec<TopicStats> = listed
             .map(|(key, traffic)| TopicStats {
                 key: key.to_vec(),
-                partition: traffic.partition,
+                partition: traffic.partition.get(),
                 messages: traffic.listed_messages,
                 messages_per_second: traffic.messages_per_second,
                 bytes_per_second: traffic.bytes_per_second,

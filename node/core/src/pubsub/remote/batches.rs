@@ -16,7 +16,7 @@ use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::{Flight, Tally};
 use crate::wire::pubsub::{Gap, Message, Part, Policy};
 use crate::wire::values::Page;
-use crate::wire::{Batch, Header, Trailing};
+use crate::wire::{Batch, Header, Stamp, StreamId, Trailing};
 
 /// Memory that a batch takes in addition to its records.
 const BATCH_BYTES: usize = 512;
@@ -48,7 +48,7 @@ struct Waiting {
     /// sent first.
     after: u64,
     batch: Batch,
-    stamps: Trailing<u64>,
+    stamps: Trailing<Stamp>,
     kind: Kind,
     tally: Tally,
     /// The queue policy under which the batch may be dropped, if there is any.
@@ -79,7 +79,7 @@ pub(crate) struct Addition<'a> {
     pub(crate) origin: Instance,
     pub(crate) header: Header,
     /// The record's stamp, if it has values.
-    pub(crate) stamp: Option<u64>,
+    pub(crate) stamp: Option<Stamp>,
     /// The initial tally, in case the record begins a new batch.
     pub(crate) tally: Tally,
     /// The policy, if the messages may be dropped.
@@ -221,7 +221,7 @@ impl Batches {
         };
         last.after = after;
         if let Some(stamp) = stamp {
-            last.stamps.resize(last.batch.headers.len(), 0);
+            last.stamps.resize(last.batch.headers.len(), Stamp::ZERO);
             last.stamps.push(stamp);
         }
         last.batch.add(header, chunk, ranges);
@@ -266,12 +266,12 @@ impl Batches {
         &mut self,
         policy: &Rc<Policy>,
         subscriptions: &Prefixes,
-        partition: u16,
+        stream: StreamId,
         messages: impl Iterator<Item = &'a [u8]>,
     ) {
         let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
         messages.for_each(|it| quota.gap.add(&policy.prefix, subscriptions, it));
-        quota.gap.note_partition(partition);
+        quota.gap.note_stream(stream);
         quota.gap_policy = Some(Rc::clone(policy));
     }
 
@@ -312,9 +312,7 @@ impl Batches {
             let Batch { body, headers, .. } = oldest.batch;
             body.iter()
                 .for_each(|it| gap.add(&policy.prefix, subscriptions, it));
-            headers
-                .iter()
-                .for_each(|it| gap.note_partition(it.partition));
+            headers.iter().for_each(|it| gap.note_stream(it.stream));
             dropped.push((body, oldest.tally));
         }
         for (at, gap) in gaps {

@@ -7,7 +7,7 @@ use crate::memory::Shrink;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::pubsub::interest::prefixes::Prefix;
 use crate::wire::PartitionSet;
-use crate::wire::pubsub::{Change, Restored};
+use crate::wire::pubsub::{Change, RecordAck, Restored};
 
 /// How many changes of subscriptions one message contains at most, so that the peer can process
 /// them without a pause.
@@ -33,9 +33,9 @@ pub(crate) struct Due {
     answer: Option<u64>,
     /// The digest of the peer's members, from its last greeting.
     digest: Option<u64>,
-    reached: Vec<(u16, u64, u32)>,
+    reached: Vec<RecordAck>,
     overfull: bool,
-    done: Vec<(u16, u64, u32)>,
+    done: Vec<RecordAck>,
     /// Whether to send the list of publishers that have to wait.
     pause: bool,
     /// Partitions of this node whose values have changed by a merge.
@@ -63,11 +63,11 @@ impl Due {
         self.answer = Some(version);
     }
 
-    pub(crate) fn queue_done(&mut self, record: (u16, u64, u32)) {
+    pub(crate) fn queue_done(&mut self, record: RecordAck) {
         self.done.push(record);
     }
 
-    pub(crate) fn queue_reached(&mut self, record: (u16, u64, u32)) {
+    pub(crate) fn queue_reached(&mut self, record: RecordAck) {
         self.reached.push(record);
     }
 
@@ -145,12 +145,12 @@ impl Due {
         self.answer.take().map(|version| (version, self.digest))
     }
 
-    pub(super) fn take_reached(&mut self) -> Option<Vec<(u16, u64, u32)>> {
+    pub(super) fn take_reached(&mut self) -> Option<Vec<RecordAck>> {
         let count = self.reached.len().min(MOST_DONE);
         (count > 0).then(|| self.reached.drain(..count).collect())
     }
 
-    pub(super) fn take_done(&mut self) -> Option<Vec<(u16, u64, u32)>> {
+    pub(super) fn take_done(&mut self) -> Option<Vec<RecordAck>> {
         let count = self.done.len().min(MOST_DONE);
         (count > 0).then(|| self.done.drain(..count).collect())
     }

@@ -8,7 +8,7 @@ use super::Prefixes;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::system::subject;
 use crate::wire::pubsub::Gap;
-use crate::wire::values::{KEPT, is_kept};
+use crate::wire::{StreamId, StreamKind};
 
 /// Memory that a count takes in addition to its prefix.
 const COUNT_BYTES: usize = 64;
@@ -36,9 +36,9 @@ impl Gap {
     }
 
     /// Notes the partition of dropped messages.
-    pub(crate) fn note_partition(&mut self, partition: u16) {
-        if is_kept(partition) {
-            self.kept.insert(partition & !KEPT);
+    pub(crate) fn note_stream(&mut self, stream: StreamId) {
+        if let StreamKind::Values(partition) = stream.kind() {
+            self.kept.insert(partition);
         }
     }
 

@@ -13,7 +13,7 @@ use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::pubsub::publish::flight::Tally;
 use crate::pubsub::timers::{MAX_BACKLOG_DELAY, THROUGHPUT_TICKS};
-use crate::wire::DIRECT;
+use crate::wire::StreamId;
 use crate::wire::pubsub::Message;
 use crate::wire::values::Page;
 
@@ -100,7 +100,9 @@ impl Outgoing {
             let last = self.publishers.get(&header.publisher);
             last.is_some_and(|last| *last >= first) || keeps_order()
         };
-        if header.partition == DIRECT && (addition.policy.is_some() || first.is_some_and(follows)) {
+        if header.stream == StreamId::DIRECT
+            && (addition.policy.is_some() || first.is_some_and(follows))
+        {
             self.backlog.add(addition, chunk, ranges, self.main.last());
             self.publishers
                 .insert(header.publisher, self.backlog.last());
@@ -115,9 +117,9 @@ impl Outgoing {
     }
 
     /// The queue in which a partition's droppable messages wait.
-    pub(crate) fn queue_of(&mut self, partition: u16) -> &mut Batches {
-        match partition {
-            DIRECT => &mut self.backlog,
+    pub(crate) fn queue_of(&mut self, stream: StreamId) -> &mut Batches {
+        match stream {
+            StreamId::DIRECT => &mut self.backlog,
             _ => &mut self.main,
         }
     }

@@ -27,7 +27,7 @@ use crate::pubsub::system::subject;
 use crate::pubsub::timers::{PUBLISHER_SHARED_FOR, SLOW_LINK_CERTAIN_AFTER, TICK};
 use crate::settings::QueuePolicy;
 use crate::wire::pubsub::{Pace, Policy};
-use crate::wire::{DIRECT, Header};
+use crate::wire::{Header, StreamId};
 
 /// The backlogs of all slow links may take `queue-budget` divided by this number, in addition to
 /// that budget.
@@ -269,7 +269,7 @@ pub(crate) fn judge(
     let limit = limit.min(usize::try_from(policy.bytes).unwrap_or(usize::MAX));
     let instance = peer.instance();
     let prefixes = peer.traffic.interest.prefixes();
-    let queue = peer.traffic.outgoing.queue_of(header.partition);
+    let queue = peer.traffic.outgoing.queue_of(header.stream);
     if queue.bytes_of(&policy) < limit.max(1) {
         return Verdict::Queue(policy);
     }
@@ -279,7 +279,7 @@ pub(crate) fn judge(
     context.outputs.push_back(Output::SlowLink(instance));
     if policy.when_full != QueuePolicy::DropOldest {
         let messages = ranges.iter().map(|it| &chunk[it.clone()]);
-        queue.refuse(&policy, prefixes, header.partition, messages.clone());
+        queue.refuse(&policy, prefixes, header.stream, messages.clone());
         let (count, bytes) = (header.messages.into(), header.length as usize);
         context.stats.drop(DropReason::SlowLink, count, bytes);
         messages.for_each(|it| context.note_drop(it, DropReason::SlowLink));
@@ -296,13 +296,13 @@ pub(crate) fn judge(
 /// The most bytes that one quota of a backlog may have, whatever its policy says.
 fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     let limits = &context.limits;
-    let mut all = match header.partition {
-        DIRECT => limits.queue_budget / BACKLOGS,
+    let mut all = match header.stream {
+        StreamId::DIRECT => limits.queue_budget / BACKLOGS,
         // The origin keeps these records, and must have room for those of all owners.
         _ => limits.node_budget / EXEMPT_SHARE / (2 + context.peers.members().count()),
     };
     if let Some(peer) = context.peers.get(slot)
-        && (header.partition != DIRECT || peer.traffic.interest.has_named_clients())
+        && (header.stream != StreamId::DIRECT || peer.traffic.interest.has_named_clients())
     {
         // Acked messages wait behind this quota, and must not time out.
         all = all.min(peer.traffic.outgoing.recent().max(limits.connection_budget));

@@ -6,7 +6,7 @@ use crate::names::groups;
 use crate::pubsub::DropReason;
 use crate::pubsub::publish::origin::Origin;
 use crate::settings::{QueuePolicy, TopicOrder};
-use crate::wire::DIRECT;
+use crate::wire::StreamId;
 
 /// How many prefixes and clients are listed at most.
 const LISTED: usize = 20;
@@ -58,7 +58,7 @@ impl Router {
         let mut prefixes: Vec<Vec<u8>> = all.filter(wanted).map(<[u8]>::to_vec).collect();
         prefixes.sort_unstable();
         prefixes.truncate(LISTED);
-        let is_ordered = stream != DIRECT;
+        let is_ordered = stream != StreamId::DIRECT;
         let (undone_messages, moving) = self.origin.in_flight.standing(stream);
         Explained {
             prefixes,

@@ -9,9 +9,9 @@ use crate::output::Output;
 use crate::pubsub::catch_up::snapshots;
 use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::flight::Source;
-use crate::wire::Header;
-use crate::wire::pubsub::Restored;
+use crate::wire::pubsub::{RecordAck, Restored};
 use crate::wire::values::Page;
+use crate::wire::{Header, PartitionId, Stamp, StreamId};
 
 /// The least memory for remembering the subscribers' values. Subscribers get the values of all
 /// nodes, however few their own node stores.
@@ -19,7 +19,7 @@ const MIN_LATEST_BYTES: usize = 1 << 20;
 
 impl Router {
     /// Sets the time of an input, and the stamp of a value at the monotonic time zero.
-    pub(crate) fn set_clock(&mut self, stamp: u64, now: Time) {
+    pub(crate) fn set_clock(&mut self, stamp: Stamp, now: Time) {
         self.context.at(now).clock_start = stamp;
         self.origin.in_flight.set_clock_start(stamp);
     }
@@ -31,7 +31,7 @@ impl Router {
 
     /// The values of a partition of this node have changed by a merge. All nodes with subscribers
     /// will read them again.
-    pub fn handle_merged(&mut self, partition: u16) {
+    pub fn handle_merged(&mut self, partition: PartitionId) {
         self.context.refresh.note_merged(partition);
     }
 
@@ -57,15 +57,15 @@ impl Router {
         origin: Instance,
         header: Header,
         body: &Bytes,
-        stamp: u64,
+        stamp: Stamp,
         now: Time,
     ) {
         let (owner, receiver) = (&mut self.owner, &mut self.receiver);
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         context.nodes.trim();
         context.clients.matcher.trim();
-        let partition = header.partition;
-        let source = Source::Stream { origin, partition };
+        let stream = header.stream;
+        let source = Source::Stream { origin, stream };
         let record = Buffered {
             stamp: Some(stamp),
             ..Buffered::whole(origin, header, body)
@@ -79,7 +79,7 @@ impl Router {
 
     /// Notifies an origin that its record is done: the partition, its last number there, and how
     /// many nodes have it.
-    pub fn report_done(&mut self, origin: Instance, record: (u16, u64, u32), now: Time) {
+    pub fn report_done(&mut self, origin: Instance, record: RecordAck, now: Time) {
         let context = self.context.at(now);
         self.origin.in_flight.report_done(context, origin, record);
         self.propagate();
@@ -87,9 +87,9 @@ impl Router {
 
     /// A node has refused messages, because another node owns their partition. The messages are
     /// sent again.
-    pub fn handle_elsewhere(&mut self, partition: u16, now: Time) {
+    pub fn handle_elsewhere(&mut self, stream: StreamId, now: Time) {
         let context = self.context.at(now);
-        self.origin.in_flight.handle_elsewhere(context, partition);
+        self.origin.in_flight.handle_elsewhere(context, stream);
         self.propagate();
     }
 

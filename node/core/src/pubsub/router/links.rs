@@ -12,7 +12,7 @@ use crate::pubsub::remote::members::Members;
 use crate::pubsub::remote::outgoing::OnAck;
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::wire::pubsub::Message;
-use crate::wire::{BadMessage, Batch, Carried};
+use crate::wire::{BadMessage, Batch, Carried, Stamp};
 
 impl Router {
     /// The link that this node dialed is up.
@@ -226,8 +226,8 @@ impl Router {
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
             Message::Restored(it) => context.refresh.handle_restored(&it),
             Message::Done { records } => {
-                for (partition, last, receivers) in records {
-                    in_flight.finish(context, partition, last, receivers);
+                for record in records {
+                    in_flight.finish(context, record);
                 }
             }
             Message::Reached { records } => {
@@ -273,7 +273,7 @@ impl Router {
         &mut self,
         sessions: &mut Sessions,
         batch: Batch,
-        stamps: Vec<u64>,
+        stamps: Vec<Stamp>,
         now: Time,
     ) -> Result<(), BadMessage> {
         if self.context.has_stood_still() {

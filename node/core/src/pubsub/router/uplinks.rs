@@ -8,6 +8,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{CASUAL_TOPIC, Prefixes, groups, is_reserved};
 use crate::output::{Output, Receipt};
 use crate::pubsub::{DropReason, Guarded, Storing, system};
+use crate::wire::Stamp;
 
 impl Router {
     /// A number that changes with the subscriptions of any member.
@@ -61,9 +62,9 @@ impl Router {
     }
 
     /// The stamp of a topic's value, if this node's subscribers have that message.
-    pub(crate) fn stamp_of(&self, name: &[u8], message: &[u8]) -> Option<u64> {
+    pub(crate) fn stamp_of(&self, name: &[u8], message: &[u8]) -> Option<Stamp> {
         let latest = &self.context.refresh.latest;
-        Some(latest.stamp_of(name).time).filter(|it| *it > 0 && latest.is_known(message))
+        Some(latest.stamp_of(name).time).filter(|it| *it > Stamp::ZERO && latest.is_known(message))
     }
 
     /// Whether a client subscribes to exactly this prefix.

@@ -10,9 +10,7 @@ use foldhash::fast::FixedState;
 use crate::copies::{KEY_LIFETIME, KeyOrder, MOST_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
-
-/// The deduplication keys of restricted clients end with these bits.
-pub(crate) const RESTRICTED_KEY: u128 = 0xffff;
+use crate::wire::keys;
 
 /// The deduplication keys of messages that were delivered lately.
 #[derive(Debug, Default)]
@@ -34,7 +32,7 @@ impl Delivered {
         }
         let new = self.keys.insert(key);
         if new {
-            let is_restricted = key & RESTRICTED_KEY == RESTRICTED_KEY;
+            let is_restricted = keys::is_restricted(key);
             self.order[usize::from(is_restricted)].push(now + KEY_LIFETIME, key);
         }
         new
@@ -69,7 +67,7 @@ mod tests {
         let mut delivered = Delivered::default();
         assert!(delivered.is_new(1, Time::ZERO));
         for number in 0..=MOST_KEYS as u128 {
-            assert!(delivered.is_new(number << 16 | RESTRICTED_KEY, Time::ZERO));
+            assert!(delivered.is_new(keys::restricted(number << 16), Time::ZERO));
         }
         assert!(!delivered.is_new(1, Time::ZERO));
     }

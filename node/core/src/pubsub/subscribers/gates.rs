@@ -11,8 +11,8 @@ use super::queue::Segment;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::timers::GATE_SKIPS_FOR;
-use crate::wire::edges::Passed;
-use crate::wire::{DIRECT, Header};
+use crate::wire::edges::{Passed, Source};
+use crate::wire::{Header, MessageSeq, StreamId};
 
 /// The most bytes that may be held back for one moving client. `MAX_ALL_HELD` limits the sum.
 const MAX_HELD: usize = 16 << 20;
@@ -25,10 +25,6 @@ const SEGMENT_BYTES: usize = 128;
 /// cannot move.
 pub(crate) const MAX_SOURCES: usize = 1 << 16;
 
-/// The origin, partition and publisher of records that reach each node in the order of their
-/// numbers. The publisher is 0 for topics with one order.
-type Source = (u64, u16, u32);
-
 /// The filters in front of the queues of clients that move between nodes.
 ///
 /// Invariant: `held` is the sum of the bytes that all gates hold. Last values pass every gate.
@@ -37,7 +33,7 @@ pub(crate) struct Gates {
     all: BTreeMap<u32, Gate>,
     held: usize,
     /// At a node that leaves: the last record of each source.
-    passed: Option<BTreeMap<Source, u64>>,
+    passed: Option<BTreeMap<Source, MessageSeq>>,
     /// The record that is being delivered.
     current: Passed,
 }
@@ -45,7 +41,7 @@ pub(crate) struct Gates {
 #[derive(Debug)]
 enum Gate {
     Holding(Vec<(Passed, Segment)>, usize),
-    Open(BTreeMap<Source, u64>, Time),
+    Open(BTreeMap<Source, MessageSeq>, Time),
     Shut,
 }
 
@@ -63,11 +59,16 @@ impl Gates {
     /// The next messages belong to this record.
     pub(super) fn note_record(&mut self, origin: Instance, header: Header) {
         // On a slow link, the messages of one publisher can overtake those of another.
-        let publisher = match header.partition {
-            DIRECT => header.connection(),
+        let publisher = match header.stream {
+            StreamId::DIRECT => header.connection(),
             _ => 0,
         };
-        self.current = ((origin.0, header.partition, publisher), header.last());
+        let source = Source {
+            origin: origin.0,
+            stream: header.stream,
+            publisher,
+        };
+        self.current = (source, header.last());
         if let Some(passed) = self.passed.as_mut().filter(|it| it.len() <= MAX_SOURCES) {
             let last = passed.entry(self.current.0).or_default();
             *last = header.last().max(*last);
@@ -140,6 +141,6 @@ impl Gates {
     }
 }
 
-fn is_new(passed: &BTreeMap<Source, u64>, (source, number): Passed) -> bool {
+fn is_new(passed: &BTreeMap<Source, MessageSeq>, (source, number): Passed) -> bool {
     passed.get(&source) < Some(&number)
 }

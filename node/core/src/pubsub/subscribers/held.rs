@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::queue::Segment;
 use crate::memory::compact;
 use crate::pubsub::catch_up::latest::{Before, Replaced};
+use crate::wire::PartitionId;
 
 /// Memory that a segment takes in addition to its bytes, and memory for each queue that it is in.
 const SEGMENT_BYTES: usize = 128;
@@ -35,13 +36,13 @@ impl Memory {
 /// The partition of a segment of last values, and the values that the segment replaces.
 #[derive(Debug)]
 pub(crate) struct Kept {
-    pub(crate) partition: u16,
+    pub(crate) partition: PartitionId,
     pub(crate) replaced: Replaced,
 }
 
 impl Kept {
     /// For messages from a page, which do not say what they replace.
-    pub(crate) fn unknown(partition: u16) -> Self {
+    pub(crate) fn unknown(partition: PartitionId) -> Self {
         let replaced = Replaced::default();
         Self {
             partition,
@@ -91,7 +92,7 @@ impl Held {
     }
 
     /// The partition, if the topics have last values.
-    pub(crate) fn kept(&self) -> Option<u16> {
+    pub(crate) fn kept(&self) -> Option<PartitionId> {
         self.0.kept.get().map(|it| it.partition)
     }
 

@@ -9,21 +9,21 @@ use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
 use crate::peers::GONE_PEER_REMEMBERED_FOR;
 use crate::pubsub::timers::SESSION_START_REMEMBERED_FOR;
-use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, Page, RETIRED};
+use crate::wire::values::{Page, RETIRED};
+use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 
 /// The last sequence numbers of other processes.
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     processes: HashMap<Instance, Process, FixedState>,
     /// Where a session has begun in the log of a partition, if this node lacks earlier records.
-    starts: BTreeMap<u16, Start>,
+    starts: BTreeMap<StreamId, Start>,
 }
 
 #[derive(Debug)]
 struct Start {
     /// Each origin's last sequence number before the session began.
-    numbers: BTreeMap<Instance, u64>,
+    numbers: BTreeMap<Instance, MessageSeq>,
     at: Time,
 }
 
@@ -31,30 +31,33 @@ struct Start {
 struct Process {
     /// The last sequence number of each partition whose topics have one order, if the process is
     /// their origin.
-    partitions: PartitionMap<u64>,
+    streams: PartitionMap<StreamId, MessageSeq>,
     gone_since: Option<Time>,
 }
 
 /// The last message of each origin that the owner of a partition has published.
 #[derive(Debug)]
 pub(crate) struct Heard {
-    numbers: BTreeMap<(u16, Instance), u64>,
+    numbers: BTreeMap<(PartitionId, Instance), MessageSeq>,
     /// Origins whose numbers the owner no longer names. This node may remember them for longer.
     retired: BTreeSet<Instance>,
 }
 
 impl Heard {
     pub(crate) fn of(page: &Page) -> Self {
-        let retired = page.heard.iter().filter(|it| it.2 == RETIRED);
+        let retired = page.heard.iter().filter(|it| it.number == RETIRED);
         Self {
-            numbers: page.numbers().map(|it| ((it.0, it.1), it.2)).collect(),
-            retired: retired.map(|it| it.1).collect(),
+            numbers: page
+                .numbers()
+                .map(|it| ((it.partition, it.origin), it.number))
+                .collect(),
+            retired: retired.map(|it| it.origin).collect(),
         }
     }
 
     /// The last sequence number of an origin that the owner has published. For a retired origin, it
     /// is above all real numbers.
-    pub(crate) fn last_of(&self, origin: Instance, partition: u16) -> Option<u64> {
+    pub(crate) fn last_of(&self, origin: Instance, partition: PartitionId) -> Option<MessageSeq> {
         let number = self.numbers.get(&(partition, origin)).copied();
         number.or_else(|| self.retired.contains(&origin).then_some(RETIRED))
     }
@@ -62,10 +65,15 @@ impl Heard {
 
 impl Received {
     /// Whether this node has received a last value that the owner of its partition lacks.
-    pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: u16) -> bool {
+    pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: PartitionId) -> bool {
         self.processes.iter().any(|(origin, process)| {
-            let last = process.partitions.get(&(partition | KEPT));
-            last.is_some_and(|last| heard.last_of(*origin, partition).unwrap_or(0) < *last)
+            let last = process.streams.get(&StreamId::values(partition));
+            last.is_some_and(|last| {
+                heard
+                    .last_of(*origin, partition)
+                    .unwrap_or(MessageSeq::ZERO)
+                    < *last
+            })
         })
     }
 
@@ -73,27 +81,34 @@ impl Received {
     /// is probably a former owner, unless the page is complete.
     pub(crate) fn stale_in(&self, page: &Page) -> PartitionSet {
         let heard = page.heard.iter().filter(|_| !page.is_complete.0);
-        let stale = heard.filter(|it| self.last_of(it.1, it.0 | KEPT) > it.2);
-        stale.map(|it| it.0).collect()
+        let stale =
+            heard.filter(|it| self.last_of(it.origin, StreamId::values(it.partition)) > it.number);
+        stale.map(|it| it.partition).collect()
     }
 
     /// This node has the values of a partition. The messages that they include count as received,
     /// because a new owner may send the last ones again.
-    pub(crate) fn include(&mut self, heard: &Heard, partition: u16) {
+    pub(crate) fn include(&mut self, heard: &Heard, partition: PartitionId) {
         let origins = (partition, Instance(0))..=(partition, Instance(u64::MAX));
         for ((_, origin), last) in heard.numbers.range(origins) {
-            self.is_new_of(*origin, partition | KEPT, *last);
+            self.is_new_of(*origin, StreamId::values(partition), *last);
         }
     }
 
     /// Notes which records an owner had published before its session to this node began. They may
     /// still arrive from another owner, and are accepted until a later record has arrived.
     pub(crate) fn note_start(&mut self, page: &Page, at: Time) {
-        for heard in page.heard.chunk_by(|one, other| one.0 == other.0) {
-            let partition = heard[0].0 | KEPT;
-            if heard.iter().any(|it| self.last_of(it.1, partition) < it.2) {
-                let numbers = heard.iter().map(|it| (it.1, it.2)).collect();
-                self.starts.insert(partition, Start { numbers, at });
+        for heard in page
+            .heard
+            .chunk_by(|one, other| one.partition == other.partition)
+        {
+            let stream = StreamId::values(heard[0].partition);
+            if heard
+                .iter()
+                .any(|it| self.last_of(it.origin, stream) < it.number)
+            {
+                let numbers = heard.iter().map(|it| (it.origin, it.number)).collect();
+                self.starts.insert(stream, Start { numbers, at });
             }
         }
     }
@@ -105,27 +120,32 @@ impl Received {
 
     /// Whether the messages of an origin that end with this sequence number are new. If their owner
     /// has changed, they can arrive twice.
-    pub(crate) fn is_new_of(&mut self, origin: Instance, partition: u16, last: u64) -> bool {
+    pub(crate) fn is_new_of(
+        &mut self,
+        origin: Instance,
+        stream: StreamId,
+        last: MessageSeq,
+    ) -> bool {
         let process = self.processes.entry(origin).or_default();
-        let known = process.partitions.get_or_default(partition);
+        let known = process.streams.get_or_default(stream);
         let new = last > *known;
         *known = last.max(*known);
         if new
             && !self.starts.is_empty()
-            && let Entry::Occupied(start) = self.starts.entry(partition)
+            && let Entry::Occupied(start) = self.starts.entry(stream)
             && start.get().numbers.get(&origin) < Some(&last)
         {
             for (origin, overtaken) in start.remove().numbers {
-                self.is_new_of(origin, partition, overtaken);
+                self.is_new_of(origin, stream, overtaken);
             }
         }
         new
     }
 
     /// The last received sequence number of an origin in a partition.
-    pub(crate) fn last_of(&self, origin: Instance, partition: u16) -> u64 {
+    pub(crate) fn last_of(&self, origin: Instance, stream: StreamId) -> MessageSeq {
         let process = self.processes.get(&origin);
-        let last = process.and_then(|it| it.partitions.get(&partition));
+        let last = process.and_then(|it| it.streams.get(&stream));
         last.copied().unwrap_or_default()
     }
 
@@ -162,11 +182,11 @@ mod tests {
     #[test]
     fn a_process_is_remembered_for_ten_minutes_after_it_has_gone() {
         let mut received = Received::default();
-        assert!(received.is_new_of(PEER, 3, 5));
+        assert!(received.is_new_of(PEER, StreamId::new(3), MessageSeq::new(5)));
         received.expire(|_| false, Time::ZERO);
         received.expire(|_| false, GONE_PEER_REMEMBERED_FOR - Time::from_secs(1));
-        assert!(!received.is_new_of(PEER, 3, 5));
+        assert!(!received.is_new_of(PEER, StreamId::new(3), MessageSeq::new(5)));
         received.expire(|_| false, GONE_PEER_REMEMBERED_FOR);
-        assert!(received.is_new_of(PEER, 3, 5));
+        assert!(received.is_new_of(PEER, StreamId::new(3), MessageSeq::new(5)));
     }
 }

@@ -23,15 +23,15 @@ use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::catch_up::catching_up::that_have_read;
 use crate::pubsub::catch_up::digest::for_each_topic;
 use crate::pubsub::catch_up::refresh;
-use crate::pubsub::catch_up::stamps::Stamp;
+use crate::pubsub::catch_up::stamps::OriginStamp;
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::publish::owner::{for_each_message, message_at};
 use crate::pubsub::publish::trace::trace_delivered;
 use crate::pubsub::system::{self, Mark, marked};
 use crate::wire::pubsub::Gap;
-use crate::wire::values::{KEPT, Page, is_kept, is_refresh};
-use crate::wire::{BadMessage, Batch, DIRECT, Header};
+use crate::wire::values::{FetchKind, Page};
+use crate::wire::{BadMessage, Batch, Header, PartitionId, Stamp, StreamId};
 
 /// A lane in the queue of one subscriber.
 pub(crate) type ClientLane = (ClientId, LaneId);
@@ -72,14 +72,14 @@ pub(crate) struct Routed<'a> {
     pub(crate) chunk: &'a Bytes,
     pub(crate) ranges: &'a [Range<usize>],
     /// The record's stamp in the owner's log, if it has values.
-    pub(crate) stamp: Option<u64>,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 /// The partition and the stamp of messages on topics with `keep`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Place {
-    partition: u16,
-    stamp: Stamp,
+    partition: PartitionId,
+    stamp: OriginStamp,
 }
 
 /// Neighbouring messages for the same clients that are not in their queues yet.
@@ -112,7 +112,7 @@ impl Receiver {
         &mut self,
         context: &mut Context,
         batch: &Batch,
-        stamps: &[u64],
+        stamps: &[Stamp],
     ) -> Result<(), BadMessage> {
         context.clients.matcher.trim();
         let mut stamps = stamps.iter().copied();
@@ -152,7 +152,7 @@ impl Receiver {
             }
         }
         let partitions = gap.kept.iter().copied();
-        let partitions = partitions.filter(|it| *it < zmesh_partition::PARTITIONS);
+        let partitions = partitions.filter(|it| it.is_valid());
         context.refresh.doubt(partitions);
     }
 
@@ -163,9 +163,9 @@ impl Receiver {
         from: Instance,
         page: &Page,
     ) -> Result<(), BadMessage> {
-        match is_refresh(page.id) {
-            true => refresh::handle_page(context, &mut self.received, from, page),
-            false => catching_up::handle_page(context, &mut self.received, from, page),
+        match page.id.kind() {
+            FetchKind::Refresh => refresh::handle_page(context, &mut self.received, from, page),
+            _ => catching_up::handle_page(context, &mut self.received, from, page),
         }
     }
 
@@ -176,8 +176,8 @@ impl Receiver {
         record: Routed<'_>,
     ) -> Result<(), FrameError> {
         let (origin, header, chunk) = (record.origin, record.header, record.chunk);
-        let (partition, last, place) = (header.partition, header.last(), record.place());
-        if partition != DIRECT && !self.received.is_new_of(origin, partition, last) {
+        let (stream, last, place) = (header.stream, header.last(), record.place());
+        if stream != StreamId::DIRECT && !self.received.is_new_of(origin, stream, last) {
             context.stats.duplicate_records += 1;
             return Ok(());
         }
@@ -202,7 +202,7 @@ impl Receiver {
         }
         context
             .clients
-            .set_record(Some(((origin, partition), header.last())));
+            .set_record(Some(((origin, stream), header.last())));
         if place.is_none() {
             context.gates.note_record(origin, header);
         }
@@ -370,11 +370,11 @@ impl Receiver {
 impl Routed<'_> {
     fn place(&self) -> Option<Place> {
         let is_of_uplink = ClientId(self.header.connection()).is_internal();
-        let time = self.stamp.unwrap_or(0);
+        let time = self.stamp.unwrap_or(Stamp::ZERO);
         let origin = (!is_of_uplink).then_some(self.origin);
-        is_kept(self.header.partition).then_some(Place {
-            partition: self.header.partition & !KEPT,
-            stamp: Stamp { time, origin },
+        self.header.stream.is_values().then_some(Place {
+            partition: self.header.stream.partition(),
+            stamp: OriginStamp { time, origin },
         })
     }
 }

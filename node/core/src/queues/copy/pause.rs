@@ -4,17 +4,17 @@
 //! owner before the tasks do. Its origin is one that no task has.
 
 use crate::mesh::Time;
-use crate::wire::queues::FinishedIds;
+use crate::wire::queues::{FinishedIds, PauseCommand};
 
 /// The [`FinishedIds::origin`] of the commands to pause or resume a queue. No task has this origin.
 pub(super) const ORIGIN: u64 = 0;
 
 /// The last command to pause or resume a queue. Of two commands, the greater one wins.
 ///
-/// **Invariant:** the number of a pause is odd. A pause never expires.
+/// **Invariant:** a pause never expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Switch {
-    number: u64,
+    command: PauseCommand,
     expires_at: Time,
 }
 
@@ -23,22 +23,32 @@ impl Switch {
     /// that do not know of each other.
     pub(super) fn next(last: Option<Self>, pauses: bool, wall: Time) -> Self {
         let step = last
-            .map_or(0, |it| it.number / 2 + 1)
+            .map_or(0, |it| it.command.step + 1)
             .max(wall.as_millis() as u64);
-        Self::new((step.min(u64::MAX / 2) * 2) | u64::from(pauses), Time::MAX)
+        Self {
+            command: PauseCommand {
+                step: step.min(PauseCommand::MAX_STEP),
+                pauses,
+            },
+            expires_at: Time::MAX,
+        }
     }
 
     pub(super) fn new(number: u64, expires_at: Time) -> Self {
-        let expires_at = if number % 2 == 1 {
+        let command = PauseCommand::from(number);
+        let expires_at = if command.pauses {
             Time::MAX
         } else {
             expires_at
         };
-        Self { number, expires_at }
+        Self {
+            command,
+            expires_at,
+        }
     }
 
     pub(super) fn is_paused(self) -> bool {
-        self.number % 2 == 1
+        self.command.pauses
     }
 
     pub(super) fn expires_at(self) -> Time {
@@ -49,7 +59,7 @@ impl Switch {
         FinishedIds {
             origin: ORIGIN,
             age_ms: age.as_millis() as u64,
-            ranges: vec![(self.number, self.number)],
+            ranges: vec![(self.command.into(), self.command.into())],
         }
     }
 }

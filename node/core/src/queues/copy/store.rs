@@ -14,7 +14,7 @@ use crate::copies::Amount;
 use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{Awake, Time, WorkerId};
-use crate::wire::queues::{AGAIN, Entry, FailureKind, IdRange, Note, TaskId};
+use crate::wire::queues::{Attempts, Entry, FailureKind, IdRange, Note, TaskId};
 
 /// How many of the workers that have failed a task are remembered.
 const MAX_TRIED: usize = 8;
@@ -315,7 +315,7 @@ impl Store {
     /// Marks a task as redelivered.
     pub(in crate::queues) fn mark(&mut self, id: TaskId) {
         if let Some(task) = self.tasks.get_mut(id) {
-            task.attempt |= AGAIN;
+            task.attempt = task.attempt.flagged();
         }
     }
 
@@ -387,7 +387,7 @@ impl Store {
         }
     }
 
-    pub(in crate::queues) fn set_attempt(&mut self, id: TaskId, attempt: u8) {
+    pub(in crate::queues) fn set_attempt(&mut self, id: TaskId, attempt: Attempts) {
         if let Some(task) = self.tasks.get_mut(id) {
             task.attempt = attempt;
         }

@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
     use crate::queues::copy::Entered;
-    use crate::wire::queues::{Carried, Entry, Standing};
+    use crate::wire::queues::{Attempts, Carried, Entry, Standing};
 
     fn id(order: Order) -> TaskId {
         let (origin, number) = (order.key() % 3, order.key() + 1);
@@ -181,7 +181,7 @@ mod tests {
     fn task(order: Order) -> Task {
         let task = Carried {
             id: id(order),
-            attempt: 0,
+            attempt: Attempts::NONE,
             standing: Standing::Ready,
             body: bytes::Bytes::new().into(),
         };

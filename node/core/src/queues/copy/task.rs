@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::order::{Order, Part, Position};
 use crate::mesh::{Awake, Time, WorkerId};
-use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
+use crate::wire::queues::{Attempts, Carried, Entry, FailureKind, Standing, TaskId};
 
 /// Memory that a task takes in addition to its bytes.
 pub(in crate::queues) const OVERHEAD_BYTES: usize = 128;
@@ -72,7 +72,7 @@ pub(in crate::queues) struct Task {
     /// [`Entry::previous`]. Capping this count is safe, because it only leaves a gap in the
     /// finished ids.
     earlier: u32,
-    pub(in crate::queues) attempt: u8,
+    pub(in crate::queues) attempt: Attempts,
     is_ready: bool,
     /// The task's state, with [`Task::given_at`] or [`Task::due_since`]. Most ready and uncommitted
     /// tasks have `None`, which saves memory.
@@ -191,7 +191,7 @@ impl Task {
 
     /// Whether a worker has the task, or may have had it.
     pub(in crate::queues) fn may_be_delivered(&self) -> bool {
-        self.attempt > 0 || matches!(self.state(), State::Given(..) | State::Reserved(..))
+        self.attempt.is_any() || matches!(self.state(), State::Given(..) | State::Reserved(..))
     }
 
     pub(super) fn entry(&self, id: TaskId) -> Entry {

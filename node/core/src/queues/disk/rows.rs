@@ -6,7 +6,7 @@ use crate::disk::{Clocks, FinishedRow, MessageIdRow, NotesRow, QueueRows, TaskRo
 use crate::mesh::Time;
 use crate::queues::copy::{State, Store, millis_until};
 use crate::wire::queues::{
-    AGAIN, Carried, Entry, FinishedIds, MessageId, Note, Piece, Standing, TaskId, batches,
+    Carried, Entry, FinishedIds, MessageId, Note, Piece, Standing, TaskId, batches,
 };
 
 /// The row of a task, if the store has it.
@@ -79,7 +79,7 @@ pub(in crate::queues) fn task_pieces(
             piece.ages.extend(age.map(|ms| (id, ms)));
             let task = Carried {
                 id,
-                attempt: row.attempt | AGAIN,
+                attempt: row.attempt.flagged(),
                 standing: if is_dead {
                     Standing::Dead
                 } else {

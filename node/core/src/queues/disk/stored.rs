@@ -7,7 +7,7 @@ use foldhash::fast::FixedState;
 use crate::mesh::Time;
 use crate::queues::copy::{Notes, QueueCopy, State, Store, TaskNotes};
 use crate::queues::timers::DELAY_TOLERANCE;
-use crate::wire::queues::{Piece, Standing, TaskId, failures};
+use crate::wire::queues::{Piece, Standing, TaskId};
 
 /// The tasks and message ids of a piece that are on the disk, or listed for its next batch.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Stored {
             .for_each(|(id, note)| notes.add(*id, note, now));
         let tasks = piece.tasks.iter().map(|it| &it.task).filter(|task| {
             let theirs = RowState {
-                failures: failures(task.attempt),
+                failures: task.attempt.failures(),
                 is_dead: task.standing == Standing::Dead,
                 notes: notes.of(task.id),
             };
@@ -80,7 +80,7 @@ struct RowState {
 impl RowState {
     fn of(store: &Store, id: TaskId) -> Option<Self> {
         store.get(id).map(|task| Self {
-            failures: failures(task.attempt),
+            failures: task.attempt.failures(),
             is_dead: task.state() == State::Dead,
             notes: store.notes().of(id),
         })

@@ -322,7 +322,7 @@ mod tests {
     use crate::output::Grouped;
     use crate::queues::{Limits, Queues};
 
-    fn grouped(receipt: Option<(u16, u64)>) -> Grouped {
+    fn grouped(receipt: Option<crate::output::Receipt>) -> Grouped {
         Grouped {
             queue: Bytes::from_static(b"$group.g A"),
             body: Bytes::from_static(b"\0\x01A"),

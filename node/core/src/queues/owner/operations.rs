@@ -14,7 +14,7 @@ use crate::queues::copy::{Order, State, Task};
 use crate::queues::{
     DeadTask, DropReason, Operated, Operation, QueueStats, Retried, RunningTask, Stats, WaitingTask,
 };
-use crate::wire::queues::{TaskId, failures};
+use crate::wire::queues::TaskId;
 
 impl QueueOwner {
     /// Applies an operation to this node's copy of a queue.
@@ -227,7 +227,7 @@ impl QueueOwner {
 fn dead_letter((id, task): (TaskId, &Task)) -> DeadTask {
     DeadTask {
         id,
-        attempts: failures(task.attempt),
+        attempts: task.attempt.failures(),
         body: task.body.clone(),
         reason: task.reason(),
     }

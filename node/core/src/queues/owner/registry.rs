@@ -386,7 +386,7 @@ mod tests {
     use super::*;
     use crate::mesh::Time;
     use crate::queues::Limits;
-    use crate::wire::queues::{Carried, Entry, Note, Piece, Standing, TaskId};
+    use crate::wire::queues::{Attempts, Carried, Entry, Note, Piece, Standing, TaskId};
 
     #[test]
     fn a_release_is_repeated_when_its_ack_may_be_lost() {
@@ -409,7 +409,7 @@ mod tests {
             let id = TaskId { origin: 1, number };
             let task = Carried {
                 id,
-                attempt: 0,
+                attempt: Attempts::NONE,
                 standing: Standing::Ready,
                 body: Bytes::new().into(),
             };

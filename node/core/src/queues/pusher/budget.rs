@@ -304,8 +304,9 @@ mod tests {
     use crate::names::groups::name;
     use crate::output::Grouped;
     use crate::queues::Queues;
+    use crate::wire::{MessageSeq, StreamId};
 
-    fn grouped(receipt: Option<(u16, u64)>) -> Grouped {
+    fn grouped(receipt: Option<crate::output::Receipt>) -> Grouped {
         Grouped {
             queue: Bytes::from_static(b"$group.g A"),
             body: Bytes::from_static(b"\0\x01A"),
@@ -345,10 +346,19 @@ mod tests {
         queues.handle_grouped(&vec![grouped(None); MAX_GROUPED_TASKS], Time::ZERO);
         queues.handle_grouped(&vec![grouped(None); 10], Time::ZERO);
         assert_eq!(queues.stats().counts.unclaimed, 0);
-        queues.handle_grouped(&[grouped(None), grouped(Some((3, 7)))], Time::ZERO);
+        queues.handle_grouped(
+            &[
+                grouped(None),
+                grouped(Some((StreamId::new(3), MessageSeq::new(7)))),
+            ],
+            Time::ZERO,
+        );
         assert_eq!(queues.stats().counts.unclaimed, 2);
         let outputs: Vec<Output> = std::iter::from_fn(|| queues.poll_output()).collect();
-        let refusal = Inner::GroupHas((3, 7), Some(PublishError::GroupFull));
+        let refusal = Inner::GroupHas(
+            (StreamId::new(3), MessageSeq::new(7)),
+            Some(PublishError::GroupFull),
+        );
         assert_eq!(outputs, [Output::Inner(refusal)]);
     }
 }

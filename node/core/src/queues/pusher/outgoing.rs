@@ -347,11 +347,9 @@ impl Outgoing {
             acked.previous?;
             AckedTask::of_age(number, acked.age + now.checked_sub(acked.due_at)?)
         });
-        let acked = sent.map(|(number, acked)| AckedTask {
-            number,
-            key: acked.key,
-            delay_ms: millis_until(acked.due_at, now)
-                | acked.previous.map_or(0, |_| AckedTask::OF_EDGE),
+        let acked = sent.map(|(number, acked)| {
+            let delay_ms = millis_until(acked.due_at, now);
+            AckedTask::new(number, acked.key, delay_ms, acked.previous.is_some())
         });
         Trailing(acked.chain(ages).collect())
     }

@@ -26,9 +26,7 @@ use crate::queues::context::Context;
 use crate::queues::sequences::{ArrivalSeq, DeliverySeq};
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
 use crate::queues::worker::reports::WorkerKey;
-use crate::wire::queues::{
-    Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId, mark,
-};
+use crate::wire::queues::{Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId};
 use crate::workers::Siblings;
 
 /// One connection of a worker.
@@ -225,7 +223,7 @@ impl Worker {
         let is_silent = self.silent.is_of(queue);
         in_flight.is_held = !is_silent && self.isolation.holds(&task);
         in_flight.times += u32::from(!in_flight.is_held);
-        in_flight.note_mark(mark(task.attempt));
+        in_flight.note_mark(task.attempt.mark());
         (in_flight.at, in_flight.given_at) = (now, now);
         (in_flight.is_late, in_flight.reported) = (false, None);
         if is_silent {

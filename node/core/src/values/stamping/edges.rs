@@ -3,7 +3,6 @@
 //! A write counts from when it was made, but no later than it has entered the hub: an edge cannot
 //! move the clock. It loses against a later value, and waits while such a value may be missing.
 
-use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::last_since;
@@ -13,43 +12,45 @@ use crate::values::context::Context;
 use crate::values::log::Log;
 use crate::values::store::{Store, key_of, unmarked_body};
 use crate::values::timers::CONCURRENT_EDGE_WRITE;
+use crate::wire::edges::WriteStamp;
 use crate::wire::edges::offers::date_in;
-use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
+use crate::wire::{PartitionId, Stamp};
 
 /// The lowest stamp that is a time. Lower stamps mark values from before an edge's first contact,
 /// and values that only replace lost ones.
-const FIRST_DATE: u64 = 1_000_000;
+const FIRST_DATE: Stamp = Stamp::new(1_000_000);
 
 /// Stamps an edge's write, and empties the record if the write loses or must wait. Returns `None`
 /// if the record has no acked message.
 pub(super) fn place(
     context: &Context,
     record: &Record,
-    entered: u64,
+    entered: Stamp,
     values: &mut Store,
     log: &Log,
-) -> Option<(Record, u64)> {
+) -> Option<(Record, Stamp)> {
     let (key, name) = key_of(record)?;
-    let (stated, now) = (stamp_in(key) & !URGENT, context.now);
-    let written = stated.min(entered);
+    let (stated, now) = (WriteStamp::of_key(key), context.now);
+    let written = stated.time.min(entered);
     let (last, _) = last_since(written, name, log, u32::MAX).max(values.last_of(name));
-    let delay = Time::from_nanos(entered - written);
+    let delay = entered.since(written);
     let incomplete_since = context.mesh.incomplete_since();
-    let stamp = if stated == IF_LOST {
-        let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
+    let stamp = if stated.is_if_lost() {
+        let may_be_deleted = values.has_lost_names(PartitionId::of_topic(name));
         // The time is only an estimate, and must not beat a value that an absent node still has.
         let time = date_in(key, name).filter(|_| incomplete_since.is_none());
-        (last == 0 && !may_be_deleted).then(|| time.map_or(1, |it| it.min(entered).max(1)))
+        (last == Stamp::ZERO && !may_be_deleted)
+            .then(|| time.unwrap_or_default().min(entered).max(Stamp::OLDEST))
     } else {
         let is_concurrent = delay < CONCURRENT_EDGE_WRITE && values.has_history(name);
-        (last < written || is_concurrent).then(|| written.max(last.saturating_add(1)))
+        (last < written || is_concurrent).then(|| written.max(last.next()))
     };
     let Some(stamp) = stamp.filter(|it| !has_expired(record, name, *it, values, now)) else {
         return Some((record.clone().emptied(), entered));
     };
-    let age = Time::from_nanos(values.clock().read(now).saturating_sub(written));
-    let may_have_lost = last == 0 && incomplete_since.is_some_and(|it| it + age > now);
+    let age = values.clock().read(now).since(written);
+    let may_have_lost = last == Stamp::ZERO && incomplete_since.is_some_and(|it| it + age > now);
     if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
         // The write fails like a client's record, so that the edge sends it again.
         let mut failed = record.clone().emptied();
@@ -60,15 +61,15 @@ pub(super) fn place(
 }
 
 /// For how long a write with this stamp has waited. A value without a date counts as new.
-pub(in crate::values) fn age_of_write(stamp: u64, present: u64) -> Time {
+pub(in crate::values) fn age_of_write(stamp: Stamp, present: Stamp) -> Time {
     match stamp < FIRST_DATE {
         true => Time::ZERO,
-        false => Time::from_nanos(present.saturating_sub(stamp)),
+        false => present.since(stamp),
     }
 }
 
 /// Whether a write has waited for longer than its topic keeps it. Deletions do not expire.
-fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Store, now: Time) -> bool {
+fn has_expired(record: &Record, name: &[u8], stamp: Stamp, values: &mut Store, now: Time) -> bool {
     let age = age_of_write(stamp, values.clock().read(now));
     values.keep_for(name).is_some_and(|most| age >= most) && {
         let message = unmarked_body(record);
@@ -77,8 +78,8 @@ fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Store, now
 }
 
 /// Whether an edge's write may fail now and be resent later. That excludes urgent writes, guarded
-/// records, whose keys have the same bit, and topics with a history, which would get out of order.
+/// records, whose keys read as urgent, and topics with a history, which would get out of order.
 pub(super) fn may_postpone(record: &Record, values: &mut Store) -> bool {
     key_of(record)
-        .is_some_and(|(key, name)| stamp_in(key) & URGENT == 0 && !values.has_history(name))
+        .is_some_and(|(key, name)| !WriteStamp::of_key(key).is_urgent && !values.has_history(name))
 }

@@ -10,10 +10,10 @@ use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
 use crate::mesh::Time;
 use crate::names::{deletes, name_of};
 use crate::pubsub::{Mark, for_each_message, marked, plain};
-use crate::values::clock::nanos;
 use crate::values::log::Log;
 use crate::values::store::{Store, unmarked_body};
 use crate::values::timers::{GUARD_CLOCK_ERROR, GUARD_WAIVED_AFTER};
+use crate::wire::Stamp;
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
 
@@ -21,11 +21,11 @@ use crate::wire::values::Record;
 /// topic has an unexpected value, together with its stamp.
 pub(super) fn place(
     record: &Record,
-    entered: u64,
+    entered: Stamp,
     values: &mut Store,
     log: &Log,
     now: Time,
-) -> Option<(Record, u64)> {
+) -> Option<(Record, Stamp)> {
     let span = first_in(&record.body)?;
     let (Mark::Acked(key), _) = marked(span.topic(&record.body))? else {
         return None;
@@ -38,20 +38,23 @@ pub(super) fn place(
     if let Some((stamp, message)) = &last {
         let value = first_in(message).filter(|it| !deletes(it, message));
         let is_expected = guard.expects(value.map(|_| &message[..]))
-            && *stamp <= entered.saturating_add(nanos(GUARD_CLOCK_ERROR));
-        if !is_expected && entered < stamp.saturating_add(nanos(GUARD_WAIVED_AFTER)) {
+            && *stamp <= entered.after(GUARD_CLOCK_ERROR);
+        if !is_expected && entered < stamp.after(GUARD_WAIVED_AFTER) {
             return Some((record.emptied(), entered));
         }
     }
     let body = Bytes::from([&first, &record.body[span.end as usize..]].concat());
     (record.header.length, record.body) = (body.len() as u32, body.into());
-    let last = values.last_of(name).0.max(last.map_or(0, |it| it.0));
-    let stamp = values.give_stamp(&record, entered.max(last.saturating_add(1)), now);
+    let last = values
+        .last_of(name)
+        .0
+        .max(last.map_or(Stamp::ZERO, |it| it.0));
+    let stamp = values.give_stamp(&record, entered.max(last.next()), now);
     Some((record, stamp))
 }
 
 /// The stamp and the bytes of a topic's last message that is in the log but not yet in the store.
-fn last_unpublished(name: &[u8], log: &Log) -> Option<(u64, Bytes)> {
+fn last_unpublished(name: &[u8], log: &Log) -> Option<(Stamp, Bytes)> {
     let entries = log.unfinished.iter().rev();
     let mut entries = entries.take_while(|it| it.logged.first > log.stored);
     entries.find_map(|entry| {
@@ -62,7 +65,7 @@ fn last_unpublished(name: &[u8], log: &Log) -> Option<(u64, Bytes)> {
             if name_of(&span, &body) == name {
                 last = Some((stamp, span.range()));
             }
-            stamp = stamp.saturating_add(1);
+            stamp = stamp.next();
         });
         last.map(|(stamp, range)| (stamp, body.slice(range)))
     })

@@ -1,15 +1,13 @@
 //! Adds the topics of a backup. It replaces only older messages, and deletes nothing.
 
-use zmesh_partition::Partition;
-
 use super::forgetting::is_kept;
 use super::{Store, has_expired};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
-use crate::values::clock::nanos;
 use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
 use crate::values::topic::{self, Entry, stand_in};
 use crate::wire::values::{Contents, TopicEntries};
+use crate::wire::{PartitionId, Stamp};
 
 impl Store {
     /// Adds a topic, and counts the outcome. With `again`, its messages return under new ids if the
@@ -22,7 +20,7 @@ impl Store {
         now: Time,
     ) -> bool {
         theirs.entries.retain(|it| !topic::is_deletion(&it.message));
-        theirs.forgotten = 0;
+        theirs.forgotten = Stamp::ZERO;
         let (name, last) = (theirs.name.clone(), theirs.entries.last().map(Entry::from));
         let Some(last) = last else {
             outcomes.finished += 1;
@@ -44,7 +42,7 @@ impl Store {
             return false;
         }
         backdate(&mut theirs, self.stamps.read(now));
-        let partition = Partition::of_topic(&name).get();
+        let partition = PartitionId::of_topic(&name);
         let of = |topic| Contents {
             topics: vec![topic],
             ..Contents::default()
@@ -56,8 +54,8 @@ impl Store {
             deletion.message = topic::deletion_of(&last.message);
             theirs.entries.insert(0, deletion.into());
             let first = self.next_stamp(partition, now);
-            for (stamp, entry) in (first..u64::MAX).zip(&mut theirs.entries) {
-                ((entry.origin, entry.number), entry.stamp) = (stand_in(stamp), stamp);
+            for (stamp, entry) in (first.get()..u64::MAX).zip(&mut theirs.entries) {
+                ((entry.origin, entry.number), entry.stamp) = (stand_in(stamp), Stamp::new(stamp));
             }
             theirs.silent_ms = 0;
             is_changed |= self.merge(partition, of(theirs), now);
@@ -78,15 +76,15 @@ impl Store {
 
 /// If a topic was stamped by a clock that is ahead of this mesh's, nobody knows which value is the
 /// later one. Halving its stamp puts it before all values here, and keeps two backups in order.
-fn backdate(topic: &mut TopicEntries, present: u64) {
-    let last = topic.entries.last().map_or(0, |it| it.stamp);
+fn backdate(topic: &mut TopicEntries, present: Stamp) {
+    let last = topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp);
     let age = Time::from_millis(topic.silent_ms).saturating_sub(BACKUP_CLOCK_TOLERANCE);
-    if last.saturating_add(nanos(age)) > present {
-        let end = (last / 2)
-            .min(present / 4 * 3)
+    if last.after(age) > present {
+        let end = (last.get() / 2)
+            .min(present.get() / 4 * 3)
             .max(topic.entries.len() as u64);
         for (entry, stamp) in topic.entries.iter_mut().rev().zip((1..=end).rev()) {
-            entry.stamp = stamp;
+            entry.stamp = Stamp::new(stamp);
         }
     }
 }

@@ -10,8 +10,8 @@ use super::changed::{Changed, Unwritten, Written};
 use super::rows::topic_rows;
 use crate::disk::{Clocks, EntryRow, KeyRow, PartitionRows, TopicRows};
 use crate::mesh::Time;
-use crate::wire::PartitionSet;
 use crate::wire::values::TopicEntries;
+use crate::wire::{PartitionId, PartitionSet, Stamp};
 
 /// Acked messages may take this much of a batch, and other changes as much: about 3000 small rows.
 const SHARE_BYTES: usize = 2 << 20;
@@ -32,7 +32,7 @@ const MOVING_WEIGHT: usize = 8;
 
 /// A batch that is being built.
 struct Builder {
-    partitions: BTreeMap<u16, PartitionRows>,
+    partitions: BTreeMap<PartitionId, PartitionRows>,
     keys: Vec<KeyRow>,
     /// The bytes that still fit into the batch: first for acked messages, then for other changes.
     room: usize,
@@ -71,14 +71,14 @@ impl Store {
     }
 
     /// Writes the changes of a partition first, because an ack waits for them.
-    pub(in crate::values) fn hurry_rows(&mut self, partition: u16) {
+    pub(in crate::values) fn hurry_rows(&mut self, partition: PartitionId) {
         if let Some(changed) = &mut self.index.changed {
             changed.hurry(partition);
         }
     }
 
     /// How many topics of a merged copy wait for the disk.
-    pub(in crate::values) fn backlog_in(&self, partition: u16) -> usize {
+    pub(in crate::values) fn backlog_in(&self, partition: PartitionId) -> usize {
         let changed = self.index.changed.as_ref();
         changed.map_or(0, |it| it.backlog_in(partition))
     }
@@ -88,7 +88,7 @@ impl Store {
         &mut self,
         clocks: Clocks,
         now: Time,
-    ) -> (BTreeMap<u16, PartitionRows>, Vec<KeyRow>) {
+    ) -> (BTreeMap<PartitionId, PartitionRows>, Vec<KeyRow>) {
         let Some(mut changed) = self.index.changed.take() else {
             return Default::default();
         };
@@ -140,7 +140,7 @@ impl Store {
         &mut self,
         batch: &mut Builder,
         changed: &mut Changed,
-        partition: u16,
+        partition: PartitionId,
         mut rest: Unwritten,
         only: Option<&Bytes>,
     ) {
@@ -200,7 +200,7 @@ impl Builder {
         self.room = self.room.saturating_sub(bytes);
     }
 
-    fn rows_of(&mut self, partition: u16) -> &mut PartitionRows {
+    fn rows_of(&mut self, partition: PartitionId) -> &mut PartitionRows {
         self.partitions
             .entry(partition)
             .or_insert_with(|| PartitionRows {
@@ -222,7 +222,7 @@ fn bytes_of(row: &EntryRow) -> usize {
 
 /// Leaves out the rows after this many bytes. The first rows are an earlier state of the topic, so
 /// the disk stays a valid copy. Returns the stamp of the last remaining row, if any were left out.
-fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<u64> {
+fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<Stamp> {
     let last = rows.entries.windows(2).position(|pair| {
         let (((stamp, ..), row), ((next, ..), _)) = (&pair[0], &pair[1]);
         bytes = bytes.saturating_sub(bytes_of(row));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::invariants::invariant;
 use crate::values::topic::{Outline, Topic};
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet, Stamp};
 
 /// A place in the order of writing: the number of a pass through all names, and a topic's name.
 type Position = (u64, Bytes);
@@ -20,11 +20,11 @@ type Position = (u64, Bytes);
 /// Invariant: each of the `partitions` is in exactly one of `acked`, `heads` and `unplaced`.
 #[derive(Debug, Default)]
 pub(in crate::values) struct Changed {
-    partitions: BTreeMap<u16, Unwritten>,
-    acked: VecDeque<u16>,
+    partitions: BTreeMap<PartitionId, Unwritten>,
+    acked: VecDeque<PartitionId>,
     /// The first change of each partition after the cursor.
-    heads: BTreeSet<(Position, u16)>,
-    unplaced: BTreeSet<u16>,
+    heads: BTreeSet<(Position, PartitionId)>,
+    unplaced: BTreeSet<PartitionId>,
     cursor: Position,
     /// Whether the last batch has left changes out.
     pub(super) has_left: bool,
@@ -53,7 +53,7 @@ pub(super) enum Written {
     Nothing,
     Outdated,
     /// The topic's rows on the disk are correct up to this stamp.
-    UpTo(u64),
+    UpTo(Stamp),
 }
 
 impl Unwritten {
@@ -75,13 +75,19 @@ impl Changed {
     }
 
     /// How many topics of a merged copy wait for the disk.
-    pub(super) fn backlog_in(&self, partition: u16) -> usize {
+    pub(super) fn backlog_in(&self, partition: PartitionId) -> usize {
         let it = self.partitions.get(&partition);
         it.filter(|it| it.bulk > 0).map_or(0, |it| it.topics.len())
     }
 
     /// Marks a topic for the disk, if it differs from its state `before` a change.
-    pub(super) fn note(&mut self, partition: u16, topic: &Topic, before: Outline, was_void: bool) {
+    pub(super) fn note(
+        &mut self,
+        partition: PartitionId,
+        topic: &Topic,
+        before: Outline,
+        was_void: bool,
+    ) {
         let after = topic.outline();
         if after == before {
             return;
@@ -111,12 +117,12 @@ impl Changed {
         }
     }
 
-    pub(super) fn note_numbers(&mut self, partition: u16) {
+    pub(super) fn note_numbers(&mut self, partition: PartitionId) {
         self.changes_of(partition);
     }
 
     /// Writes the changes of a partition first, because an ack waits for them.
-    pub(super) fn hurry(&mut self, partition: u16) {
+    pub(super) fn hurry(&mut self, partition: PartitionId) {
         if self
             .partitions
             .get(&partition)
@@ -130,7 +136,7 @@ impl Changed {
 
     /// Notes that a copy of this size was merged. Its sender also waits for the partition's earlier
     /// changes, because these may contain the same values.
-    pub(super) fn note_merged(&mut self, partition: u16, bytes: usize) {
+    pub(super) fn note_merged(&mut self, partition: PartitionId, bytes: usize) {
         if let Some(it) = self.partitions.get_mut(&partition) {
             it.merged_in.get_or_insert(self.cursor.0);
             it.bulk = it.bulk.max(bytes);
@@ -139,7 +145,7 @@ impl Changed {
     }
 
     /// The changes of a partition, to add to them.
-    fn changes_of(&mut self, partition: u16) -> &mut Unwritten {
+    fn changes_of(&mut self, partition: PartitionId) -> &mut Unwritten {
         let it = self.partitions.entry(partition).or_insert_with(|| {
             self.unplaced.insert(partition);
             Unwritten::default()
@@ -152,14 +158,14 @@ impl Changed {
     }
 
     /// Removes the partition for which an ack has waited longest.
-    pub(super) fn take_acked(&mut self) -> Option<(u16, Unwritten)> {
+    pub(super) fn take_acked(&mut self) -> Option<(PartitionId, Unwritten)> {
         self.partitions.remove_entry(&self.acked.pop_front()?)
     }
 
     /// Takes the partition whose changed topic is next in the order of names, and that name.
     /// Without a name, all its changes are due, because the sender of a copy has waited for a whole
     /// round.
-    pub(super) fn take_next(&mut self) -> Option<(u16, Unwritten, Option<Bytes>)> {
+    pub(super) fn take_next(&mut self) -> Option<(PartitionId, Unwritten, Option<Bytes>)> {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);
         }
@@ -175,7 +181,7 @@ impl Changed {
     }
 
     /// Queues the rest of a partition's changes again, after a part was written.
-    pub(super) fn put_back(&mut self, partition: u16, rest: Unwritten) {
+    pub(super) fn put_back(&mut self, partition: PartitionId, rest: Unwritten) {
         let is_acked = rest.is_acked;
         self.partitions.insert(partition, rest);
         match is_acked {
@@ -184,7 +190,7 @@ impl Changed {
         }
     }
 
-    fn place(&mut self, partition: u16) {
+    fn place(&mut self, partition: PartitionId) {
         let it = self.partitions.get_mut(&partition).expect("it is listed");
         let (round, name) = &self.cursor;
         let mut later = it.topics.range::<Bytes, _>((Excluded(name), Unbounded));

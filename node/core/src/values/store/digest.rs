@@ -4,24 +4,30 @@ use super::Store;
 use super::merging::age_ms;
 use crate::mesh::Time;
 use crate::values::timers::AGE_ERROR;
+use crate::wire::PartitionId;
 use crate::wire::values::Digest;
 
 impl Store {
     /// The digest of a copy, and the number of its entries and keys. An id and a stamp identify a
     /// message, as in a merge, so its bytes are not read.
-    pub(in crate::values) fn digest(&self, partition: u16, now: Time) -> (Digest, usize) {
+    pub(in crate::values) fn digest(&self, partition: PartitionId, now: Time) -> (Digest, usize) {
         let (mut bytes, mut items, mut silent_ms) = (Vec::new(), 0, 0);
         put(&mut bytes, [self.topics_in(partition) as u64]);
         let copy = self.copies.get(&partition).into_iter();
         for topic in copy.flat_map(|it| it.topics.values()) {
             let counts = [topic.name.len(), topic.hidden(), topic.entries().len()];
             put(&mut bytes, counts.map(|it| it as u64));
-            put(&mut bytes, [topic.forgotten]);
+            put(&mut bytes, [topic.forgotten.get()]);
             bytes.extend_from_slice(&topic.name);
             for it in topic.all() {
                 put(
                     &mut bytes,
-                    [it.origin.0, it.number, it.stamp, it.message.len() as u64],
+                    [
+                        it.origin.0,
+                        it.number.get(),
+                        it.stamp.get(),
+                        it.message.len() as u64,
+                    ],
                 );
             }
             items += topic.entries().len().max(1);
@@ -33,7 +39,7 @@ impl Store {
         keys.sort_unstable_by_key(|it| it.0);
         for (key, it) in &keys {
             bytes.extend_from_slice(&key.to_le_bytes());
-            put(&mut bytes, [it.id.0.0, it.id.1, it.stamp]);
+            put(&mut bytes, [it.id.0.0, it.id.1.get(), it.stamp.get()]);
         }
         let hash = blake3::hash(&bytes);
         let hash = u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]));
@@ -41,7 +47,12 @@ impl Store {
     }
 
     /// Whether a copy with this digest has nothing to add, not even a correction of the ages.
-    pub(in crate::values) fn has_digest(&self, partition: u16, theirs: Digest, now: Time) -> bool {
+    pub(in crate::values) fn has_digest(
+        &self,
+        partition: PartitionId,
+        theirs: Digest,
+        now: Time,
+    ) -> bool {
         let (own, _) = self.digest(partition, now);
         let excess = Time::from_millis(own.silent_ms.saturating_sub(theirs.silent_ms));
         own.hash == theirs.hash && excess <= AGE_ERROR

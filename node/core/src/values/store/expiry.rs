@@ -1,6 +1,8 @@
 //! Removes expired values. Values with `notify-expiry` are found on the next tick. Other values can
 //! wait for the regular search of their partition, because readers skip them.
 
+use std::ops::Bound;
+
 use super::{PartitionCopy, Store, clock, has_expired};
 use crate::invariants::invariant;
 use crate::mesh::Time;
@@ -9,7 +11,7 @@ use crate::settings::TopicRule;
 use crate::values::budget::Budget;
 use crate::values::timers::RULE_GRACE;
 use crate::values::topic::Topic;
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet};
 
 /// Whether the topics with a rule never expire.
 pub(super) fn is_lasting(rule: Option<&TopicRule>) -> bool {
@@ -31,7 +33,7 @@ impl Store {
     }
 
     /// Plans a search of a partition, if any of its topics can expire.
-    pub(crate) fn plan_search(&mut self, partition: u16) {
+    pub(crate) fn plan_search(&mut self, partition: PartitionId) {
         if self.copies.get(&partition).is_some_and(|it| !it.is_lasting) {
             self.unsearched.insert(partition);
         }
@@ -43,7 +45,10 @@ impl Store {
         self.expire_history(budget, now);
         self.apply_rules(budget, now);
         while !self.unsearched.is_empty() && budget.allows(now) {
-            let later = self.unsearched.range(self.searched + 1..).next();
+            let later = self
+                .unsearched
+                .range((Bound::Excluded(self.searched), Bound::Unbounded))
+                .next();
             self.searched = *later.or(self.unsearched.first()).expect("it is not empty");
             self.unsearched.remove(&self.searched);
             budget.spend(self.topics_in(self.searched));
@@ -59,7 +64,7 @@ impl Store {
     }
 
     /// Forgets the topics of a partition that have been silent for too long.
-    pub(super) fn expire(&mut self, partition: u16, now: Time) {
+    pub(super) fn expire(&mut self, partition: PartitionId, now: Time) {
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;
         };

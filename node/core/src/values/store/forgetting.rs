@@ -5,7 +5,6 @@
 //!
 //! Only new messages evict. Merges and a lower limit erase nothing, because their values are acked.
 
-use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::{Store, clock, unmarked_body};
@@ -18,6 +17,7 @@ use crate::settings::Shares;
 use crate::values::budget::Budget;
 use crate::values::timers::{DELETION_LIFETIME, ORIGIN_LISTED_FOR};
 use crate::values::topic::Topic;
+use crate::wire::PartitionId;
 use crate::wire::values::Record;
 
 /// Remembered deletions may take `kept-size` divided by this in addition, or [`LEAST_BYTES`].
@@ -50,7 +50,7 @@ impl Store {
     }
 
     /// The memory of a partition's topics.
-    pub(crate) fn bytes_in(&self, partition: u16) -> usize {
+    pub(crate) fn bytes_in(&self, partition: PartitionId) -> usize {
         self.copies.get(&partition).map_or(0, |it| it.topics.bytes)
     }
 
@@ -111,7 +111,7 @@ impl Store {
     }
 
     pub(super) fn forget_topic(&mut self, name: &[u8], now: Time) {
-        let partition = Partition::of_topic(name).get();
+        let partition = PartitionId::of_topic(name);
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
         self.index
@@ -126,18 +126,18 @@ impl Store {
 
     /// Removes the last trace of a topic without messages.
     fn remove_ended(&mut self, name: &[u8]) {
-        let partition = Partition::of_topic(name).get();
+        let partition = PartitionId::of_topic(name);
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
         let topic = copy.topics.get(name).expect("it is listed");
         // A disk from before the topic's last write may have an older value, so it becomes stale.
         // With `keep-for`, that value expires anyway.
         let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
-        let start = Time::from_nanos(self.stamps.start());
+        let start = self.stamps.start().as_time();
         let written = match topic.entries().is_empty() {
             false => Some(topic.touched),
             true if keep_for.is_some() => None,
-            true => clock(Time::from_nanos(topic.forgotten)).checked_sub(start),
+            true => clock(topic.forgotten.as_time()).checked_sub(start),
         };
         if let Some(written) = written {
             let at = self.forgotten_at.entry(partition).or_default();
@@ -181,7 +181,7 @@ impl Store {
             && budget.allows(now)
         {
             budget.spend(1);
-            let partition = Partition::of_topic(&name).get();
+            let partition = PartitionId::of_topic(&name);
             let copy = self.copies.get_mut(&partition);
             let topics = &mut copy.expect("each topic is in its partition").topics;
             self.index
@@ -192,7 +192,7 @@ impl Store {
     /// Forgets a partition's sequence numbers of origins that have long gone.
     pub(crate) fn forget_origins(
         &mut self,
-        partition: u16,
+        partition: PartitionId,
         mut is_long_gone: impl FnMut(Instance) -> bool,
         now: Time,
     ) {
@@ -203,7 +203,7 @@ impl Store {
     }
 
     /// Forgets a whole partition, because other nodes have it.
-    pub(crate) fn forget(&mut self, partition: u16) {
+    pub(crate) fn forget(&mut self, partition: PartitionId) {
         let Some(mut copy) = self.copies.remove(&partition) else {
             return;
         };

@@ -10,6 +10,7 @@ use crate::mesh::Time;
 use crate::settings::Shares;
 use crate::values::timers::EVICTION_ORDER_PRECISION;
 use crate::values::topic::{MOST_HIDDEN, Topic};
+use crate::wire::{PartitionId, Stamp};
 
 /// The memory limit for overwritten entries that topics retain for a later merge.
 const HIDDEN_BYTES: usize = 4 << 20;
@@ -18,7 +19,7 @@ const HIDDEN_BYTES: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// Each name with its partition.
-    pub(super) names: BTreeMap<Bytes, u16>,
+    pub(super) names: BTreeMap<Bytes, PartitionId>,
     /// The topics with messages that may be evicted.
     pub(super) live: List,
     /// The topics with messages that are never evicted, because they have one of the `prefixes`.
@@ -49,7 +50,7 @@ impl Index {
     /// Changes a topic. It is created if it is missing, and removed if nothing is left of it.
     pub(super) fn change<T>(
         &mut self,
-        partition: u16,
+        partition: PartitionId,
         topics: &mut Topics,
         name: &[u8],
         change: impl FnOnce(&mut Topic) -> T,
@@ -127,7 +128,7 @@ impl Index {
     }
 
     /// Marks a partition's row for the disk, because the numbers of its origins have changed.
-    pub(super) fn note_numbers(&mut self, partition: u16) {
+    pub(super) fn note_numbers(&mut self, partition: PartitionId) {
         if let Some(changed) = &mut self.changed {
             changed.note_numbers(partition);
         }
@@ -184,11 +185,16 @@ impl Index {
     }
 
     /// Removes a topic completely, even its name. Returns its highest stamp.
-    pub(super) fn remove(&mut self, partition: u16, topics: &mut Topics, name: &[u8]) -> u64 {
+    pub(super) fn remove(
+        &mut self,
+        partition: PartitionId,
+        topics: &mut Topics,
+        name: &[u8],
+    ) -> Stamp {
         self.change(partition, topics, name, |topic| {
             let stamp = topic.stamp();
             topic.cut(0, 0);
-            topic.forgotten = 0;
+            topic.forgotten = Stamp::ZERO;
             stamp
         })
     }

@@ -4,18 +4,20 @@ use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::copies::{Id, KEY_LIFETIME, KeyOrder, MOST_KEYS};
+use crate::copies::{KEY_LIFETIME, KeyOrder, MOST_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::values::budget::Budget;
+use crate::wire::values::Id;
+use crate::wire::{PartitionId, Stamp};
 
 /// An attempt to publish an acked message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Attempt {
-    pub(super) stamp: u64,
+    pub(super) stamp: Stamp,
     pub(super) id: Id,
     /// The stamp of the entry that this attempt has overwritten for good, or 0.
-    pub(super) displaced: u64,
+    pub(super) displaced: Stamp,
     /// When the attempt was stored.
     pub(super) at: Time,
 }
@@ -23,12 +25,12 @@ pub(super) struct Attempt {
 /// The first attempt of each message, by partition and key.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    attempts: HashMap<u16, HashMap<u128, Attempt, FixedState>, FixedState>,
-    order: KeyOrder<(u16, u128)>,
+    attempts: HashMap<PartitionId, HashMap<u128, Attempt, FixedState>, FixedState>,
+    order: KeyOrder<(PartitionId, u128)>,
     /// Until when no key expires, because a copy with other attempts may still arrive.
     held_until: Option<Time>,
     /// The keys that the disk lacks, if this node has one.
-    pub(super) new: Option<BTreeSet<(u16, u128)>>,
+    pub(super) new: Option<BTreeSet<(PartitionId, u128)>>,
 }
 
 /// The result of comparing an attempt with the known attempt for the same idempotency key.
@@ -43,7 +45,7 @@ pub(super) struct Noted {
 impl Keys {
     /// Notes an attempt that is about to be stored, unless its key is known. Returns the attempt
     /// that counts. A known attempt wins regardless of stamps, because it may have been published.
-    pub(super) fn admit(&mut self, partition: u16, key: u128, attempt: Attempt) -> Attempt {
+    pub(super) fn admit(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Attempt {
         let known = self.get(partition, key).copied();
         let known = known.filter(|it| attempt.at < it.at + KEY_LIFETIME);
         if known.is_none() {
@@ -53,7 +55,7 @@ impl Keys {
     }
 
     /// Notes an attempt from any copy. Of two attempts, the one with the earlier stamp counts.
-    pub(super) fn note(&mut self, partition: u16, key: u128, attempt: Attempt) -> Noted {
+    pub(super) fn note(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Noted {
         let attempts = self.attempts.entry(partition).or_default();
         let rank = |it: &Attempt| (it.stamp, it.id);
         let (is_new, resend) = match attempts.get(&key) {
@@ -80,18 +82,18 @@ impl Keys {
     }
 
     /// The first attempt of a message.
-    pub(super) fn get(&self, partition: u16, key: u128) -> Option<&Attempt> {
+    pub(super) fn get(&self, partition: PartitionId, key: u128) -> Option<&Attempt> {
         self.attempts.get(&partition)?.get(&key)
     }
 
     /// The keys of a partition.
-    pub(super) fn of(&self, partition: u16) -> impl Iterator<Item = (u128, Attempt)> {
+    pub(super) fn of(&self, partition: PartitionId) -> impl Iterator<Item = (u128, Attempt)> {
         let all = self.attempts.get(&partition).into_iter().flatten();
         all.map(|(key, attempt)| (*key, *attempt))
     }
 
     /// Forgets the keys of a partition.
-    pub(super) fn forget(&mut self, partition: u16) {
+    pub(super) fn forget(&mut self, partition: PartitionId) {
         self.attempts.remove(&partition);
     }
 
@@ -106,7 +108,7 @@ impl Keys {
     }
 
     /// Whether a later merge may find resends among the entries of a partition.
-    pub(super) fn may_have_resends(&self, partition: u16) -> bool {
+    pub(super) fn may_have_resends(&self, partition: PartitionId) -> bool {
         self.are_held() && self.attempts.contains_key(&partition)
     }
 

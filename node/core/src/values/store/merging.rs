@@ -6,22 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use zmesh_partition::Partition;
 
 use super::batches::row_bytes;
 use super::keys::Attempt;
 use super::{PartitionCopy, Store, clock, has_expired, keep_in};
-use crate::copies::Id;
 use crate::mesh::Time;
 use crate::output::{Inner, Output};
 use crate::values::clock::nanos;
 use crate::values::timers::AGE_ERROR;
 use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
 use crate::wire::pubsub::Restored;
-use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
+use crate::wire::values::{Contents, FinishedIds, Id, Key, TopicEntries};
+use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 /// The resends that a merge has found, by id: the stamp that each overwrote, and its first attempt.
-type Resends = BTreeMap<Id, (u64, Attempt)>;
+type Resends = BTreeMap<Id, (Stamp, Attempt)>;
 
 pub(super) fn age_ms(since: Time, now: Time) -> u64 {
     clock(now).saturating_sub(since).as_millis() as u64
@@ -33,7 +32,7 @@ fn since(age_ms: u64, now: Time) -> Time {
 
 impl Store {
     /// The copy of a partition, for another node.
-    pub(crate) fn export(&self, partition: u16, now: Time) -> Contents {
+    pub(crate) fn export(&self, partition: PartitionId, now: Time) -> Contents {
         let Some(copy) = self.copies.get(&partition) else {
             return Contents::default();
         };
@@ -56,7 +55,12 @@ impl Store {
     }
 
     /// A copy of a partition with only the named topics, and without idempotency keys.
-    pub(crate) fn export_only(&self, partition: u16, names: &[Bytes], now: Time) -> Contents {
+    pub(crate) fn export_only(
+        &self,
+        partition: PartitionId,
+        names: &[Bytes],
+        now: Time,
+    ) -> Contents {
         let Some(copy) = self.copies.get(&partition) else {
             return Contents::default();
         };
@@ -70,7 +74,7 @@ impl Store {
     }
 
     /// The topics of a partition that are deleted, evicted or expired.
-    pub(crate) fn ended_in(&self, partition: u16, now: Time) -> Vec<TopicEntries> {
+    pub(crate) fn ended_in(&self, partition: PartitionId, now: Time) -> Vec<TopicEntries> {
         let copy = self.copies.get(&partition).into_iter();
         let ended = copy.flat_map(|it| it.topics.values().filter(|it| it.messages() == 0));
         ended.filter_map(|it| export(it, now).last()).collect()
@@ -79,7 +83,7 @@ impl Store {
     /// Merges only the topics that this node already has. Returns whether any had something new.
     pub(crate) fn merge_known(
         &mut self,
-        partition: u16,
+        partition: PartitionId,
         mut topics: Vec<TopicEntries>,
         now: Time,
     ) -> bool {
@@ -93,7 +97,7 @@ impl Store {
     }
 
     /// Merges another copy of a partition into this node's. Returns whether it had anything new.
-    pub(crate) fn merge(&mut self, partition: u16, other: Contents, now: Time) -> bool {
+    pub(crate) fn merge(&mut self, partition: PartitionId, other: Contents, now: Time) -> bool {
         let bytes = other.topics.iter().map(row_bytes).sum();
         let is_new = self.merge_copy(partition, other, now);
         if is_new {
@@ -107,7 +111,12 @@ impl Store {
     }
 
     /// Merges a copy without adjusting the memory limits. Returns whether it had anything new.
-    pub(super) fn merge_copy(&mut self, partition: u16, mut other: Contents, now: Time) -> bool {
+    pub(super) fn merge_copy(
+        &mut self,
+        partition: PartitionId,
+        mut other: Contents,
+        now: Time,
+    ) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
         let listed = other.topics.chunk_by(|one, other| one.name == other.name);
         // The other node has hidden entries, so it still expects resends.
@@ -151,12 +160,13 @@ impl Store {
             for entry in &theirs.entries {
                 copy.latest = copy.latest.max(entry.stamp);
                 let at = since(theirs.silent_ms, now);
-                copy.numbers.insert(entry.origin, 1..=entry.number, at);
+                copy.numbers
+                    .insert(entry.origin, 1..=entry.number.get(), at);
             }
         }
         for it in other.finished {
             let at = since(it.age_ms, now);
-            is_new |= copy.numbers.insert(it.origin, 1..=it.last, at);
+            is_new |= copy.numbers.insert(it.origin, 1..=it.last.get(), at);
         }
         copy.latest = copy.latest.max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
@@ -168,7 +178,7 @@ impl Store {
     }
 
     /// Returns the resends that the keys of a copy reveal, and whether any key is new.
-    fn merge_keys(&mut self, partition: u16, keys: &[Key], now: Time) -> (Resends, bool) {
+    fn merge_keys(&mut self, partition: PartitionId, keys: &[Key], now: Time) -> (Resends, bool) {
         let (mut resends, mut is_new) = (Vec::new(), false);
         for it in keys {
             let attempt = Attempt {
@@ -193,15 +203,17 @@ impl Store {
     }
 
     /// The highest stamp of a partition.
-    pub(crate) fn latest_stamp(&self, partition: u16) -> u64 {
-        self.copies.get(&partition).map_or(0, |it| it.latest)
+    pub(crate) fn latest_stamp(&self, partition: PartitionId) -> Stamp {
+        self.copies
+            .get(&partition)
+            .map_or(Stamp::ZERO, |it| it.latest)
     }
 }
 
 impl PartitionCopy {
     pub(super) fn highest(&self, now: Time) -> Vec<FinishedIds> {
         let all = self.numbers.iter();
-        all.map(|it| FinishedIds::highest(it.0, *it.1.end(), age_ms(it.2, now)))
+        all.map(|it| FinishedIds::highest(it.0, MessageSeq::new(*it.1.end()), age_ms(it.2, now)))
             .collect()
     }
 }
@@ -266,7 +278,7 @@ fn merge_topic(
         since(other.silent_ms, now),
     );
     let is_replaced = last != before.last().map(|it| it.1) || last.is_none() && is_later;
-    if is_replaced && !(other.entries.is_empty() && other.forgotten == 0) {
+    if is_replaced && !(other.entries.is_empty() && other.forgotten == Stamp::ZERO) {
         topic.touched = touched;
     }
     // Each disk estimates its own downtime, so ages can differ. The lower age wins, because an
@@ -281,7 +293,7 @@ fn merge_topic(
 
 /// A resend that a copy shows as its value.
 struct Shown {
-    stamp: u64,
+    stamp: Stamp,
     /// The id of the resend, and the id of its first attempt.
     ids: [Id; 2],
 }
@@ -329,16 +341,16 @@ fn lower_resends(entries: &mut [Entry], resends: &Resends) {
 }
 
 /// Whether a received topic belongs to this partition, and all its messages to that topic.
-fn is_sound(topic: &TopicEntries, partition: u16) -> bool {
+fn is_sound(topic: &TopicEntries, partition: PartitionId) -> bool {
     let mut names = topic.entries.iter().map(|it| topic::name_in(&it.message));
-    Partition::of_topic(&topic.name).get() == partition && names.all(|it| it == Some(&topic.name))
+    PartitionId::of_topic(&topic.name) == partition && names.all(|it| it == Some(&topic.name))
 }
 
 fn without_entries(name: &[u8]) -> TopicEntries {
     TopicEntries {
         name: name.to_vec(),
         silent_ms: 0,
-        forgotten: 0,
+        forgotten: Stamp::ZERO,
         entries: Vec::new(),
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Store;
 use crate::names::stem;
-use crate::wire::PartitionSet;
+use crate::wire::{PartitionId, PartitionSet};
 
 /// Listing this many names takes as long as reading one topic, or searching one partition.
 const NAMES_PER_TOPIC: usize = 32;
@@ -21,7 +21,7 @@ impl Store {
         &'a self,
         prefix: &'a [u8],
         after: Bound<&'a [u8]>,
-    ) -> impl Iterator<Item = (&'a Bytes, u16)> {
+    ) -> impl Iterator<Item = (&'a Bytes, PartitionId)> {
         // A prefix can reach into the body of a one-frame message, whose name ends at a space.
         let stem = stem(prefix);
         let from = match after {
@@ -34,7 +34,7 @@ impl Store {
     }
 
     /// The names of a partition's topics whose messages can match a prefix.
-    pub(in crate::values) fn names_in(&self, partition: u16, prefix: &[u8]) -> Vec<Bytes> {
+    pub(in crate::values) fn names_in(&self, partition: PartitionId, prefix: &[u8]) -> Vec<Bytes> {
         let copy = self.copies.get(&partition).into_iter();
         copy.flat_map(|it| it.topics.names(stem(prefix)))
             .cloned()

@@ -10,10 +10,11 @@ use crate::disk::{
 use crate::mesh::{Instance, Time};
 use crate::values::topic::{self, Topic};
 use crate::wire::values::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
+use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 impl Store {
     /// The least age of the deletions that were forgotten since the last call, by partition.
-    pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<u16, Time> {
+    pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
         let touched = std::mem::take(&mut self.forgotten_at).into_iter();
         touched
             .map(|(partition, at)| (partition, clock(now).saturating_sub(at)))
@@ -21,7 +22,12 @@ impl Store {
     }
 
     /// The keys of a partition that the disk lacks.
-    pub(super) fn take_keys(&mut self, partition: u16, clocks: Clocks, now: Time) -> Vec<KeyRow> {
+    pub(super) fn take_keys(
+        &mut self,
+        partition: PartitionId,
+        clocks: Clocks,
+        now: Time,
+    ) -> Vec<KeyRow> {
         let Some(new) = &mut self.keys.new else {
             return Vec::new();
         };
@@ -43,7 +49,7 @@ impl Store {
     /// Merges a partition from this node's disk.
     pub(in crate::values) fn restore(
         &mut self,
-        partition: u16,
+        partition: PartitionId,
         (rows, keys): (PartitionRows, Vec<KeyRow>),
         clocks: Clocks,
         now: Time,
@@ -111,12 +117,12 @@ impl PartitionCopy {
         let ids = self.highest(now).into_iter().map(|it| FinishedRow {
             origin: it.origin.0,
             used_at: clocks.running.saturating_sub(it.age_ms),
-            ranges: vec![(it.first, it.last)],
+            ranges: vec![(it.first.get(), it.last.get())],
         });
         SeenRow {
             ids: ids.collect(),
             forgotten: self.forgotten,
-            converted: 0,
+            converted: Stamp::ZERO,
         }
     }
 }
@@ -124,7 +130,7 @@ impl PartitionCopy {
 /// The rows of the entries after the stamp `written`, or of all.
 pub(super) fn topic_rows(
     topic: &Topic,
-    written: Option<u64>,
+    written: Option<Stamp>,
     clocks: Clocks,
     now: Time,
 ) -> TopicRows {
@@ -139,7 +145,7 @@ pub(super) fn topic_rows(
     };
     let rank = |it: &topic::Entry| (it.stamp, it.origin.0, it.number);
     let Some(first) = topic.all().next() else {
-        let (stay_from, entries) = (None, vec![((0, 0, 0), row(None))]);
+        let (stay_from, entries) = (None, vec![((Stamp::ZERO, 0, MessageSeq::ZERO), row(None))]);
         return TopicRows { stay_from, entries };
     };
     let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
@@ -161,7 +167,8 @@ pub(in crate::values) fn topic_entries(
             .as_ref()
             .is_some_and(|it| !topic::is_deletion(it))
     });
-    let (forgotten, touched_at) = last.map_or((0, (0, 0)), |it| (it.forgotten, it.touched_at));
+    let (forgotten, touched_at) =
+        last.map_or((Stamp::ZERO, (0, 0)), |it| (it.forgotten, it.touched_at));
     let entries = rows.entries.into_iter();
     let entries = entries.filter_map(|((stamp, origin, number), row)| {
         let (origin, message) = (Instance(origin), row.message?.into());
@@ -195,7 +202,7 @@ fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {
         let age_ms = clocks.running.saturating_sub(it.used_at);
         Some(FinishedIds::highest(
             Instance(it.origin),
-            it.ranges.last()?.1,
+            MessageSeq::new(it.ranges.last()?.1),
             age_ms,
         ))
     });

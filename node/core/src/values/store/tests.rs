@@ -8,8 +8,8 @@ use zmesh_zmtp::frames::message;
 use super::*;
 use crate::mesh::Instance;
 use crate::settings::TopicRule;
-use crate::wire::Header;
 use crate::wire::values::Contents;
+use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 
 const NOW: Time = Time::from_secs(100);
 const DAY: Time = Time::from_secs(24 * 3600);
@@ -17,8 +17,8 @@ const DAY: Time = Time::from_secs(24 * 3600);
 /// Topics of one partition.
 const TOPICS: [&str; 3] = ["t a", "t b", "t c"];
 
-fn partition() -> u16 {
-    Partition::of_topic(b"t").get()
+fn partition() -> PartitionId {
+    PartitionId::of_topic(b"t")
 }
 
 fn rule(keep: u32) -> TopicRule {
@@ -39,9 +39,9 @@ fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record 
     let mark = key.map(|key| format!("$zmesh.once {key:032x} "));
     let body = Bytes::from(message(&[&(mark.unwrap_or_default() + topic), value]));
     let header = Header {
-        partition: Partition::of_topic(topic.as_bytes()).get(),
+        stream: StreamId::values(PartitionId::of_topic(topic.as_bytes())),
         publisher: 1,
-        first: id.1,
+        first: MessageSeq::new(id.1),
         count: 1,
         messages: 1,
         length: body.len() as u32,
@@ -57,7 +57,9 @@ fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record 
 fn write(values: &mut Store, id: (u64, u64), topic: &str, value: &str, second: u64) {
     let record = record(id, None, topic, value);
     let latest = values.latest_stamp(record.partition());
-    let stamp = nanos(Time::from_secs(second)).max(latest + 1);
+    let stamp = Stamp::ZERO
+        .after(Time::from_secs(second))
+        .max(latest.next());
     values.store(&record, stamp, NOW);
 }
 
@@ -114,7 +116,10 @@ fn after_a_restart_the_clock_continues_from_the_stored_values_and_their_age() {
     let mut before = keeping(1);
     write(&mut before, (1, 1), TOPICS[0], "x", 9000);
     let after = merged(1, [before.export(partition(), NOW + DAY)]);
-    assert_eq!(after.clock().read(NOW), nanos(Time::from_secs(9000) + DAY));
+    assert_eq!(
+        after.clock().read(NOW),
+        Stamp::new(nanos(Time::from_secs(9000) + DAY))
+    );
 }
 
 #[test]
@@ -143,13 +148,13 @@ fn a_deletion_ends_all_older_messages() {
 fn an_acked_message_does_not_return_with_the_stamp_of_a_second_owner() {
     let (mut owner, mut paused) = (keeping(1), keeping(1));
     let old = record((1, 1), Some(1), TOPICS[0], "old");
-    owner.store(&old, 1, NOW);
+    owner.store(&old, Stamp::new(1), NOW);
     write(&mut owner, (2, 1), TOPICS[0], "new", 2);
-    paused.store(&old, nanos(DAY), NOW);
+    paused.store(&old, Stamp::new(nanos(DAY)), NOW);
     for copies in [[&owner, &paused], [&paused, &owner]] {
         assert_eq!(read(&mut merged(1, copies.map(export))), ["new"]);
     }
-    owner.store(&old, nanos(DAY), NOW);
+    owner.store(&old, Stamp::new(nanos(DAY)), NOW);
     assert_eq!(read(&mut owner), ["new"]);
 }
 
@@ -178,7 +183,7 @@ fn hidden_entries_stay_within_their_limits_and_end_with_the_keys() {
         let topic = format!("t {}", number / 20);
         values.store(
             &record((1, number), Some(number), &topic, &value),
-            number,
+            Stamp::new(number),
             NOW,
         );
         assert!(values.index.hidden_bytes <= (4 << 20) + 11_000);
@@ -194,10 +199,26 @@ fn hidden_entries_stay_within_their_limits_and_end_with_the_keys() {
 fn a_resend_takes_the_place_of_a_later_value_that_was_not_hidden() {
     for (mut other, expected) in [(apart(1), "newer"), (keeping(1), "resent")] {
         let mut one = keeping(1);
-        one.store(&record((1, 1), Some(1), TOPICS[0], "resent"), 10, NOW);
-        one.store(&record((1, 2), Some(2), TOPICS[0], "older"), 20, NOW);
-        other.store(&record((2, 1), Some(3), TOPICS[0], "newer"), 30, NOW);
-        other.store(&record((2, 2), Some(1), TOPICS[0], "resent"), 40, NOW);
+        one.store(
+            &record((1, 1), Some(1), TOPICS[0], "resent"),
+            Stamp::new(10),
+            NOW,
+        );
+        one.store(
+            &record((1, 2), Some(2), TOPICS[0], "older"),
+            Stamp::new(20),
+            NOW,
+        );
+        other.store(
+            &record((2, 1), Some(3), TOPICS[0], "newer"),
+            Stamp::new(30),
+            NOW,
+        );
+        other.store(
+            &record((2, 2), Some(1), TOPICS[0], "resent"),
+            Stamp::new(40),
+            NOW,
+        );
         for copies in [[&one, &other], [&other, &one]] {
             assert_eq!(read(&mut merged(1, copies.map(export))), [expected]);
         }
@@ -211,7 +232,7 @@ fn a_backup_has_no_hidden_entries() {
     for (number, value) in (1..).zip(["deleted", "", "new"]) {
         values.store(
             &record((1, number), Some(number), TOPICS[0], value),
-            number,
+            Stamp::new(number),
             NOW,
         );
     }
@@ -232,12 +253,19 @@ fn version_0_2_0_gets_no_finished_ids_and_its_own_drop_nothing() {
     let mut values = keeping(1);
     write(&mut values, (1, 7), TOPICS[0], "x", 1);
     let mut older = export(&values);
-    assert_eq!((older.finished[0].first, older.finished[0].last), (8, 7));
-    (older.finished[0].first, older.finished[0].last) = (1, 9);
+    assert_eq!(
+        (older.finished[0].first.get(), older.finished[0].last.get()),
+        (8, 7)
+    );
+    (older.finished[0].first, older.finished[0].last) = (MessageSeq::FIRST, MessageSeq::new(9));
     older.topics.clear();
     values.merge(partition(), older, NOW);
     assert_eq!(read(&mut values), ["x"]);
-    assert!(values.last_seen(partition()).eq([(Instance(1), 9)]));
+    assert!(
+        values
+            .last_seen(partition())
+            .eq([(Instance(1), MessageSeq::new(9))])
+    );
 }
 
 #[test]
@@ -339,7 +367,10 @@ fn deletions_stay_for_a_week() {
         expire_history(&mut values, now);
         values.expire(partition(), now);
         let copy = values.export(partition(), now);
-        (copy.topics.len(), copy.forgotten >= 2_000_000_000)
+        (
+            copy.topics.len(),
+            copy.forgotten >= Stamp::new(2_000_000_000),
+        )
     };
     assert_eq!([after(6), after(8)], [(1, false), (0, true)]);
 }
@@ -356,7 +387,7 @@ fn deletions_stay_within_their_memory() {
     expire_history(&mut values, NOW + DAY);
     assert!(values.index.ended.bytes <= 1 << 20);
     let copy = export(&values);
-    assert!(copy.topics.is_empty() && copy.forgotten >= 2_000_000_000);
+    assert!(copy.topics.is_empty() && copy.forgotten >= Stamp::new(2_000_000_000));
 }
 
 #[test]
@@ -395,7 +426,11 @@ fn a_returning_disk_brings_back_no_history_that_has_expired() {
             write(values, (1, 1), TOPICS[0], "old", 1);
         }
         write(&mut owner, (1, 2), TOPICS[0], last, 2);
-        owner.store(&record((1, 3), None, TOPICS[0], "new"), nanos(later), later);
+        owner.store(
+            &record((1, 3), None, TOPICS[0], "new"),
+            Stamp::new(nanos(later)),
+            later,
+        );
         let copies = [&away, &owner].map(|it| it.export(partition(), later));
         for (mut values, copy) in [owner, away].into_iter().zip(copies) {
             values.merge(partition(), copy, later);
@@ -477,9 +512,9 @@ fn a_backup_from_a_fast_clock_replaces_only_an_earlier_backup() {
 #[test]
 fn a_converted_stamp_counts_as_forgotten() {
     let contents = Contents {
-        converted: 7,
+        converted: Stamp::new(7),
         ..Contents::default()
     };
     let read = export(&merged(1, [contents]));
-    assert_eq!((read.forgotten, read.converted), (7, 0));
+    assert_eq!((read.forgotten.get(), read.converted.get()), (7, 0));
 }

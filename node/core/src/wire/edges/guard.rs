@@ -1,9 +1,6 @@
 //! The condition under which a value of the hub replaces that of an edge.
 
-use super::{stamp_in, stamped_key};
-
-/// Takes the place of the stamp in a key that is a [`Guard`].
-pub(crate) const GUARDED: u64 = u64::MAX;
+use super::write_stamp::{GUARDED, stamp_in, stamped_key};
 
 /// The digests of the two values at an edge that a value from the hub may replace. The guard
 /// travels as the key of a record's first message.

@@ -1,21 +1,23 @@
 //! The time of a value that an edge offers again, on its way to the owner at the hub.
 //!
-//! The stamp in its key must remain [`IF_LOST`](super::IF_LOST), because that is all an older owner
+//! The stamp in its key must remain `WriteStamp::IF_LOST`, because that is all an older owner
 //! knows. So the other bits have the time, to a millisecond, and a check that tells it from the
 //! hash in the key of an older node.
+
+use crate::wire::Stamp;
 
 const CHECK: u64 = (1 << 20) - 1;
 
 /// Encodes the time of an offered value and a checksum of its topic as a key. The bits for the
 /// stamp stay 0.
-pub(crate) fn dated_key(time: u64, name: &[u8]) -> u128 {
-    let bits = time & !CHECK | check_of(name);
+pub(crate) fn dated_key(time: Stamp, name: &[u8]) -> u128 {
+    let bits = time.get() & !CHECK | check_of(name);
     u128::from(bits >> 32) << 96 | u128::from(bits as u32)
 }
 
-pub(crate) fn date_in(key: u128, name: &[u8]) -> Option<u64> {
+pub(crate) fn date_in(key: u128, name: &[u8]) -> Option<Stamp> {
     let bits = ((key >> 96) as u64) << 32 | u64::from(key as u32);
-    (bits & CHECK == check_of(name)).then_some(bits & !CHECK)
+    (bits & CHECK == check_of(name)).then_some(Stamp::new(bits & !CHECK))
 }
 
 fn check_of(name: &[u8]) -> u64 {

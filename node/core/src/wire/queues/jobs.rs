@@ -23,10 +23,24 @@ pub struct AckedTask {
 impl AckedTask {
     /// This bit of `delay_ms` marks a task from an edge. The key is then the task's id, and
     /// `previous` refers to the edge's numbers.
-    pub(crate) const OF_EDGE: u64 = 1 << 63;
+    const OF_EDGE: u64 = 1 << 63;
 
     /// This bit of `number` marks an extra entry, whose `delay_ms` is the age of the task.
     const AGE: u64 = 1 << 63;
+
+    pub(crate) fn new(number: u64, key: u128, delay_ms: u64, is_of_edge: bool) -> Self {
+        let delay_ms = delay_ms | if is_of_edge { Self::OF_EDGE } else { 0 };
+        Self {
+            number,
+            key,
+            delay_ms,
+        }
+    }
+
+    /// For how many milliseconds the task is still held back.
+    pub(crate) fn held_ms(self) -> u64 {
+        self.delay_ms & !Self::OF_EDGE
+    }
 
     pub(crate) fn of_age(number: u64, age: Time) -> Option<Self> {
         let delay_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);

@@ -182,3 +182,30 @@ impl Entry {
         self.previous.saturating_add(1).min(self.task.id.number)
     }
 }
+
+/// A command to pause or resume a queue. It travels as one number among the finished ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PauseCommand {
+    /// A later command for the same queue has a higher step.
+    pub(crate) step: u64,
+    pub(crate) pauses: bool,
+}
+
+impl PauseCommand {
+    pub(crate) const MAX_STEP: u64 = u64::MAX / 2;
+}
+
+impl From<u64> for PauseCommand {
+    fn from(number: u64) -> Self {
+        Self {
+            step: number / 2,
+            pauses: number % 2 == 1,
+        }
+    }
+}
+
+impl From<PauseCommand> for u64 {
+    fn from(command: PauseCommand) -> Self {
+        command.step * 2 + Self::from(command.pauses)
+    }
+}

@@ -1,14 +1,16 @@
 //! A task in messages between nodes: its id, its attempts and its body.
 
+use std::fmt;
+
 use bincode::{Decode, Encode};
+use serde::{Deserialize, Serialize};
 
 use super::ReportedTask;
 use crate::names::id;
 use crate::wire::{Body, Frame};
 
-/// The redelivery flag in a task's attempts: a worker may have had the task, even if no failure is
-/// counted.
-pub(crate) const AGAIN: u8 = 0x80;
+/// The bit of [`Attempts`] for the redelivery flag. The lower bits count the failures.
+const AGAIN: u8 = 0x80;
 
 /// A task, unique in the mesh: the process that took it from its pusher, and its number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -21,8 +23,8 @@ pub struct TaskId {
 
 impl TaskId {
     /// The id that the worker gets, with its redelivery mark.
-    pub fn shown(self, attempts: u8) -> String {
-        id::show((self.origin, self.number, mark(attempts)))
+    pub fn shown(self, mark: u8) -> String {
+        id::show((self.origin, self.number, mark))
     }
 
     /// Reads what [`TaskId::shown`] writes, with or without the mark.
@@ -38,19 +40,62 @@ impl TaskId {
     }
 }
 
-/// The number of failures in the attempts of a task.
-pub(crate) fn failures(attempts: u8) -> u8 {
-    attempts & !AGAIN
+/// How often a task has failed, and a redelivery flag, which says that a worker may have had the
+/// task without a counted failure. Both share one byte, because a backlog can have many tasks.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+pub struct Attempts(u8);
+
+impl Attempts {
+    /// No worker has had the task.
+    pub const NONE: Self = Self(0);
+
+    /// The highest number of failures that can be counted.
+    pub(crate) const MAX_FAILURES: u8 = !AGAIN;
+
+    /// The attempts of a task that has failed this often. The count must be below 128.
+    pub const fn new(failures: u8) -> Self {
+        Self(failures)
+    }
+
+    pub(crate) fn failures(self) -> u8 {
+        self.0 & !AGAIN
+    }
+
+    /// Whether the task has failed or has the redelivery flag.
+    pub(crate) fn is_any(self) -> bool {
+        self != Self::NONE
+    }
+
+    /// The redelivery mark, which follows the task's id: the number of failures, but at least 1 if
+    /// the task has the redelivery flag.
+    pub(crate) fn mark(self) -> u8 {
+        self.failures().max(self.is_any().into())
+    }
+
+    /// The same failures with the redelivery flag.
+    pub(crate) fn flagged(self) -> Self {
+        Self(self.0 | AGAIN)
+    }
+
+    pub(crate) fn flagged_if(self, is_again: bool) -> Self {
+        if is_again { self.flagged() } else { self }
+    }
+
+    /// Replaces the number of failures, and leaves the redelivery flag as it is.
+    pub(crate) fn with_failures(self, failures: u8) -> Self {
+        Self(failures | self.0 & AGAIN)
+    }
+
+    /// Combines the attempts of a task that two nodes have counted.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        Self(self.0 | other.0).with_failures(self.failures().max(other.failures()))
+    }
 }
 
-/// The redelivery mark, which follows the task's id: the number of failures, but at least 1.
-pub(crate) fn mark(attempts: u8) -> u8 {
-    failures(attempts).max(u8::from(attempts > 0))
-}
-
-/// Combines the attempts of a task that two nodes have counted.
-pub(crate) fn merge(one: u8, other: u8) -> u8 {
-    failures(one).max(failures(other)) | (one | other) & AGAIN
+impl fmt::Debug for Attempts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
 }
 
 /// The state of a task in messages between nodes.
@@ -73,8 +118,8 @@ pub enum Standing {
 pub struct Carried {
     /// The task's id.
     pub id: TaskId,
-    /// How often the task has failed, plus 0x80 if a worker may have had it without a failure.
-    pub attempt: u8,
+    /// How often the task has failed, and whether a worker may have had it without a failure.
+    pub attempt: Attempts,
     /// The task's state.
     pub standing: Standing,
     /// The task's frames with their headers.
@@ -84,7 +129,7 @@ pub struct Carried {
 impl Carried {
     /// Sets the redelivery flag.
     pub(crate) fn mark(&mut self) {
-        self.attempt |= AGAIN;
+        self.attempt = self.attempt.flagged();
     }
 }
 

@@ -3,7 +3,7 @@
 use bincode::{Decode, Encode};
 
 use crate::mesh::Instance;
-use crate::wire::{Body, Frame};
+use crate::wire::{Body, Frame, MessageSeq, Stamp};
 
 /// The last values of a partition, and the facts about earlier values that a merge needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -17,9 +17,9 @@ pub struct Contents {
     /// The idempotency keys of the acked messages that publishers may still resend.
     pub keys: Vec<Key>,
     /// Deletions up to this stamp may be forgotten.
-    pub forgotten: u64,
+    pub forgotten: Stamp,
     /// The receiver treats this stamp like `forgotten`. This release sends 0.
-    pub converted: u64,
+    pub converted: Stamp,
 }
 
 /// The entries of one topic.
@@ -31,7 +31,7 @@ pub struct TopicEntries {
     /// For how long the topic has had no new message.
     pub silent_ms: u64,
     /// The stamp of the topic's last entry that was evicted or has expired, or 0.
-    pub forgotten: u64,
+    pub forgotten: Stamp,
     /// The topic's entries, oldest first.
     pub entries: Vec<StoredEntry>,
 }
@@ -43,9 +43,9 @@ pub struct StoredEntry {
     /// The node that received the message from the publisher.
     pub origin: Instance,
     /// The message's sequence number at the origin.
-    pub number: u64,
+    pub number: MessageSeq,
     /// The stamp that orders the entry among the topic's other entries.
-    pub stamp: u64,
+    pub stamp: Stamp,
     /// The message.
     pub message: Body,
 }
@@ -56,9 +56,9 @@ pub struct FinishedIds {
     /// The node that has assigned the sequence numbers.
     pub origin: Instance,
     /// The first number.
-    pub first: u64,
+    pub first: MessageSeq,
     /// The last number.
-    pub last: u64,
+    pub last: MessageSeq,
     /// For how long the origin's ids have not been in use.
     pub age_ms: u64,
 }
@@ -71,19 +71,19 @@ pub struct Key {
     /// The node that has received the first attempt from the publisher.
     pub origin: Instance,
     /// The sequence number of the first attempt at its origin.
-    pub number: u64,
+    pub number: MessageSeq,
     /// The stamp of the first attempt, which a resend gets, too.
-    pub stamp: u64,
+    pub stamp: Stamp,
     /// How long ago the first attempt was stored.
     pub age_ms: u64,
     /// The stamp of the entry that this message has overwritten for good, or 0.
-    pub follows: u64,
+    pub follows: Stamp,
 }
 
 impl FinishedIds {
     /// Names the highest number of an origin. The range is empty, because version 0.2.0 would drop
     /// the entries in it.
-    pub(crate) fn highest(origin: Instance, last: u64, age_ms: u64) -> Self {
+    pub(crate) fn highest(origin: Instance, last: MessageSeq, age_ms: u64) -> Self {
         Self {
             origin,
             first: last.saturating_add(1),

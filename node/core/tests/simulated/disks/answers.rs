@@ -1,8 +1,8 @@
 //! Values get their acks although their owner changes, or is considered dead for a moment.
 
 use zmesh_core::mesh::Time;
-use zmesh_core::wire::Carried;
 use zmesh_core::wire::values::Message;
+use zmesh_core::wire::{Carried, SyncSeq};
 
 use super::{CLIENT, Stored};
 
@@ -13,7 +13,7 @@ fn a_sync_whose_answer_is_lost_is_repeated_while_values_keep_coming() {
     let mut it = Stored::new(2);
     it.mesh.intercept = |_, _, message| {
         if let Carried::Kept(Message::Synced(request)) = message {
-            *request = 0;
+            *request = SyncSeq::ZERO;
         }
     };
     for is_acked in [false, true] {

@@ -69,7 +69,7 @@ fn a_stamp_from_the_future_counts_as_the_present() {
     world.connect(A, hub);
     world.pass(3);
     assert_eq!(world.get(hub, "v"), ["v1 future"]);
-    assert!(world.core(hub).kept().clock_start() < clock + 1000);
+    assert!(world.core(hub).kept().clock_start().get() < clock.get() + 1000);
 }
 
 #[test]

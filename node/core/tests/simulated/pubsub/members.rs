@@ -8,7 +8,9 @@ use zmesh_core::mesh::{ClientId, LinkEvent, Time, Topology};
 use zmesh_core::pubsub::DropReason;
 use zmesh_core::settings::{QueueConfig, QueuePolicy, TopicOrder, TopicRule};
 use zmesh_core::wire::pubsub::{Message, Part};
-use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header};
+use zmesh_core::wire::{
+    self, Batch, Carried, Header, MessageSeq, SessionEpoch, SessionSeq, StreamId,
+};
 
 use super::linked::{CLIENT, Node, PEER, linked, topology};
 use crate::support::{message, spans};
@@ -28,7 +30,10 @@ fn greet(node: &mut Node, now: Time) {
 
 /// Begins or resumes the session of the peer.
 fn begin(node: &mut Node, epoch: u64, next: u64, now: Time) {
-    let begin = wire::sessions::Message::Begin { epoch, next };
+    let begin = wire::sessions::Message::Begin {
+        epoch: SessionEpoch::new(epoch),
+        next: SessionSeq::new(next),
+    };
     node.receive(Carried::Session(begin), now);
 }
 
@@ -188,9 +193,9 @@ fn a_new_session_announces_the_paused_publishers_again() {
     let body = message(&[b"a"]);
     let delivery = |first: u64| {
         let header = Header {
-            partition: DIRECT,
+            stream: StreamId::DIRECT,
             publisher: 7,
-            first,
+            first: MessageSeq::new(first),
             count: 1,
             messages: 1,
             length: body.len() as u32,

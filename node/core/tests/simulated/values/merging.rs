@@ -8,7 +8,9 @@ use rand::{RngExt, SeedableRng};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::settings::TopicRule;
-use zmesh_core::wire::values::{Fetch, Message};
+use zmesh_core::wire::pubsub::RecordAck;
+use zmesh_core::wire::values::{Fetch, FetchId, LastHeard, Message};
+use zmesh_core::wire::{MessageSeq, PartitionId, Stamp};
 
 use super::returning::{ALL, OTHER, others, pause, resume};
 use super::{ORIGIN, Owners, SECOND, owners, published_by, record, ring};
@@ -57,10 +59,14 @@ impl Owners {
         let topic = format!("$zmesh.once {key:032x} a");
         let body: Bytes = support::message(&[topic.as_bytes(), value.as_bytes()]);
         let record = record(id.0, b"a", id.1, body);
-        let partition = record.header.partition;
+        let ack = RecordAck {
+            stream: record.header.stream,
+            last: record.header.last(),
+            receivers: 1,
+        };
         self.at(node, |it, now| it.handle_record(record, None, now));
         self.carry_all();
-        self.at(node, |it, _| it.handle_finished(id.0, (partition, id.1, 1)));
+        self.at(node, |it, _| it.handle_finished(id.0, ack));
         let count =
             |is_it: fn(&Output) -> bool| self.outputs.iter().filter(|it| is_it(&it.1)).count();
         let published = count(|it| matches!(it, Output::Inner(Inner::SendToSubscribers { .. })));
@@ -124,19 +130,19 @@ fn a_record_that_has_lost_a_merge_is_published_again_with_its_first_stamp() {
             mesh.carry_all();
         };
         mesh.split(&[&[alone], &others(alone)]);
-        send(&mut mesh, alone, ORIGIN, 1000);
-        send(&mut mesh, owner_in(&others(alone)), OTHER, 2000);
+        send(&mut mesh, alone, ORIGIN, Stamp::new(1000));
+        send(&mut mesh, owner_in(&others(alone)), OTHER, Stamp::new(2000));
         let owner = mesh.heal();
         mesh.outputs.clear();
         // The log that continues knows only one of them.
-        send(&mut mesh, owner, ORIGIN, 1000);
+        send(&mut mesh, owner, ORIGIN, Stamp::new(1000));
         stamps.extend(mesh.outputs.iter().filter_map(|it| match it.1 {
             Output::Inner(Inner::SendToSubscribers { stamp, .. }) => Some(stamp),
             _ => None,
         }));
     }
     stamps.dedup();
-    assert_eq!(stamps, [1000]);
+    assert_eq!(stamps, [Stamp::new(1000)]);
 }
 
 #[test]
@@ -308,7 +314,7 @@ fn a_message_that_waited_at_a_paused_owner_does_not_return() {
     let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     pause(&mut mesh, owner);
-    let stamp = mesh.nodes[&next].clock_start() + mesh.now.as_nanos() as u64;
+    let stamp = mesh.nodes[&next].clock_start().after(mesh.now);
     let send = |mesh: &mut Owners, node| {
         let record = record(ORIGIN, b"a", 1, support::message(&[b"a", b"old"]));
         mesh.at(node, |it, now| it.handle_record(record, Some(stamp), now));
@@ -396,10 +402,12 @@ fn publish_late(mesh: &mut Owners, owner: u64) -> Option<u32> {
     let body = support::message(&[topic.as_bytes(), b"late"]);
     let record = record(OTHER, b"a", 1, body);
     mesh.outputs.clear();
-    mesh.at(owner, |it, now| it.handle_record(record, Some(1), now));
+    mesh.at(owner, |it, now| {
+        it.handle_record(record, Some(Stamp::new(1)), now)
+    });
     mesh.carry_all();
     mesh.outputs.iter().find_map(|it| match it.1 {
-        Output::Inner(Inner::AckToOrigin(_, (_, _, receivers))) => Some(receivers),
+        Output::Inner(Inner::AckToOrigin(_, ack)) => Some(ack.receivers),
         _ => None,
     })
 }
@@ -425,12 +433,17 @@ fn a_failed_record_gets_no_ack_when_its_origin_sends_it_again() {
 #[test]
 fn a_page_does_not_count_a_failed_record() {
     let (mut mesh, owner) = with_failed_record();
-    let partition = zmesh_partition::Partition::of_topic(b"a").get();
+    let partition = PartitionId::of_topic(b"a");
     let fetch = Fetch {
-        id: 1,
+        id: FetchId::new(1),
         prefix: Vec::new(),
         partitions: [partition].into_iter().collect(),
     };
     mesh.at(owner, |it, _| it.handle_fetch(ORIGIN, &fetch));
-    assert_eq!(mesh.pages()[0].heard, [(partition, ORIGIN, 1)]);
+    let heard = LastHeard {
+        partition,
+        origin: ORIGIN,
+        number: MessageSeq::FIRST,
+    };
+    assert_eq!(mesh.pages()[0].heard, [heard]);
 }

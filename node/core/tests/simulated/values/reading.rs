@@ -269,7 +269,9 @@ fn a_get_waits_for_an_owner_that_is_behind_unless_its_page_is_complete() {
     // The last record of each origin was in a log that has lost a merge.
     mesh.intercept = |mesh, _, message| {
         if let Carried::Core(Message::Page(page)) = message {
-            page.heard.iter_mut().for_each(|it| it.2 -= 1);
+            page.heard
+                .iter_mut()
+                .for_each(|it| it.number = it.number - 1);
             page.is_complete.0 &= mesh.now >= crate::mesh::START + Time::from_secs(60);
         }
     };

@@ -1,9 +1,8 @@
 //! Owners that were paused or cut off, and return.
 
 use zmesh_core::mesh::{Instance, LinkEvent, Time};
-use zmesh_core::wire::PartitionSet;
-use zmesh_core::wire::values::{Contents, Fetch, Message, Part};
-use zmesh_partition::Partition;
+use zmesh_core::wire::values::{Contents, Fetch, FetchId, Message, Part};
+use zmesh_core::wire::{OfferSeq, PartitionId, PartitionSet, Term};
 
 use super::{ORIGIN, Owners, SECOND, owners, published_by};
 use crate::mesh::Machine;
@@ -163,9 +162,9 @@ fn a_claim_is_repeated_less_and_less_often_while_copies_arrive() {
     for part in 0..20 {
         mesh.now += Time::from_millis(900);
         let piece = Part {
-            partition: 0,
+            partition: PartitionId::new(0),
             index: part,
-            offer: Some(0),
+            offer: Some(OfferSeq::ZERO),
             contents: Contents::default(),
             unfinished: Vec::new(),
             end: None,
@@ -191,10 +190,10 @@ fn acks_of_a_replica_do_not_wait_behind_values() {
     mesh.publish(owner, ORIGIN, 2, "2");
     let now = mesh.now;
     let kept = mesh.nodes.get_mut(&replica).expect("it lives");
-    let partition = Partition::of_topic(b"a").get();
+    let partition = PartitionId::of_topic(b"a");
     let partitions: PartitionSet = [partition].into_iter().collect();
     let claim = Message::Claim {
-        term: 99,
+        term: Term::new(99),
         partitions,
     };
     kept.handle_message(Instance(owner), claim, now);
@@ -218,9 +217,9 @@ fn a_paused_owner_answers_readers_when_it_knows_the_newest_value() {
     mesh.publish(next, ORIGIN, 2, "new");
     mesh.nodes.insert(owner, paused);
     let fetch = Fetch {
-        id: 1,
+        id: FetchId::new(1),
         prefix: Vec::new(),
-        partitions: [Partition::of_topic(b"a").get()].into_iter().collect(),
+        partitions: [PartitionId::of_topic(b"a")].into_iter().collect(),
     };
     let fetch = Message::Fetch(fetch);
     mesh.at(owner, |it, now| it.handle_message(ORIGIN, fetch, now));

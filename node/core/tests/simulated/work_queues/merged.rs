@@ -9,7 +9,7 @@ use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::Body;
 use zmesh_core::wire::queues::{
-    Carried, Change, Entry, FinishedIds, Message, Piece, Standing, TaskId,
+    Attempts, Carried, Change, Entry, FinishedIds, Message, Piece, Standing, TaskId,
 };
 
 use super::net::{Net, nodes, owners};
@@ -393,7 +393,7 @@ fn delivered_beside_replica(queue: &'static str, range: (u64, u64)) -> String {
         previous: number - 1,
         task: Carried {
             id: TaskId { origin, number },
-            attempt: 0,
+            attempt: Attempts::NONE,
             standing: Standing::Ready,
             body: Body(message(&[number.to_string().as_bytes()])),
         },

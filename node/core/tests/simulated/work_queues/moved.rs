@@ -8,7 +8,8 @@ use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{
-    Carried, Entry, FailureKind, Message, NewEntry, Piece, Pushed, Registration, Standing, TaskId,
+    Attempts, Carried, Entry, FailureKind, Message, NewEntry, Piece, Pushed, Registration,
+    Standing, TaskId,
 };
 use zmesh_partition::Partition;
 
@@ -65,7 +66,7 @@ fn expecting() -> (Node, Bytes, Message) {
     node.handle_members(HashSet::from([OLD, REPLICA]), ring, NOW);
     let carried = |number: u64| Carried {
         id: task(number),
-        attempt: 0,
+        attempt: Attempts::NONE,
         standing: Standing::Given,
         body: message(&[b"body"]).into(),
     };
@@ -200,7 +201,7 @@ fn new_tasks_wait_for_those_of_the_former_owner() {
     node.handle_timeout(NOW + Duration::from_millis(900));
     let earlier = Carried {
         id: task(1),
-        attempt: 0,
+        attempt: Attempts::NONE,
         standing: Standing::Ready,
         body: message(&[b"earlier"]).into(),
     };

@@ -10,6 +10,7 @@ use zmesh_core::output::{Grouped, Output};
 use zmesh_core::queues::Limits;
 use zmesh_core::settings::WorkQueueRule;
 use zmesh_core::wire::queues::{Change, Message, Piece};
+use zmesh_core::wire::{MessageSeq, StreamId};
 
 use super::net::{Net, nodes, owners};
 use crate::support::message;
@@ -433,7 +434,7 @@ fn unacked_messages_delay_a_drain_only_until_clients_are_disconnected() {
     let grouped = Grouped {
         queue: group(),
         body: message(&[b"a"]),
-        receipt: Some((1, 1)),
+        receipt: Some((StreamId::new(1), MessageSeq::FIRST)),
     };
     net.at(leaves, |it, now| it.handle_grouped(&[grouped], now));
     // The notice that it is committed does not arrive.

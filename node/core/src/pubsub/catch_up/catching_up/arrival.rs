@@ -20,8 +20,8 @@ use crate::pubsub::subscribers::held::Kept;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::pubsub::subscribers::receiver::push;
-use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
-use crate::wire::{BadMessage, PartitionSet};
+use crate::wire::values::{FetchId, FetchKind, Page};
+use crate::wire::{BadMessage, PartitionId, PartitionSet, StreamId};
 
 /// Caches the partitions of each owner, so that checking a page needs no lookups in the ring.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl Owners {
             (self.ring, self.owned) = (Some(Arc::clone(ring)), BTreeMap::new());
             for partition in Partition::all() {
                 let owned = self.owned.entry(ring.owner(partition)).or_default();
-                owned.insert(partition.get());
+                owned.insert(partition.into());
             }
         }
         self.owned.entry(Some(node)).or_default()
@@ -50,12 +50,12 @@ pub(crate) fn handle_page(
     from: Instance,
     page: &Page,
 ) -> Result<(), BadMessage> {
-    if page.id == SESSION_START {
+    if page.id == FetchId::SESSION_START {
         received.note_start(page, context.now);
         return Ok(());
     }
     let stale = received.stale_in(page);
-    if page.id >= FIRST_GET {
+    if page.id.kind() == FetchKind::Get {
         let frames = context.limits.frames;
         page.batch
             .for_each_record(|_, chunk, range| for_each_message(chunk, range, frames, |_| {}))?;
@@ -103,7 +103,7 @@ fn take_page(
     // during the read.
     let heard = Heard::of(page);
     let left_out = page.partitions.and(&reading.left_out);
-    let is_ahead = |it: &u16| received.is_ahead_of(&heard, *it);
+    let is_ahead = |it: &PartitionId| received.is_ahead_of(&heard, *it);
     stale.extend(left_out.iter().filter(is_ahead));
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
@@ -113,7 +113,7 @@ fn take_page(
     let moved = read.and(&foreign);
     snapshots::handle_page(context, client, moved.is_empty());
     context.refresh.doubt(moved.iter());
-    let numbered = read.and(&page.numbers().map(|it| it.0).collect());
+    let numbered = read.and(&page.numbers().map(|it| it.partition).collect());
     numbered.iter().for_each(|it| received.include(&heard, it));
     cover(context, client, page, &read);
     match is_complete {
@@ -137,7 +137,7 @@ fn deliver_page(
     let queued = queued_values(context, client);
     let mut stamps = page.stamps.iter();
     page.batch.for_each_record(|header, chunk, range| {
-        let partition = header.partition & !KEPT;
+        let partition = header.stream.partition();
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
         let topics = topics.stamped(&mut stamps);
         if read.contains(partition) {
@@ -166,8 +166,8 @@ fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionS
     if !context.clients.is_withdrawn()
         && let Some(progress) = context.clients.progress_mut(client)
     {
-        let last = page.numbers().filter(|it| read.contains(it.0));
-        let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
+        let last = page.numbers().filter(|it| read.contains(it.partition));
+        let last = last.map(|it| ((it.origin, StreamId::values(it.partition)), it.number));
         progress.cover(&Vec::from_iter(last));
     }
 }

@@ -19,35 +19,35 @@ use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::catch_up::digest::Digest;
 use crate::pubsub::catch_up::latest::{Latest, Name};
 use crate::pubsub::catch_up::missed::{Key, Start};
-use crate::pubsub::catch_up::stamps::Stamp;
+use crate::pubsub::catch_up::stamps::OriginStamp;
 use crate::pubsub::context::Context;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::subscribers::held::{Held, Kept};
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
-use crate::wire::values::{KEPT, Page};
-use crate::wire::{BadMessage, PartitionSet};
+use crate::wire::values::Page;
+use crate::wire::{BadMessage, PartitionId, PartitionSet, Stamp};
 
 /// The last values of one partition in a page.
 #[derive(Debug, Default)]
 pub(crate) struct PageTopics {
-    partition: u16,
+    partition: PartitionId,
     chunk: Bytes,
     spans: Vec<Span>,
     /// The stamps of the topics, in their order. The list can be shorter than the topics.
-    stamps: Vec<u64>,
+    stamps: Vec<Stamp>,
     are_notices: bool,
 }
 
 /// The last values of one topic, oldest first. The first can be a deletion.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Topic<'a> {
-    pub(crate) partition: u16,
+    pub(crate) partition: PartitionId,
     name: &'a [u8],
     pub(crate) chunk: &'a Bytes,
     pub(crate) spans: &'a [Span],
     /// The stamp of the topic's last message.
-    pub(super) stamp: Stamp,
+    pub(super) stamp: OriginStamp,
     /// Whether the message is a deletion that only reports an expiry. Uplinks do not get it,
     /// because they would forward it as a real deletion.
     is_notice: bool,
@@ -67,7 +67,7 @@ struct Pass {
 
 impl PageTopics {
     pub(crate) fn new(
-        partition: u16,
+        partition: PartitionId,
         chunk: &Bytes,
         range: Range<usize>,
         limits: FrameLimits,
@@ -84,7 +84,7 @@ impl PageTopics {
     }
 
     /// Takes one stamp for each topic from the page's `stamps`.
-    pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a u64>) -> Self {
+    pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a Stamp>) -> Self {
         let stamps = self.iter().zip(stamps).map(|(_, it)| *it).collect();
         Self { stamps, ..self }
     }
@@ -102,8 +102,8 @@ impl PageTopics {
             name: name(&spans[0]),
             chunk: &self.chunk,
             spans,
-            stamp: Stamp {
-                time: self.stamps.get(at).copied().unwrap_or(0),
+            stamp: OriginStamp {
+                time: self.stamps.get(at).copied().unwrap_or(Stamp::ZERO),
                 origin: None,
             },
             is_notice: self.are_notices,
@@ -147,7 +147,7 @@ impl<'page> Topic<'page> {
     /// Whether the topic's stamp is later than that of the subscribers' value, or they have none.
     pub(super) fn is_later(&self, latest: &Latest) -> bool {
         let known = latest.find_stamp(self.name);
-        known.is_none_or(|it| (1..self.stamp.time).contains(&it.time))
+        known.is_none_or(|it| it.time.is_known_before(self.stamp.time))
     }
 
     /// The position of the first message that fills a gap. It is past the last one if none does.
@@ -188,7 +188,7 @@ pub(crate) fn handle_page(
 ) -> Result<(), BadMessage> {
     let (mut partitions, mut stamps) = (BTreeMap::new(), page.stamps.iter());
     page.batch.for_each_record(|header, chunk, range| {
-        let partition = header.partition & !KEPT;
+        let partition = header.stream.partition();
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
         partitions.insert(partition, topics.stamped(&mut stamps));
         Ok(())
@@ -251,7 +251,10 @@ impl Pass {
 
     /// Whether a topic replaces what the subscribers have.
     fn counts(&self, latest: &Latest, topic: &Topic<'_>) -> bool {
-        let is_earlier = (1..latest.stamp_of(topic.name).time).contains(&topic.stamp.time);
+        let is_earlier = topic
+            .stamp
+            .time
+            .is_known_before(latest.stamp_of(topic.name).time);
         let takes_back =
             || (is_earlier || !topic.is_known(latest)) && self.may_take_back(latest, topic.name);
         self.is_calm && (topic.is_later(latest) || topic.is_notice || takes_back())
@@ -262,7 +265,7 @@ impl Pass {
     fn compare(
         &mut self,
         context: &mut Context,
-        partition: u16,
+        partition: PartitionId,
         topics: &[PageTopics],
         evicted: &[Vec<u8>],
     ) -> bool {
@@ -308,7 +311,7 @@ impl Pass {
     }
 
     /// The subscribers that wait for a partition and have room for it, in ascending order.
-    fn take_waiting(&mut self, context: &mut Context, partition: u16) -> Vec<ClientId> {
+    fn take_waiting(&mut self, context: &mut Context, partition: PartitionId) -> Vec<ClientId> {
         let all = context.refresh.waiting.iter();
         let waiting = all.filter(|(_, it)| it.partitions.contains(partition));
         let mut waiting: Vec<ClientId> = waiting.map(|(id, _)| *id).collect();
@@ -350,7 +353,7 @@ pub(super) fn pass_on(
     latest.set(
         topic.name(),
         value,
-        Stamp {
+        OriginStamp {
             origin,
             ..topic.stamp
         },

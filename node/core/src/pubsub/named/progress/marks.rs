@@ -1,33 +1,30 @@
 //! The marks by which a named client's nodes report on its last values. A mark travels as a
 //! position in a pseudo-stream, which has no messages.
 
-use zmesh_partition::PARTITIONS;
-
 use super::Progress;
 use crate::mesh::Instance;
-use crate::wire::DIRECT;
-use crate::wire::pubsub::{Position, Stream};
-use crate::wire::values::{KEPT, is_kept};
-
-/// The partition number of all pseudo-streams that carry marks instead of messages.
-pub(crate) const READ: u16 = DIRECT - 1;
+use crate::wire::pubsub::{OriginStream, Position};
+use crate::wire::{MessageSeq, PartitionId, StreamId, StreamKind};
 
 /// A pseudo-stream whose position is odd while the client lacks values that the delivering node has
 /// dropped.
-const BEHIND: Stream = (Instance(0), READ);
+const BEHIND: OriginStream = (Instance(0), StreamId::MARKS);
 
 /// A pseudo-stream whose position is the last term in which the delivering node was about to stop.
-const LEAVING: Stream = (Instance(1), READ);
+const LEAVING: OriginStream = (Instance(1), StreamId::MARKS);
 
 /// For each partition, a pseudo-stream counts the values that reached the client late. Its origin
 /// is this number plus the partition.
 const FIRST_LATE: u64 = 2;
 
 /// The stream in which a node reports that a client has received all last values of a subscription.
-fn read_mark(prefix: &[u8]) -> Stream {
+fn read_mark(prefix: &[u8]) -> OriginStream {
     let hash = blake3::hash(prefix);
     let number = hash.as_bytes().first_chunk().copied();
-    (Instance(number.map_or(0, u64::from_le_bytes)), READ)
+    (
+        Instance(number.map_or(0, u64::from_le_bytes)),
+        StreamId::MARKS,
+    )
 }
 
 impl Progress {
@@ -44,7 +41,7 @@ impl Progress {
         let is_done = |end: &u64| open.is_none_or(|open| *end <= open);
         for (prefix, _) in self.read.extract_if(.., |(_, end)| is_done(end)) {
             let position = Position {
-                last: 1,
+                last: MessageSeq::FIRST,
                 messages: 1,
             };
             self.received.confirm(read_mark(&prefix), position);
@@ -80,7 +77,7 @@ impl Progress {
     /// Reports to the client's other nodes whether the client lacks last values.
     pub(crate) fn set_behind(&mut self, is_behind: bool) {
         self.is_behind = is_behind;
-        let last = self.received.get(BEHIND).last;
+        let last = self.marked(BEHIND);
         if (last % 2 == 1) != is_behind {
             self.mark(BEHIND, last.saturating_add(1));
         }
@@ -89,7 +86,7 @@ impl Progress {
     /// Returns whether another node has reported that the client lacks values. From now on, this
     /// node sends them.
     pub(crate) fn take_over_missed(&mut self) -> bool {
-        let is_reported = self.received.get(BEHIND).last % 2 == 1;
+        let is_reported = self.marked(BEHIND) % 2 == 1;
         !std::mem::replace(&mut self.is_behind, is_reported) && is_reported
     }
 
@@ -102,18 +99,18 @@ impl Progress {
     /// Reports that this node, which delivers in this term, is about to stop. Returns whether this
     /// is new.
     pub(crate) fn set_leaving(&mut self, term: u64) -> bool {
-        let is_new = self.received.get(LEAVING).last < term;
+        let is_new = self.marked(LEAVING) < term;
         self.mark(LEAVING, term);
         is_new
     }
 
     /// Whether the node that delivered in this term was about to stop.
     pub(crate) fn was_leaving(&self, term: u64) -> bool {
-        self.received.get(LEAVING).last >= term
+        self.marked(LEAVING) >= term
     }
 
     /// The last written segment has values of this partition.
-    pub(crate) fn note_written(&mut self, partition: u16) {
+    pub(crate) fn note_written(&mut self, partition: PartitionId) {
         self.written.insert(partition);
         if let Some(sent) = self.sent.back_mut() {
             sent.kept = Some(partition);
@@ -128,23 +125,36 @@ impl Progress {
 
     /// Reports to the other nodes that values of a partition were delayed in this node's socket,
     /// and may have reached the client after newer values.
-    pub(super) fn mark_late(&mut self, partition: u16) {
-        let stream = (Instance(FIRST_LATE + u64::from(partition)), READ);
-        self.mark(stream, self.received.get(stream).last.saturating_add(1));
+    pub(super) fn mark_late(&mut self, partition: PartitionId) {
+        let stream = (
+            Instance(FIRST_LATE + u64::from(partition.get())),
+            StreamId::MARKS,
+        );
+        self.mark(stream, self.marked(stream).saturating_add(1));
     }
 
     /// The partition in which another node's values may have arrived after this node's later
     /// values, according to a reported position. The client must get the current values again.
-    pub(crate) fn crossed(&self, stream: Stream, position: Position) -> Option<u16> {
-        let partition = match stream {
-            (origin, READ) => u16::try_from(origin.0.checked_sub(FIRST_LATE)?).ok(),
-            (_, it) => (is_kept(it) && self.written.contains(it & !KEPT)).then_some(it & !KEPT),
+    pub(crate) fn crossed(&self, stream: OriginStream, position: Position) -> Option<PartitionId> {
+        let partition = match stream.1.kind() {
+            StreamKind::Marks => {
+                let number = stream.0.0.checked_sub(FIRST_LATE)?;
+                u16::try_from(number).ok().map(PartitionId::new)
+            }
+            StreamKind::Values(it) => self.written.contains(it).then_some(it),
+            _ => None,
         };
-        partition.filter(|it| *it < PARTITIONS && self.received.get(stream) < position)
+        partition.filter(|it| it.is_valid() && self.received.get(stream) < position)
     }
 
-    pub(super) fn mark(&mut self, stream: Stream, last: u64) {
+    pub(super) fn mark(&mut self, stream: OriginStream, number: u64) {
+        let last = MessageSeq::new(number);
         self.received
             .confirm(stream, Position { last, messages: 1 });
+    }
+
+    /// The highest number that any node has reported in a stream of marks.
+    pub(super) fn marked(&self, stream: OriginStream) -> u64 {
+        self.received.get(stream).last.get()
     }
 }

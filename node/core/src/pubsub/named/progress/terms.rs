@@ -1,13 +1,14 @@
 //! The terms in which this node delivers, as a client learns them. It reads its connections in the
 //! order of their terms, so that no message overtakes those of the node before.
 
-use super::{Progress, READ};
+use super::Progress;
 use crate::mesh::Instance;
-use crate::wire::pubsub::Stream;
+use crate::wire::pubsub::OriginStream;
+use crate::wire::{Stamp, StreamId};
 
 /// A pseudo-stream whose position is the number of the client's last term. Its origin is above
 /// those of the pseudo-streams for partitions.
-const TERMS: Stream = (Instance(1 << 32), READ);
+const TERMS: OriginStream = (Instance(1 << 32), StreamId::MARKS);
 
 #[derive(Debug, Default)]
 pub(super) struct Terms {
@@ -22,8 +23,8 @@ impl Progress {
     /// Begins a term in which this node delivers. Its number comes from the nodes' shared clock,
     /// because tenures restart at 0 when no node knows the client, which may still have unread
     /// messages.
-    pub(crate) fn begin_term(&mut self, clock: u64) {
-        let number = clock.max(self.received.get(TERMS).last.saturating_add(1));
+    pub(crate) fn begin_term(&mut self, clock: Stamp) {
+        let number = clock.get().max(self.marked(TERMS).saturating_add(1));
         self.mark(TERMS, number);
         (self.terms.number, self.terms.has_tenure) = (number, true);
     }

@@ -5,6 +5,7 @@ use crate::mesh::{Instance, Ring};
 use crate::pubsub::context::Context;
 use crate::pubsub::publish::hand_off::HandOff;
 use crate::pubsub::publish::outbox::{Desired, Undone};
+use crate::wire::StreamId;
 
 impl InFlight {
     pub(crate) fn hand_off(&self) -> &HandOff {
@@ -35,27 +36,27 @@ impl InFlight {
     pub(crate) fn revise_all(&mut self, context: &mut Context) {
         self.ring_version += 1;
         self.hand_off.end_if_due(context);
-        for partition in self.outbox.active() {
-            self.revise(context, partition);
+        for stream in self.outbox.active() {
+            self.revise(context, stream);
         }
         self.due.extend(self.outbox.late(context.now));
         self.hand_off.review_streams(context, &self.outbox);
         self.hand_off.wake_links(context);
     }
 
-    pub(super) fn revise(&mut self, context: &mut Context, partition: u16) {
-        let desired = desired(context, &self.hand_off, partition);
+    pub(super) fn revise(&mut self, context: &mut Context, stream: StreamId) {
+        let desired = desired(context, &self.hand_off, stream);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
         // A stream leaves an old owner that waits only for dead nodes. If those nodes have
         // returned, the stream waits instead, so that they get the old owner's order.
-        let is_stuck = self.outbox.target(partition) != Some(desired.owner)
-            && self.outbox.is_reached(partition)
+        let is_stuck = self.outbox.target(stream) != Some(desired.owner)
+            && self.outbox.is_reached(stream)
             && mesh.current().any(|it| !mesh.is_awaited(it));
         let gone = |target| is_stuck || target != me && !peers.is_usable(target, mesh);
         let waited = &mut context.stats.move_times;
         let moved = self
             .outbox
-            .revise(partition, desired, self.ring_version, gone, now, waited);
+            .revise(stream, desired, self.ring_version, gone, now, waited);
         if let Some((target, records)) = moved {
             self.due
                 .extend(records.into_iter().map(|record| (target, record)));
@@ -82,17 +83,17 @@ impl InFlight {
 
     /// A node has refused the records of a partition, because another node owns it. The records go
     /// to the new owner at once, if it is known. The same node would only refuse them again.
-    pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, partition: u16) {
-        self.outbox.refuse(partition, context.now);
-        if self.outbox.target(partition) != Some(context.owner_of(partition)) {
-            self.revise(context, partition);
+    pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, stream: StreamId) {
+        self.outbox.refuse(stream, context.now);
+        if self.outbox.target(stream) != Some(context.owner_of(stream.partition())) {
+            self.revise(context, stream);
         }
     }
 }
 
-pub(super) fn desired(context: &Context, hand_off: &HandOff, partition: u16) -> Desired {
+pub(super) fn desired(context: &Context, hand_off: &HandOff, stream: StreamId) -> Desired {
     Desired {
-        owner: context.owner_of(partition),
-        is_held: hand_off.holds(partition),
+        owner: context.owner_of(stream.partition()),
+        is_held: hand_off.holds(stream),
     }
 }

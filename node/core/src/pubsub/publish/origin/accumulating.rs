@@ -13,6 +13,7 @@ use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::gather::Run;
 use crate::pubsub::timers::MAX_ACCUMULATION;
 use crate::stats::Amount;
+use crate::wire::StreamId;
 
 /// Messages and records of this size are not accumulated: another copy would cost more than a
 /// record of their own.
@@ -117,15 +118,15 @@ impl Origin {
 
     /// Sends all accumulated messages of a partition, so that they do not replace an acked value
     /// that was read after them.
-    pub(super) fn flush_partition(
+    pub(super) fn flush_stream(
         &mut self,
         context: &mut Context,
         owner: &mut Owner,
         receiver: &mut Receiver,
-        partition: u16,
+        stream: StreamId,
     ) {
         let all = self.accumulators.iter_mut();
-        let buckets = all.filter_map(|(id, it)| Some((*id, it.take_partition(partition)?)));
+        let buckets = all.filter_map(|(id, it)| Some((*id, it.take_stream(stream)?)));
         for (client, bucket) in Vec::from_iter(buckets) {
             self.send_bucket(context, owner, receiver, client, &bucket);
         }
@@ -180,7 +181,7 @@ impl Origin {
         for run in records.runs {
             owner.count_topics(limits, run.messages, chunk, run.range.clone());
             let new = New {
-                partition: run.partition,
+                stream: run.stream,
                 client: records.client,
                 count: run.messages,
                 body: chunk.slice(run.range.clone()),

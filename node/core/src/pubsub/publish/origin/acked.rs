@@ -15,15 +15,14 @@ use crate::pubsub::publish::owner::Owner;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system;
-use crate::wire::DIRECT;
-use crate::wire::values::is_kept;
+use crate::wire::{MessageSeq, PartitionId, StreamId};
 
 /// An acked message as it is sent.
 #[derive(Debug)]
 struct Encoded<'a> {
     topic: &'a [u8],
     /// The partition of the message's topic.
-    of_topic: u16,
+    of_topic: PartitionId,
     bytes: &'a Bytes,
 }
 
@@ -56,7 +55,7 @@ impl Origin {
         context.nodes.trim();
         context.clients.matcher.trim();
         let mut groups = self.groups.queues_of(&context.nodes, &topic);
-        let is_value = is_kept(Self::stream_of(context, &topic));
+        let is_value = Self::stream_of(context, &topic).is_values();
         let is_stored = match self.refusal(context, &topic, rest.len()) {
             Some(why) => Err(why),
             None => {
@@ -114,10 +113,10 @@ impl Origin {
     ) -> Option<PublishError> {
         let partition = context.partitions.of_topic(topic);
         if context.clients.is_withdrawn()
-            || self.refuses_values && is_kept(Self::stream_of(context, topic))
+            || self.refuses_values && Self::stream_of(context, topic).is_values()
         {
             Some(PublishError::Leaving)
-        } else if context.now < self.stale_until && is_kept(Self::stream_of(context, topic)) {
+        } else if context.now < self.stale_until && Self::stream_of(context, topic).is_values() {
             Some(PublishError::Paused)
         } else if context.lacks_rules
             && !context.mesh.live().is_empty()
@@ -146,10 +145,13 @@ impl Origin {
             of_topic,
             bytes,
         } = message;
-        let partition = Self::stream_of(context, topic);
+        let stream = Self::stream_of(context, topic);
         let range = 0..bytes.len();
-        if partition == DIRECT {
-            let receipt = (DIRECT, context.stats.taken_messages + 1);
+        if stream == StreamId::DIRECT {
+            let receipt = (
+                StreamId::DIRECT,
+                MessageSeq::FIRST + context.stats.taken_messages,
+            );
             self.in_flight.acked.wait_for(receipt, awaited);
             let source = Source::Client {
                 client,
@@ -165,10 +167,10 @@ impl Origin {
             );
             return receipt;
         }
-        self.flush_partition(context, owner, receiver, partition);
+        self.flush_stream(context, owner, receiver, stream);
         owner.count_topics(context.limits.frames, 1, bytes, range);
         let new = New {
-            partition,
+            stream,
             client,
             count: 1,
             body: bytes.clone(),
@@ -176,7 +178,7 @@ impl Origin {
             acked_on: Some(of_topic),
         };
         let assigned = self.in_flight.assign(context, new);
-        let receipt = (partition, assigned.header.last());
+        let receipt = (stream, assigned.header.last());
         self.in_flight.acked.wait_for(receipt, awaited);
         if let Some(target) = assigned.to {
             let record = Buffered::whole(context.me, assigned.header, bytes);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 use super::{Acked, Batch, ClientId, Context, Origin, Owner, Receiver, TICK};
+use crate::wire::Stamp;
 
 /// A message that arrived while publishers must not be read.
 #[derive(Debug)]
@@ -14,7 +15,7 @@ pub(crate) enum Waiting {
     Acked(ClientId, Acked),
     /// A batch that another node has sent to this node as the owner, with the stamps of its
     /// records.
-    Given(Batch, Vec<u64>),
+    Given(Batch, Vec<Stamp>),
 }
 
 impl Origin {

@@ -8,7 +8,6 @@ use crate::mesh::ClientId;
 use crate::pubsub::context::Context;
 use crate::pubsub::system;
 use crate::wire::edges::guard::Guard;
-use crate::wire::values::is_kept;
 
 /// A hub's messages on one topic, which the owner at the edge stores only if `guard` holds. They
 /// fill `chunk`, and become one record.
@@ -31,8 +30,8 @@ impl Origin {
         run: &Guarded,
     ) -> bool {
         let (chunk, first, count) = (&run.chunk, run.spans[0], run.spans.len() as u32);
-        let partition = Self::stream_of(context, first.topic(chunk));
-        if !is_kept(partition) {
+        let stream = Self::stream_of(context, first.topic(chunk));
+        if !stream.is_values() {
             return false;
         }
         let (message, others) = chunk.split_at(first.end as usize);
@@ -41,7 +40,7 @@ impl Origin {
         let body = Bytes::from([&marked, others].concat());
         owner.count_topics(context.limits.frames, count, chunk, 0..chunk.len());
         let new = New {
-            partition,
+            stream,
             client,
             count,
             body: body.clone(),

@@ -9,7 +9,7 @@ use crate::mesh::Time;
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task, TaskNotes};
 use crate::queues::sequences::ChangeSeq;
-use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict, failures};
+use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict};
 
 /// The answer to a cancellation. It may be sent once the replica and the disks have `change`.
 #[derive(Clone, Copy, Debug)]
@@ -134,7 +134,7 @@ impl OwnedQueue {
 /// that is still held back by its pusher's delay cannot have been delivered.
 fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
     let is_held_back = matches!(task.state(), State::Delayed(until) if until > now);
-    !task.may_be_delivered() || is_held_back && failures(task.attempt) == 0 && notes.free_mark == 0
+    !task.may_be_delivered() || is_held_back && task.attempt.failures() == 0 && notes.free_mark == 0
 }
 
 /// The answer that an earlier cancellation of this task has got lately, or else `Finished`.

@@ -16,8 +16,8 @@ use crate::queues::owner::capacity::Capacity;
 use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{COMMIT_CONFIRMED_AFTER, GONE_PUSHER_LIFETIME};
 use crate::wire::queues::{
-    AGAIN, AckedTask, Carried, Change, Entry, IdRange, Message, MessageId, NewEntry, Note, Piece,
-    Standing, TaskId,
+    AckedTask, Attempts, Carried, Change, Entry, IdRange, Message, MessageId, NewEntry, Note,
+    Piece, Standing, TaskId,
 };
 
 /// Tracks which tasks of each pusher's node a queue has received and committed.
@@ -173,13 +173,13 @@ impl Commits {
                 is_again |= copy.deduplication.is_recent(key);
                 piece.message_ids.push(MessageId::new(key, id));
             }
-            let delay = acked.map(|it| it.delay_ms & !AckedTask::OF_EDGE);
+            let delay = acked.map(|it| it.held_ms());
             let delay = delay.filter(|ms| *ms > 0);
             piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
             piece.ages.extend(age.map(|ms| (id, ms)));
             let task = Carried {
                 id,
-                attempt: if is_again { AGAIN } else { 0 },
+                attempt: Attempts::NONE.flagged_if(is_again),
                 standing: Standing::Ready,
                 body: task.body,
             };

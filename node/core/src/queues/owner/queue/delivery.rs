@@ -59,7 +59,7 @@ pub(super) fn give(
             .set(id, State::Given(Some(worker_id), context.awake_time()));
         if let Some(task) = copy.store().get(id) {
             counts.given += 1;
-            counts.again += u64::from(task.attempt > 0);
+            counts.again += u64::from(task.attempt.is_any());
             let mut task = task.carried(id);
             let note = marks::choose(&mut task, copy.store().notes().of(id));
             reserved.extend(note.map(|it| (id, it)));

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::mesh::Time;
 use crate::queues::FailingTasks;
 use crate::queues::copy::{State, Store, Task};
-use crate::wire::queues::{TaskId, failures};
+use crate::wire::queues::TaskId;
 
 /// How many failed tasks are remembered.
 const MAX_TASKS: usize = 8;
@@ -51,7 +51,7 @@ impl Failing {
     /// Adopts the failures of a task from another owner or a disk. Its next attempt can be an hour
     /// away, and a restart must not hide its failures until then.
     pub(super) fn inherit(&mut self, store: &Store, id: TaskId, now: Time) {
-        let task = open(store, id).filter(|it| failures(it.attempt) >= MIN_INHERITED_FAILURES);
+        let task = open(store, id).filter(|it| it.attempt.failures() >= MIN_INHERITED_FAILURES);
         if let Some(task) = task {
             self.note_failure(store, id, now);
             let since_done = self.done_at.map_or(Time::MAX, |at| now.saturating_sub(at));

@@ -4,16 +4,16 @@
 use super::replicated::ReplicatedCopy;
 use crate::queues::context::Context;
 use crate::queues::copy::TaskNotes;
-use crate::wire::queues::{Carried, Note, TaskId, failures, mark};
+use crate::wire::queues::{Attempts, Carried, Note, TaskId};
 
 /// Chooses a redelivery mark that no earlier worker of the task may still use. Returns the note
 /// that reserves the mark. The first delivery has no mark, and needs no note.
 pub(super) fn choose(task: &mut Carried, notes: TaskNotes) -> Option<Note> {
-    let mark = mark(task.attempt);
+    let mark = task.attempt.mark();
     if mark < notes.free_mark {
-        task.attempt = notes.free_mark;
+        task.attempt = Attempts::new(notes.free_mark);
     }
-    (task.attempt > 0).then(|| after(mark.max(notes.free_mark)))
+    (task.attempt.is_any()).then(|| after(mark.max(notes.free_mark)))
 }
 
 /// Reserves the redelivery mark that a worker has reported, so that no later worker gets it. The
@@ -34,5 +34,5 @@ pub(super) fn release(context: &mut Context, copy: &mut ReplicatedCopy, id: Task
 }
 
 fn after(mark: u8) -> Note {
-    Note::FreeMark(mark.saturating_add(1).min(failures(u8::MAX)))
+    Note::FreeMark(mark.saturating_add(1).min(Attempts::MAX_FAILURES))
 }

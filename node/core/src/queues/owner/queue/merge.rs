@@ -14,8 +14,7 @@ use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task};
 use crate::queues::timers::DELAY_TOLERANCE;
 use crate::wire::queues::{
-    AGAIN, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
-    failures, merge,
+    Attempts, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
 };
 
 /// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
@@ -101,7 +100,7 @@ fn take_over_all(
             task,
             holders.get(&task.id).copied(),
         );
-        if failures(task.attempt) > 0 {
+        if task.attempt.failures() > 0 {
             redelivery.inherit(context, copy, task.id);
         }
     }
@@ -142,11 +141,11 @@ fn follow_retries(
 ) -> bool {
     let (id, own) = (theirs.id, copy.store().notes().of(theirs.id).retries);
     if retries < own {
-        (theirs.attempt, theirs.standing) = (0, Standing::Ready);
+        (theirs.attempt, theirs.standing) = (Attempts::NONE, Standing::Ready);
     }
     let is_revived = retries > own && copy.store().state(id) == Some(State::Dead);
     if retries > own {
-        let (attempt, dead) = (0, false);
+        let (attempt, dead) = (Attempts::NONE, false);
         copy.change(context, Change::Attempt { id, attempt, dead });
         copy.note(context, id, Note::Retries(retries));
     }
@@ -171,7 +170,7 @@ fn follow_job(
     let has_missed_start = |task: &Task| {
         is_waiting(task.state())
             && task.tried_by().is_empty()
-            && failures(task.attempt) <= failures(theirs.attempt)
+            && task.attempt.failures() <= theirs.attempt.failures()
     };
     let follows = is_running && store.get(id).is_some_and(has_missed_start);
     if follows {
@@ -184,7 +183,7 @@ fn follow_job(
 /// Whether a task waits in this copy, and has failed again in another one.
 fn has_missed_failure(copy: &QueueCopy, theirs: &Carried) -> bool {
     copy.store.get(theirs.id).is_some_and(|task| {
-        is_waiting(task.state()) && failures(theirs.attempt) > failures(task.attempt)
+        is_waiting(task.state()) && theirs.attempt.failures() > task.attempt.failures()
     })
 }
 
@@ -207,7 +206,7 @@ fn due_too_early(
     let early = tasks.filter(|theirs| {
         longer.contains(&theirs.id)
             && copy.store.get(theirs.id).is_some_and(|task| {
-                is_waiting(task.state()) && failures(theirs.attempt) == failures(task.attempt)
+                is_waiting(task.state()) && theirs.attempt.failures() == task.attempt.failures()
             })
     });
     early.map(|it| it.id).collect()
@@ -229,7 +228,7 @@ fn take_over(
     // The pusher's node has resent the task to this owner, while the former owner gave it to a
     // worker.
     let is_resent =
-        theirs.standing == Standing::Given && state == State::Ready && failures(attempt) == 0;
+        theirs.standing == Standing::Given && state == State::Ready && attempt.failures() == 0;
     if is_resent && (context.is_new_owner(copy.name()) || context.incoming.precedes(copy.name())) {
         state = State::Uncommitted;
     }
@@ -243,7 +242,7 @@ fn take_over(
         }
         let delay = failed
             .why
-            .delay(&context.rule(copy.name()).jobs, id, failures(attempt) + 1);
+            .delay(&context.rule(copy.name()).jobs, id, attempt.failures() + 1);
         if delay.is_some() && theirs.standing == Standing::Given {
             copy.note_delay(context, id, delay);
         }
@@ -264,8 +263,8 @@ fn take_over(
     };
     let is_continued = state == State::Uncommitted && next != State::Ready;
     let is_again = theirs.standing == Standing::Given && !is_continued;
-    let merged = merge(attempt, theirs.attempt) | if is_again { AGAIN } else { 0 };
-    if failures(merged) != failures(attempt) || next == State::Dead && state != State::Dead {
+    let merged = attempt.merge(theirs.attempt).flagged_if(is_again);
+    if merged.failures() != attempt.failures() || next == State::Dead && state != State::Dead {
         let (attempt, dead) = (merged, next == State::Dead);
         copy.change(context, Change::Attempt { id, attempt, dead });
     }
@@ -273,7 +272,7 @@ fn take_over(
     // that flag anyway.
     copy.states().set_attempt(id, merged);
     copy.states().set(id, next);
-    if failures(merged) > 0 {
+    if merged.failures() > 0 {
         // The task's retry delays so far must not count as time spent waiting for a worker.
         copy.states().note_due(id, context.now);
     }
@@ -300,7 +299,7 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
             let (stays, attempt) = (here[0].0, here[0].1.attempt);
             duplicates.extend(here[1..].iter().map(|(id, _)| *id));
             if is_marked {
-                copy.states().set_attempt(stays, attempt | AGAIN);
+                copy.states().set_attempt(stays, attempt.flagged());
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::mesh::{Awake, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store, Task};
 use crate::queues::{Operated, Operation, RunningTask, WaitingTask};
-use crate::wire::queues::{Change, Note, Piece, TaskId, failures};
+use crate::wire::queues::{Attempts, Change, Note, Piece, TaskId};
 
 /// How many tasks one call removes, so that it delays messages only for a moment.
 const MAX_REMOVED: usize = 20_000;
@@ -82,7 +82,7 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
     let mut changed = Vec::new();
     for id in dead {
         copy.note_delay(context, *id, None);
-        let (id, attempt, dead) = (*id, 1, false);
+        let (id, attempt, dead) = (*id, Attempts::new(1), false);
         copy.change(context, Change::Attempt { id, attempt, dead });
         copy.states().note_due(id, context.now);
         let notes = copy.store().notes().of(id);
@@ -106,7 +106,7 @@ pub(in crate::queues::owner) fn running(
         let running_for = store.notes().of(id).running_for(now);
         Some(RunningTask {
             id,
-            attempts: failures(task.attempt),
+            attempts: task.attempt.failures(),
             reason: task.reason(),
             worker: match task.state() {
                 State::Given(by, _) => by,
@@ -131,7 +131,7 @@ pub(in crate::queues::owner) fn waiting<'a>(
     let tasks = tasks.filter(|it| is_waiting(it.1.state()));
     tasks.map(move |(id, task)| WaitingTask {
         id,
-        attempts: failures(task.attempt),
+        attempts: task.attempt.failures(),
         reason: task.reason(),
         delay: match task.state() {
             State::Later(at) | State::Delayed(at) => at.saturating_sub(now),

@@ -14,7 +14,7 @@ use crate::queues::timers::{
     MAX_FAILURE_GAP, MAX_OUTAGE_SPACING, MIN_OUTAGE_SPACING, OUTAGE_BEGINS_AFTER,
     OUTAGE_RELAPSE_WITHIN, OUTAGE_RETRY_ROUND,
 };
-use crate::wire::queues::{AGAIN, Change, Note, TaskId, failures};
+use crate::wire::queues::{Attempts, Change, Note, TaskId};
 
 /// An outage needs this many tasks in a row that fail for the first time. Tasks that have failed
 /// before do not count, because they also failed while other tasks succeeded.
@@ -166,7 +166,7 @@ impl Outage {
                 false,
             ),
             false if is_spared => (before, false),
-            false => ((before + 1).min(failures(u8::MAX)), is_last),
+            false => ((before + 1).min(Attempts::MAX_FAILURES), is_last),
         }
     }
 
@@ -302,14 +302,14 @@ impl Streak {
             }
             let counted = task.failures_before.max(min_failures(copy, id, is_doubted));
             let failures = failures_of(copy, id).min(counted);
-            let (attempt, dead) = (failures | AGAIN, false);
+            let (attempt, dead) = (Attempts::new(failures).flagged(), false);
             copy.change(context, Change::Attempt { id, attempt, dead });
         }
     }
 }
 
 fn failures_of(copy: &ReplicatedCopy, id: TaskId) -> u8 {
-    copy.store().get(id).map_or(0, |it| failures(it.attempt))
+    copy.store().get(id).map_or(0, |it| it.attempt.failures())
 }
 
 /// The failures with which a task begins: 1 for a retried dead letter, and otherwise 0.

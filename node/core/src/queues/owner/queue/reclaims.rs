@@ -135,7 +135,7 @@ fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
         State::Given(None, _) | State::Reserved(..) => {
             store.notes().of(task.id).progress == Some(task.mark)
         }
-        State::Ready => it.attempt > 0,
+        State::Ready => it.attempt.is_any(),
         State::Uncommitted | State::Delayed(_) | State::Later(_) | State::Dead => false,
     })
 }

@@ -22,7 +22,7 @@ use crate::queues::copy::{State, Store};
 use crate::queues::failure::{Failure, backoff};
 use crate::queues::timers::LONG_RETRY_DELAY;
 use crate::text;
-use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
+use crate::wire::queues::{Attempts, Change, FailureKind, Note, TaskId};
 
 /// How many failed tasks of one queue are remembered until the former owner hands them off.
 const MAX_FAILED_EARLY: usize = 100_000;
@@ -331,7 +331,7 @@ impl Redelivery {
         match state {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
             State::Ready | State::Later(_) if why == Rejected => {}
-            State::Delayed(_) if why == Rejected && attempt > 0 => {}
+            State::Delayed(_) if why == Rejected && attempt.is_any() => {}
             _ => return,
         }
         let reserved = reservation(copy.store(), id, why, context.awake_time());
@@ -343,14 +343,14 @@ impl Redelivery {
         let (failed, dead) = match why {
             Rejected => {
                 self.outage.note_rejected(id);
-                ((failures(attempt) + 1).min(failures(u8::MAX)), true)
+                ((attempt.failures() + 1).min(Attempts::MAX_FAILURES), true)
             }
             _ if is_failure && !is_excused => self.outage.count(context, copy, workers, (id, from)),
-            _ => (failures(attempt), false),
+            _ => (attempt.failures(), false),
         };
-        let attempt = match failed > failures(attempt) {
-            true => failed | attempt & AGAIN,
-            false => failed | AGAIN,
+        let attempt = match failed > attempt.failures() {
+            true => attempt.with_failures(failed),
+            false => Attempts::new(failed).flagged(),
         };
         let rule = context.rule(copy.name()).jobs;
         let waits = !dead && (!is_excused || matches!(why, Deferred(_)));

@@ -3,7 +3,6 @@
 use super::worker_pool::{Load, Worker, WorkerPool};
 use crate::mesh::{Time, WorkerId};
 use crate::queues::copy::{Store, Task};
-use crate::wire::queues::failures;
 
 /// How many redelivered tasks are examined to find one for the free workers.
 pub(super) const MAX_EXAMINED: usize = 64;
@@ -36,7 +35,7 @@ pub(super) struct Retry<'a> {
 impl<'a> Retry<'a> {
     /// Prepares the choice of a worker for `task`. `attempts` is the queue's limit of attempts.
     pub(super) fn new(store: &Store, task: &'a Task, workers: &WorkerPool, attempts: u8) -> Self {
-        let is_last = failures(task.attempt) + 1 >= attempts;
+        let is_last = task.attempt.failures() + 1 >= attempts;
         let mut retry = Self {
             tried: task.tried_by(),
             dying_since: task.tried.as_ref().filter(|_| is_last).map(|it| it.since),

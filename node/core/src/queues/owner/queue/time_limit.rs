@@ -4,7 +4,7 @@ use super::replicated::ReplicatedCopy;
 use crate::mesh::WorkerId;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
-use crate::wire::queues::{Job, Message, Note, ReportedTask, TaskId, failures};
+use crate::wire::queues::{Attempts, Job, Message, Note, ReportedTask, TaskId};
 
 /// The jobs that have exceeded the `time-limit` of their queue, and their workers.
 pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(ReportedTask, WorkerId)> {
@@ -34,7 +34,7 @@ pub(super) fn expire(
 ) {
     // Redelivery marks have an upper limit. The highest mark never expires, because all later
     // workers share it.
-    let next = task.mark.saturating_add(1).min(failures(u8::MAX));
+    let next = task.mark.saturating_add(1).min(Attempts::MAX_FAILURES);
     copy.note(context, task.id, Note::ExpiredBelow(next));
     abandon(context, copy, task.id);
     notify(context, task, by);

@@ -152,7 +152,7 @@ impl Backlog {
                 self.out.push::<&[u8]>(&[], &task.body);
                 silent.give(task.id, self.out.bytes());
             } else {
-                let id = task.id.shown(task.attempt);
+                let id = task.id.shown(task.attempt.mark());
                 self.out.push(&[id.as_bytes()], &task.body);
             }
         }

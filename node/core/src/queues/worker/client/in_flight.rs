@@ -8,7 +8,7 @@ use foldhash::fast::FixedState;
 use crate::mesh::Time;
 use crate::queues::sequences::ArrivalSeq;
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
-use crate::wire::queues::{Carried, TaskId, mark};
+use crate::wire::queues::{Carried, TaskId};
 
 /// The tasks of one client.
 pub(super) type Tasks = HashMap<TaskId, InFlight, FixedState>;
@@ -96,7 +96,7 @@ impl InFlight {
 pub(super) fn mark_unwritten(tasks: &mut Tasks, task: &mut Carried) {
     task.mark();
     if let Some(in_flight) = tasks.get_mut(&task.id) {
-        in_flight.note_mark(mark(task.attempt));
+        in_flight.note_mark(task.attempt.mark());
     }
 }
 

@@ -19,7 +19,7 @@ use crate::queues::context::Context;
 use crate::queues::failure::Failure;
 use crate::queues::timers::{FIRST_ISOLATION_WAIT, MAX_ISOLATION_HOLD};
 use crate::queues::worker::reports::{WorkerKey, send_failed};
-use crate::wire::queues::{Carried, FailureKind, Standing, TaskId, mark};
+use crate::wire::queues::{Carried, FailureKind, Standing, TaskId};
 
 /// The tasks that are held back from a worker, so that a task suspected of crashing workers runs
 /// alone.
@@ -95,7 +95,7 @@ impl Isolation {
         let (next, _) = self.held.front()?;
         let held_at = tasks.get(&next.id).map_or(now, |it| it.given_at);
         let is_alone = next.standing == Standing::Alone;
-        let own = is_alone.then(|| FIRST_ISOLATION_WAIT * (1 << mark(next.attempt).min(20)));
+        let own = is_alone.then(|| FIRST_ISOLATION_WAIT * (1 << next.attempt.mark().min(20)));
         let wait = own.max(self.suspect.map(|it| it.1));
         let wait = wait.unwrap_or_default();
         let mut others = tasks.iter().filter(|(id, _)| **id != next.id);

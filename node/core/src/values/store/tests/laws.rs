@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::mesh::mix;
+use crate::wire::Stamp;
 
 /// Random numbers below a limit.
 fn dice(seed: u64) -> impl FnMut(u64) -> u64 {
@@ -46,7 +47,11 @@ fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
         let record = record((1 + random(3), step), key, TOPICS[0], &value);
         for _ in 0..=random(2) {
             let raise = 10_000 * random(4) * u64::from(faults.raises);
-            nodes[random(3) as usize].store(&record, 10_000 * step + raise + 20 * step, NOW);
+            nodes[random(3) as usize].store(
+                &record,
+                Stamp::new(10_000 * step + raise + 20 * step),
+                NOW,
+            );
         }
         let [to, from] = [random(3), random(3)].map(|it| it as usize);
         if random(5) == 0 {
@@ -133,7 +138,7 @@ fn attempts_with_one_key_are_one_value_with_the_lowest_stamp_in_any_order_of_mer
             let text = value(key).unwrap_or_default();
             let attempt = record((1 + random(3), step), Some(key), TOPICS[0], &text);
             for _ in 0..=random(2) {
-                nodes[random(3) as usize].store(&attempt, 1_000_003 * step, NOW);
+                nodes[random(3) as usize].store(&attempt, Stamp::new(1_000_003 * step), NOW);
             }
             if random(4) == 0 {
                 let [to, from] = [random(3), random(3)].map(|it| it as usize);
@@ -166,7 +171,7 @@ fn late_attempts_leave_no_gap_in_a_history() {
             }
             let (id, value) = ((1 + random(3), step), &sent[key as usize]);
             let attempt = record(id, Some(key), TOPICS[0], value);
-            nodes[random(2) as usize].store(&attempt, 1_000_003 * step, NOW);
+            nodes[random(2) as usize].store(&attempt, Stamp::new(1_000_003 * step), NOW);
             if random(6) == 0 {
                 let to = random(2) as usize;
                 nodes[to] = meeting(3, [&nodes[to], &nodes[1 - to]]);

@@ -3,6 +3,7 @@
 use super::*;
 use crate::disk::Clocks;
 use crate::values::budget::{Budget, STEP_TOPICS};
+use crate::wire::{MessageSeq, Stamp};
 
 const COUNT: usize = 10_000;
 
@@ -40,7 +41,7 @@ fn a_prefix_visits_only_its_own_topics() {
 #[test]
 fn batches_have_the_acked_message_and_a_limited_run_of_neighbours() {
     let mut values = filled(rule(1));
-    values.store(&record((2, 1), Some(1), "z", "x"), 1, NOW);
+    values.store(&record((2, 1), Some(1), "z", "x"), Stamp::new(1), NOW);
     assert!(next_batch(&mut values).contains(&b"z"[..]) && values.lagging().is_empty());
     assert!(unwritten(&mut values) > COUNT / 2);
     PartitionSet::all().iter().for_each(|it| values.forget(it));
@@ -66,7 +67,7 @@ fn a_merge_that_continues_a_history_writes_only_the_new_rows() {
     let rows = &rows[&partition()].topics[TOPICS[0].as_bytes()];
     assert_eq!(
         (rows.entries.len(), rows.stay_from.map(|it| it.2)),
-        (1, Some(2))
+        (1, Some(MessageSeq::new(2)))
     );
 }
 

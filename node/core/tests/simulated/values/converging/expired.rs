@@ -6,7 +6,7 @@ use zmesh_core::core::{ClientKind, Input, Rules};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::settings::TopicRule;
 use zmesh_core::wire::Carried;
-use zmesh_core::wire::values::Message;
+use zmesh_core::wire::values::{FetchKind, Message};
 
 use super::{ALL, HERE, Nodes, PUBLISHER, Settings, State, Subscriber, TOPICS, state};
 use crate::support::{nothing, plain_rules, wide_limits};
@@ -55,7 +55,8 @@ fn a_value_that_arrives_and_expires_during_a_snapshot_is_deleted() {
     mesh.subscribe(HERE, watcher, b"S.");
     subscriber.run(&mut mesh, 1);
     mesh.intercept = |_, _, message| {
-        if matches!(message, Carried::Kept(Message::Fetch(it)) if it.id >> 61 == 1) {
+        if matches!(message, Carried::Kept(Message::Fetch(it)) if it.id.kind() == FetchKind::Snapshot)
+        {
             *message = nothing();
         }
     };

@@ -2,8 +2,8 @@
 
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Time};
-use zmesh_core::wire::Carried;
 use zmesh_core::wire::pubsub::Message;
+use zmesh_core::wire::{Carried, Stamp};
 
 use super::{ALL, HERE, Nodes, Settings, Subscriber, TOPICS, state};
 
@@ -126,7 +126,7 @@ fn a_page_without_stamps_leaves_the_known_ones() {
     mesh.set(2, 0..TOPICS, "new");
     mesh.intercept = |_, _, message| match message {
         Carried::Core(Message::Page(page)) => page.stamps.0.clear(),
-        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(1),
+        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(Stamp::new(1)),
         _ => {}
     };
     ALL.iter().for_each(|it| mesh.view_of(*it, &ALL[..], &[3]));
@@ -143,8 +143,8 @@ fn an_old_copy_of_the_same_value_lowers_no_stamp_during_a_cut() {
     subscriber.run(&mut mesh, 8);
     mesh.set(2, 0..TOPICS, "on");
     mesh.intercept = |_, _, message| match message {
-        Carried::Core(Message::Page(page)) => page.stamps.0.fill(1),
-        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(2),
+        Carried::Core(Message::Page(page)) => page.stamps.0.fill(Stamp::new(1)),
+        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(Stamp::new(2)),
         _ => {}
     };
     // A skipped message makes the node read the pages.
@@ -166,7 +166,7 @@ fn a_wrong_stamp_blocks_no_topic() {
         subscriber.run(&mut mesh, 3);
         mesh.intercept = |_, _, message| {
             if let Carried::Core(Message::Deliver(_, stamps)) = message {
-                stamps.fill(u64::MAX);
+                stamps.fill(Stamp::new(u64::MAX));
             }
         };
         mesh.set(2, 0..TOPICS, "wrong");

@@ -232,7 +232,7 @@ fn a_new_node_takes_the_clock_of_its_mesh() {
         mesh.input(4, Input::Joined);
         mesh.run(3);
         for node in mesh.nodes.values() {
-            let error = Time::from_nanos(node.kept().clock_start().abs_diff(start));
+            let error = Time::from_nanos(node.kept().clock_start().get().abs_diff(start.get()));
             assert!(error < Time::from_secs(1), "{error:?}");
         }
     }

@@ -3,10 +3,8 @@
 use zmesh_core::core::{ClientKind, Input, Rules};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::names::CURRENT_TOPIC;
-use zmesh_core::wire::Carried;
 use zmesh_core::wire::pubsub::{Message, Position};
-use zmesh_core::wire::values::KEPT;
-use zmesh_partition::Partition;
+use zmesh_core::wire::{Carried, MessageSeq, PartitionId, StreamId};
 
 use super::{DYING, NEXT, Nodes, Program, READER, TOPICS, crash, isolate, keep_one, settled};
 use crate::support::{plain_rules, wide_limits};
@@ -106,11 +104,14 @@ fn a_value_that_another_node_has_delivered_before_a_snapshot_comes_again() {
     mesh.subscribe(READER, ClientId(11), CURRENT_TOPIC);
     mesh.intercept = |_, _, message| {
         if let Carried::Core(Message::Clients(states)) = message {
-            let stream = (Instance(NEXT), Partition::of_topic(b"1").get() | KEPT);
+            let stream = (
+                Instance(NEXT),
+                StreamId::values(PartitionId::of_topic(b"1")),
+            );
             states[0].received.push((
                 stream,
                 Position {
-                    last: 99,
+                    last: MessageSeq::new(99),
                     messages: 1,
                 },
             ));

@@ -7,7 +7,7 @@ use crate::command::Command;
 use crate::mesh::{ClientId, Mesh, Peer, Time, Topology};
 use crate::output::Grouped;
 use crate::queues::{Limits, Queues};
-use crate::wire::queues::{Message, Registration};
+use crate::wire::queues::{Attempts, Message, Registration};
 
 fn message(queue: &Bytes) -> Grouped {
     Grouped {
@@ -41,11 +41,11 @@ fn a_late_task_whose_worker_then_disconnects_counts_as_one_failure() {
         let tasks = queues.owner.queues.all()[&queue].store().iter();
         tasks.map(|(_, task)| task.attempt).collect::<Vec<_>>()
     };
-    assert_eq!(attempts(&queues), [0]);
+    assert_eq!(attempts(&queues), [Attempts::new(0)]);
     pass(&mut queues, 0, 31);
-    assert_eq!(attempts(&queues), [1]);
+    assert_eq!(attempts(&queues), [Attempts::new(1)]);
     queues.handle_client_closed(client, second(32));
-    assert_eq!(attempts(&queues), [1]);
+    assert_eq!(attempts(&queues), [Attempts::new(1)]);
 }
 
 #[test]
