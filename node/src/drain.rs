@@ -198,7 +198,7 @@ impl Drain {
             && report.clients.is_empty();
         // Without another node, nobody can take tasks and values, however long this one waits.
         let is_stranded = report.tasks > 0 || is_alone && report.topics > 0;
-        let abandoned = |driver: &Driver| driver.read(|core| core.kept().topics_abandoned());
+        let abandoned = |driver: &Driver| driver.read(|core| core.values().topics_abandoned());
         let abandoned = self.data.ask(abandoned).await.unwrap_or_default();
         report.topics = report.topics.max(abandoned as u64);
         let needed_disk = is_disk_lost && report.tasks + report.topics > 0;

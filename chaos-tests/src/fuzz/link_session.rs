@@ -201,7 +201,7 @@ impl Run {
             Ok(
                 Carried::Request(_)
                 | Carried::Queue(_)
-                | Carried::Kept(_)
+                | Carried::Values(_)
                 | Carried::Tunnel(_)
                 | Carried::Edge(_),
             ) => {}

@@ -153,7 +153,7 @@ pub(super) fn is_piece(message: &Carried) -> bool {
                 ..
             },
         ) => true,
-        Carried::Kept(_) => {
+        Carried::Values(_) => {
             let mut bytes = 0;
             wire::encode_carried(message, |part| bytes += part.len());
             bytes >= BALLAST.len()

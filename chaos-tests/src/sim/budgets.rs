@@ -155,7 +155,7 @@ impl World {
     fn await_rest(&mut self) {
         let lacks_values = |world: &Self| {
             let mut nodes = world.processes.values().flat_map(|it| &it.data);
-            nodes.any(|it| it.core.kept().skipped_bytes() > 0)
+            nodes.any(|it| it.core.values().skipped_bytes() > 0)
         };
         if !self.run_until(CONVERGENCE, |it| {
             it.pending_work().is_none() && !lacks_values(it)

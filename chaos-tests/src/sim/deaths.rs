@@ -25,7 +25,7 @@ impl Copies {
             let tasks = data.core.queues().stored_tasks(&queue).into_iter();
             (self.tasks).extend(tasks.filter_map(|it| watch.stored_task(&queue, &it)));
         }
-        for message in data.core.kept().stored_messages() {
+        for message in data.core.values().stored_messages() {
             self.add_value(&message);
         }
         if let Some(disk) = &data.disk {

@@ -8,11 +8,10 @@ use chaos_tests::live::raw::frame;
 use chaos_tests::root;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::pubsub::Message;
-use zmesh_core::wire::{self, Batch};
+use zmesh_core::wire::{self, Batch, MessageSeq, PartitionId, StreamId};
 use zmesh_gossip::{
     Body, Config, Gossip, Header, Me, NodeId, Output, PROTOCOL_VERSION, Packet, decode, encode,
 };
-use zmesh_partition::Partition;
 
 #[test]
 fn documented_messages_match_their_bytes() {
@@ -40,9 +39,9 @@ fn documented_messages_match_their_bytes() {
 #[test]
 fn the_deliver_in_the_document_is_the_one_on_the_wire() {
     let header = wire::Header {
-        partition: Partition::of_topic(b"STOCK.AAPL").get(),
+        stream: StreamId::ordered(PartitionId::of_topic(b"STOCK.AAPL")),
         publisher: 4,
-        first: 41,
+        first: MessageSeq::new(41),
         count: 2,
         messages: 1,
         length: 19,

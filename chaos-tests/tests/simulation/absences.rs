@@ -159,7 +159,7 @@ fn nodes_that_stop_together_report_their_values_unless_they_have_disks() {
         let (end, mut reported) = (mesh.0.now + Duration::from_secs(40), BTreeMap::new());
         while mesh.0.step(end) {
             for id in mesh.0.ids() {
-                reported.insert(id, mesh.node(id).core.kept().topics_abandoned());
+                reported.insert(id, mesh.node(id).core.values().topics_abandoned());
             }
         }
         let reported: usize = reported.values().sum();
@@ -369,7 +369,7 @@ fn a_new_node_answers_claims_as_soon_as_it_has_merged_its_disk() {
     let mut mesh = with_values(3, 4);
     // The new node waits for the status of the second one.
     mesh.0.net.path(HostId(1), HostId(3)).latency = Duration::from_millis(100);
-    let before = mesh.node(FIRST).core.kept().owned().clone();
+    let before = mesh.node(FIRST).core.values().owned().clone();
     let new = mesh.0.start(HostId(3), false);
     await_status(&mut mesh, FIRST, new);
     mesh.0.leave(ProcessId(3));
@@ -377,7 +377,7 @@ fn a_new_node_answers_claims_as_soon_as_it_has_merged_its_disk() {
     while mesh.node(new).core.is_restoring() {
         assert!(mesh.0.step(end));
     }
-    assert!(*mesh.node(FIRST).core.kept().owned() == before);
+    assert!(*mesh.node(FIRST).core.values().owned() == before);
     mesh.run(0.01);
-    assert!(*mesh.node(FIRST).core.kept().owned() != before);
+    assert!(*mesh.node(FIRST).core.values().owned() != before);
 }

@@ -68,7 +68,7 @@ fn waiting_writes_are_acked_when_a_second_node_has_them() {
     assert_eq!(clients.map(|it| answers(&mut mesh, it)), [[NAMES, 0]; 2]);
     mesh.0.kill(FIRST);
     mesh.run(10.0);
-    assert_eq!(mesh.node(second).core.kept().stats().topics, NAMES);
+    assert_eq!(mesh.node(second).core.values().stats().topics, NAMES);
     assert_eq!(mesh.waiting_tasks(), NAMES);
 }
 
@@ -79,7 +79,7 @@ fn a_drain_ends_in_time_although_no_replica_is_left() {
     mesh.0.leave(ProcessId(2));
     mesh.run(10.0);
     assert_eq!((mesh.0.ids(), mesh.waiting_tasks()), (vec![FIRST], NAMES));
-    assert_eq!(mesh.node(FIRST).core.kept().stats().topics, NAMES);
+    assert_eq!(mesh.node(FIRST).core.values().stats().topics, NAMES);
     mesh.0.leave(FIRST);
     mesh.run(10.0);
     assert_eq!(mesh.0.ids(), []);

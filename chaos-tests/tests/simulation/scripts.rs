@@ -167,7 +167,7 @@ fn a_parked_value_stays_if_its_successor_is_lost() {
     // A node asks every ten minutes which of its parked topics have ended.
     mesh.run(610.0);
     mesh.kill_all_but_first();
-    assert_eq!(mesh.node(FIRST).core.kept().stats().topics, NAMES);
+    assert_eq!(mesh.node(FIRST).core.values().stats().topics, NAMES);
 }
 
 #[test]
@@ -176,10 +176,10 @@ fn a_parked_value_ends_with_its_deletion() {
     mesh.send_to_all("$zmesh.publish", "old");
     mesh.grow();
     mesh.send_to_all("$zmesh.publish", "");
-    assert!(mesh.node(FIRST).core.kept().stats().topics > 0);
+    assert!(mesh.node(FIRST).core.values().stats().topics > 0);
     // A node asks every ten minutes which of its parked topics have ended.
     mesh.run(610.0);
-    assert_eq!(mesh.node(FIRST).core.kept().stats().topics, 0);
+    assert_eq!(mesh.node(FIRST).core.values().stats().topics, 0);
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn a_subscriber_gets_a_deletion_for_each_lost_value() {
     mesh.send_to_all(PUBLISH, "value");
     assert_eq!(mesh.0.receive(subscriber).len(), NAMES);
     mesh.kill_all_but_first();
-    let lost = NAMES - mesh.node(FIRST).core.kept().stats().topics;
+    let lost = NAMES - mesh.node(FIRST).core.values().stats().topics;
     let deletions = mesh.0.receive(subscriber);
     assert!(lost > 0 && deletions.iter().all(|it| it[1].is_empty()));
     assert_eq!(deletions.len(), lost);

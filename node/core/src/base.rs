@@ -74,8 +74,8 @@ impl Base {
         &self.patterns.queues
     }
 
-    pub(crate) fn kept(&self) -> &LastValues {
-        &self.patterns.kept
+    pub(crate) fn values(&self) -> &LastValues {
+        &self.patterns.values
     }
 
     pub(crate) fn endpoints(&mut self) -> Endpoints<'_> {
@@ -85,7 +85,7 @@ impl Base {
 
     /// Gives the router the clock of the last values, with which it stamps new messages.
     pub(crate) fn share_clock(&mut self, now: Time) {
-        let start = self.patterns.kept.clock_start();
+        let start = self.patterns.values.clock_start();
         self.patterns.router.set_clock(start, now);
     }
 }

@@ -103,8 +103,8 @@ impl Core {
     }
 
     /// The last values, read-only.
-    pub fn kept(&self) -> &LastValues {
-        &self.base.patterns.kept
+    pub fn values(&self) -> &LastValues {
+        &self.base.patterns.values
     }
 
     /// How many messages were refused because values with `when-full = refuse` fill a node.
@@ -130,16 +130,16 @@ impl Core {
         let (clients, router) = (&mut self.base.clients, &mut patterns.router);
         let sessions = &mut context.sessions;
         match input {
-            Input::Clock(wall) => patterns.kept.handle_clock(wall, now),
+            Input::Clock(wall) => patterns.values.handle_clock(wall, now),
             Input::Topology(topology) => self.take_topology(topology),
             Input::Joined => {
-                patterns.kept.handle_joined(now);
+                patterns.values.handle_joined(now);
                 router.handle_joined(now);
             }
             Input::Rules(rules) => self.base.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),
             Input::Memory(limit) => {
-                patterns.kept.handle_memory(limit);
+                patterns.values.handle_memory(limit);
                 self.tunnels.handle_memory(limit);
             }
             Input::MinCopies(copies) => self.take_min_copies(copies),
@@ -247,7 +247,7 @@ impl Core {
         now: Time,
     ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
         self.enter(now);
-        self.base.patterns.kept.read(prefix, after, limit, now)
+        self.base.patterns.values.read(prefix, after, limit, now)
     }
 
     /// Like [`Core::read_values`], but with the deletions that wait for a disk. A crash would bring
@@ -262,7 +262,7 @@ impl Core {
         self.enter(now);
         self.base
             .patterns
-            .kept
+            .values
             .read_undeleted(prefix, after, limit, now)
     }
 
@@ -309,10 +309,10 @@ impl Core {
     /// The number of tasks and topics that this node owns, unless some are moving.
     pub fn backup_size(&mut self, now: Time) -> Option<usize> {
         self.enter(now);
-        let Patterns { queues, kept, .. } = &self.base.patterns;
-        let is_settled = queues.is_settled() && kept.is_settled() && !self.is_restoring();
+        let Patterns { queues, values, .. } = &self.base.patterns;
+        let is_settled = queues.is_settled() && values.is_settled() && !self.is_restoring();
         let is_merging = self.mesh().coverage() == Coverage::Merging;
-        (is_settled && !is_merging).then(|| queues.owned_tasks() + kept.owned_topics())
+        (is_settled && !is_merging).then(|| queues.owned_tasks() + values.owned_topics())
     }
 
     /// Reads the page of a backup at a cursor, which is empty for the first page. The rows are
@@ -324,7 +324,7 @@ impl Core {
         now: Time,
     ) -> Result<BackupPage, FormatError> {
         self.enter(now);
-        let mut page = BackupPage::read(self.queues(), self.kept(), cursor, wall, now)?;
+        let mut page = BackupPage::read(self.queues(), self.values(), cursor, wall, now)?;
         page.rows.groups = cursor.is_empty().then(|| self.router().stored_groups());
         Ok(page)
     }
@@ -335,9 +335,9 @@ impl Core {
         self.enter(now);
         let (router, groups) = (&mut self.base.patterns.router, part.groups.take());
         router.restore_groups(groups.unwrap_or_default(), part.queues.keys(), now);
-        let Patterns { queues, kept, .. } = &mut self.base.patterns;
+        let Patterns { queues, values, .. } = &mut self.base.patterns;
         let has_groups = part.has_group_messages();
-        let added = Added::restore(queues, kept, part, again, now);
+        let added = Added::restore(queues, values, part, again, now);
         if has_groups {
             // The next owner of the restored group messages must wait for the group's members, too.
             self.base
@@ -349,7 +349,7 @@ impl Core {
 
     /// Whether the replicas and the disks have all that was added from a backup.
     pub fn is_committed(&self, added: &Added) -> bool {
-        added.is_committed(self.queues(), self.kept())
+        added.is_committed(self.queues(), self.values())
     }
 
     /// The approximate memory of all tasks, last values and waiting messages.

@@ -47,7 +47,7 @@ pub(crate) struct Patterns {
     pub(crate) router: Router,
     pub(crate) services: Services,
     pub(crate) queues: Queues,
-    pub(crate) kept: LastValues,
+    pub(crate) values: LastValues,
 }
 
 impl Patterns {
@@ -56,7 +56,7 @@ impl Patterns {
             router: Router::new(me, limits.router, now),
             services: Services::new(me, limits.services),
             queues: Queues::new(me, limits.queues),
-            kept: LastValues::new(me),
+            values: LastValues::new(me),
         }
     }
 
@@ -71,7 +71,7 @@ impl Patterns {
             .extend(mesh.due_barriers().map(Output::Link));
         self.services.handle_mesh(mesh, now);
         self.queues.handle_mesh(mesh, now);
-        self.kept.handle_mesh(mesh, now);
+        self.values.handle_mesh(mesh, now);
         self.share_links(context);
     }
 
@@ -86,14 +86,14 @@ impl Patterns {
     pub(crate) fn handle_session(&mut self, peer: Instance, now: Time) {
         self.services.handle_link_up(peer, now);
         self.queues.handle_link_up(peer, now);
-        self.kept.handle_session(peer, now);
+        self.values.handle_session(peer, now);
     }
 
     /// Limits the memory that the queues and last values of restricted clients may take here.
     pub(crate) fn handle_client_rules(&mut self, rules: &[ClientRule]) {
         let rights = [Right::Push, Right::Work, Right::Subscribe];
         self.queues.handle_shares(Shares::of(rules, &rights));
-        self.kept
+        self.values
             .handle_shares(Shares::of(rules, &[Right::Publish]));
     }
 
@@ -125,8 +125,8 @@ impl Patterns {
                 }));
             self.queues.handle_timeout(now);
         }
-        if is_due(self.kept.next_deadline()) {
-            self.kept.handle_timeout(now);
+        if is_due(self.values.next_deadline()) {
+            self.values.handle_timeout(now);
         }
         if is_due(self.services.next_deadline()) {
             self.services.handle_timeout(now);
@@ -136,15 +136,15 @@ impl Patterns {
     pub(crate) fn next_deadline(&self) -> Time {
         let services = self.services.next_deadline().unwrap_or(Time::MAX);
         let queues = self.queues.next_deadline().unwrap_or(Time::MAX);
-        let kept = self.kept.next_deadline().unwrap_or(Time::MAX);
-        let others = services.min(queues).min(kept);
+        let values = self.values.next_deadline().unwrap_or(Time::MAX);
+        let others = services.min(queues).min(values);
         self.router.next_deadline().min(others)
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         let output = self.router.poll_output();
         let output = output.or_else(|| self.queues.poll_output());
-        let output = output.or_else(|| self.kept.poll_output());
+        let output = output.or_else(|| self.values.poll_output());
         output.or_else(|| self.services.poll_output())
     }
 
@@ -159,22 +159,22 @@ impl Patterns {
             router,
             services,
             queues,
-            kept,
+            values,
         } = self;
         let mut request = || services.take_message(peer).map(Carried::Request);
         let mut task = || queues.take_message(peer).map(Carried::Queue);
-        let mut kept = || kept.take_message(peer).map(Carried::Kept);
+        let mut value = || values.take_message(peer).map(Carried::Values);
         let first = a_few(&mut turn.requests, &mut request);
         if let Some(first) = first.or_else(|| a_few(&mut turn.tasks, &mut task)) {
             return context.number(peer, first);
         }
-        if let Some(kept) = a_few(&mut turn.values, &mut kept) {
-            return context.number(peer, kept);
+        if let Some(value) = a_few(&mut turn.values, &mut value) {
+            return context.number(peer, value);
         }
         if let Some(published) = router.take_message(&mut context.sessions, peer) {
             return Some(published);
         }
-        context.number(peer, task().or_else(request).or_else(kept)?)
+        context.number(peer, task().or_else(request).or_else(value)?)
     }
 
     /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
@@ -182,27 +182,27 @@ impl Patterns {
     pub(crate) fn begin_flush(&mut self, peer: Instance) {
         self.router.begin_flush(peer);
         self.queues.begin_flush(peer);
-        self.kept.begin_flush(peer);
+        self.values.begin_flush(peer);
     }
 
     /// Whether the link to a peer has taken all messages that were queued at the last call of
     /// `begin_flush`.
     pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
-        self.router.is_flushed(peer) && self.queues.is_flushed(peer) && self.kept.is_flushed(peer)
+        self.router.is_flushed(peer) && self.queues.is_flushed(peer) && self.values.is_flushed(peer)
     }
 
     /// Whether there are changes for the disk, and if so, whether someone waits for them.
     pub(crate) fn unsynced(&self) -> Option<bool> {
-        self.queues.unsynced().max(self.kept.unsynced())
+        self.queues.unsynced().max(self.values.unsynced())
     }
 
     pub(crate) fn is_drained(&self) -> bool {
-        let has_handed_off = self.queues.is_drained() && self.kept.is_drained();
+        let has_handed_off = self.queues.is_drained() && self.values.is_drained();
         self.router.is_drained() && self.services.is_drained() && has_handed_off
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        self.queues.held_bytes() + self.kept.stats().bytes + self.router.held_bytes()
+        self.queues.held_bytes() + self.values.stats().bytes + self.router.held_bytes()
     }
 }
 

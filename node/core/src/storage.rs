@@ -64,11 +64,11 @@ impl Disk {
         self.storage = Some(Box::new(Storage::new(
             rows,
             &context.mesh,
-            patterns.kept.wall(now),
+            patterns.values.wall(now),
             now,
         )));
         patterns.queues.open_disk();
-        patterns.kept.open_disk();
+        patterns.values.open_disk();
         context.mesh.handle_disk(context.mesh.me(), true, now);
         patterns.share_mesh(context);
     }
@@ -117,7 +117,7 @@ impl Disk {
         patterns: &mut Patterns,
         room_bytes: u64,
     ) -> Option<Batch> {
-        patterns.kept.handle_full();
+        patterns.values.handle_full();
         self.announce(context, patterns);
         let storage = self.storage.as_mut()?;
         storage.handle_full(context, patterns, &mut self.horizon, room_bytes)
@@ -160,7 +160,7 @@ impl Disk {
             self.horizon
                 .note_forgotten(Scope::of_queue(&queue), age, now);
         }
-        for (partition, age) in patterns.kept.take_forgotten(now) {
+        for (partition, age) in patterns.values.take_forgotten(now) {
             self.horizon
                 .note_forgotten(Scope::of_partition(partition), age, now);
         }
@@ -180,9 +180,9 @@ impl Disk {
         }
     }
 
-    pub(crate) fn handle_topology(&mut self, kept: &LastValues, topology: &Topology, now: Time) {
+    pub(crate) fn handle_topology(&mut self, values: &LastValues, topology: &Topology, now: Time) {
         if let Some(storage) = &mut self.storage {
-            storage.handle_topology(topology, kept.wall(now), now);
+            storage.handle_topology(topology, values.wall(now), now);
         }
     }
 
@@ -292,16 +292,16 @@ impl Disk {
         if told.due == Due::Nothing {
             return None;
         }
-        let Patterns { queues, kept, .. } = patterns;
+        let Patterns { queues, values, .. } = patterns;
         if told.due == Due::News {
             told.due = Due::Status;
-            let (storage, wall) = (self.storage.as_ref(), kept.wall(context.now));
+            let (storage, wall) = (self.storage.as_ref(), values.wall(context.now));
             let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
             return Some(Carried::Mesh(Message::DiskNews(Box::new(DiskNews {
                 horizons: self.horizon.tell(&mut told.version),
                 floor_ms: self.horizon.floor_ms(),
                 wall_ms: (!is_behind).then_some(millis(wall)),
-                held_bytes: (queues.held_bytes() + kept.stats().bytes) as u64,
+                held_bytes: (queues.held_bytes() + values.stats().bytes) as u64,
                 lacks_room: self.lacks_room(),
                 history: absences.news(),
             }))));
@@ -355,7 +355,7 @@ impl Disk {
         context.mesh.handle_disk(from, status.has_disk, now);
         patterns.share_mesh(context);
         if let Some(storage) = &mut self.storage {
-            storage.note_status(from, status.is_restoring, patterns.kept.wall(now), now);
+            storage.note_status(from, status.is_restoring, patterns.values.wall(now), now);
         }
         if is_first {
             self.handle_session(context, patterns, from);

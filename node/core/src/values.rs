@@ -91,7 +91,7 @@ use crate::wire::values::{Fetch, Message, Record};
 use crate::wire::{PartitionSet, Stamp};
 
 /// The error for a client that reads the last values of topics without `keep`.
-pub const NOT_KEPT: &str = "no messages of these topics are kept: set `keep` for them in a \
+pub const NO_KEEP_RULE: &str = "no messages of these topics are kept: set `keep` for them in a \
                                    [[topic]] rule";
 
 /// The last values of one node.
@@ -369,8 +369,7 @@ impl LastValues {
         }
     }
 
-    /// All interested nodes have a record of an origin. `record` has the partition, the record's
-    /// last number, and the number of receiving nodes.
+    /// All interested nodes have a record of an origin.
     pub fn handle_finished(&mut self, origin: Instance, record: RecordAck) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner

@@ -68,7 +68,7 @@ pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 const MIXED: u32 = 2;
 const REQUEST: u32 = 3;
 const QUEUE: u32 = 4;
-const KEPT: u32 = 5;
+const VALUES: u32 = 5;
 const TUNNEL: u32 = 7;
 const EDGE: u32 = 8;
 
@@ -146,7 +146,7 @@ pub enum Head {
     /// About work queues. Some have a second frame.
     Queue(queues::Message),
     /// About last values. Some have a second frame.
-    Kept(values::Message),
+    Values(values::Message),
     /// An LZ4 block of other messages, which the driver unpacks.
     Compressed,
     /// About tunnels. Data has a second frame.
@@ -169,7 +169,7 @@ pub enum Carried {
     /// For work queues.
     Queue(queues::Message),
     /// For last values.
-    Kept(values::Message),
+    Values(values::Message),
     /// For tunnels.
     Tunnel(tunnels::Message),
     /// For edges: an encoded notice.
@@ -232,7 +232,7 @@ pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
         Carried::Core(message) => encode(message, put),
         Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
         Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
-        Carried::Kept(it) => return body::encode(&(KEPT, it), it.bodies(), put),
+        Carried::Values(it) => return body::encode(&(VALUES, it), it.bodies(), put),
         Carried::Edge(it) => _ = body::encode(&(EDGE, it), [it].into_iter(), put),
         Carried::Tunnel(it) => _ = body::encode(&(TUNNEL, it), it.body().into_iter(), put),
     }
@@ -294,8 +294,8 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         (Head::Queue(message), second) if body::fill(message.bodies(), &second) => {
             Ok(Carried::Queue(message))
         }
-        (Head::Kept(message), second) if body::fill(message.bodies(), &second) => {
-            Ok(Carried::Kept(message))
+        (Head::Values(message), second) if body::fill(message.bodies(), &second) => {
+            Ok(Carried::Values(message))
         }
         (Head::Edge(notice), second) if body::fill([&notice].into_iter(), &second) => {
             Ok(Carried::Edge(notice))

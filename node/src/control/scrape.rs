@@ -71,7 +71,7 @@ impl Snapshot {
             stats: driver.stats(),
             services: core.services().stats(),
             queues: core.queues().stats(),
-            kept: core.kept().stats(),
+            kept: core.values().stats(),
             refused_values: core.refused_values(),
             disk: driver.disk_report(),
             asked: core.services().asked(NAMED, driver.now()),

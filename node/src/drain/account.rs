@@ -41,7 +41,7 @@ impl Remaining {
             queued,
             requests: driver.read(|core| core.services().unfinished()),
             tasks: driver.read(|core| core.queues().tasks_left()),
-            topics: driver.read(|core| core.kept().topics_left()),
+            topics: driver.read(|core| core.values().topics_left()),
             is_synced: driver.read(Core::is_disk_drained),
             clients,
         }

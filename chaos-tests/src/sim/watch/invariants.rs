@@ -96,7 +96,7 @@ impl Watch {
 
     /// Prints a message about queues or last values that has arrived on a link.
     pub fn trace_link(&self, at: ProcessId, peer: Instance, message: &Carried) {
-        if self.traces_links && matches!(message, Carried::Queue(_) | Carried::Kept(_)) {
+        if self.traces_links && matches!(message, Carried::Queue(_) | Carried::Values(_)) {
             self.trace(|| format!("{:?} to {at:?}: {message:?}", self.process_of(peer)));
         }
     }

@@ -43,7 +43,7 @@ impl Base {
         self.disk.note_rules(&self.rules, self.context.now);
         let context = &mut self.context;
         context.protection.handle_rules(
-            (&self.patterns.router, &mut self.patterns.kept),
+            (&self.patterns.router, &mut self.patterns.values),
             &context.mesh,
             self.rules.changes(),
             || self.rules.protected(),
@@ -52,7 +52,7 @@ impl Base {
             let (topics, kept_size) = (self.rules.applied(), self.rules.kept_size());
             self.patterns.router.handle_topic_rules(topics);
             self.patterns
-                .kept
+                .values
                 .handle_rules(topics, kept_size, self.context.now);
             self.patterns.services.handle_topic_rules(topics);
         }
@@ -60,7 +60,7 @@ impl Base {
 
     /// Warns of each removed `keep` rule. Before the node has joined, a rule may only be late.
     pub(crate) fn warn_of_removed_rules(&mut self) {
-        if self.patterns.kept.has_joined() {
+        if self.patterns.values.has_joined() {
             for (prefix, left) in self.rules.take_warnings(self.context.now) {
                 let output = Output::RuleRemoved(prefix, left);
                 self.context.outputs.push_back(output);

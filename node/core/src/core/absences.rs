@@ -23,7 +23,7 @@ impl Core {
         self.enter(now);
         let mut names = self.base.absences.accept_loss(&self.base.context.mesh);
         names.extend(self.edges.accept_loss(&mut self.base));
-        self.base.patterns.kept.accept_loss();
+        self.base.patterns.values.accept_loss();
         self.review_absences();
         names
     }
@@ -85,7 +85,7 @@ impl Core {
     /// still says that it has never had data.
     pub(super) fn is_newly_used(&self) -> bool {
         self.base.absences.is_unused()
-            && (self.queues().sizes().next().is_some() || self.kept().stats().topics > 0)
+            && (self.queues().sizes().next().is_some() || self.values().stats().topics > 0)
     }
 
     /// Renews this node's statement of who has its copies, and judges whether data may be missing.
@@ -101,13 +101,13 @@ impl Core {
         );
         let (mesh, now) = (&context.mesh, context.now);
         let holdings = Holdings {
-            writes: all.queues.committed() + all.kept.own_records(),
-            sources: all.kept.only_sources().collect(),
-            overdue: all.kept.overdue(),
+            writes: all.queues.committed() + all.values.own_records(),
+            sources: all.values.only_sources().collect(),
+            overdue: all.values.overdue(),
         };
         let is_settled = || {
-            let has_only_copies = || all.queues.has_only_copies() || all.kept.has_only_copies();
-            let is_placed = all.kept.has_claimed() && all.queues.is_settled();
+            let has_only_copies = || all.queues.has_only_copies() || all.values.has_only_copies();
+            let is_placed = all.values.has_claimed() && all.queues.is_settled();
             !is_restoring && is_placed && !(mesh.has_successor() && has_only_copies())
         };
         self.base.absences.state(mesh, holdings, is_settled, now);

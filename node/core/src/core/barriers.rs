@@ -61,7 +61,7 @@ impl Core {
             return;
         };
         let has_same_ring = mesh.is_live(peer) && mesh.ring().digest() == barrier.ring;
-        barrier.agrees = has_same_ring && patterns.kept.has_handed_off(peer);
+        barrier.agrees = has_same_ring && patterns.values.has_handed_off(peer);
         if barrier.agrees && patterns.queues.delays_handoff(peer) {
             patterns.queues.note_same_ring(peer);
             barrier.agrees = false;

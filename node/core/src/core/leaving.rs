@@ -42,7 +42,7 @@ impl Core {
     /// although clients may still be sending.
     pub(crate) fn has_moved(&self) -> bool {
         self.queues().has_moved_copies()
-            && self.kept().is_drained()
+            && self.values().is_drained()
             && !self.router().is_handing_off()
             && self.edges.is_drained(&self.base)
     }

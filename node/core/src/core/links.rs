@@ -44,10 +44,10 @@ impl Core {
         if let Some(reading) = self
             .base
             .patterns
-            .kept
+            .values
             .take_reading(peer, self.base.context.now)
         {
-            return self.base.context.number(peer, Carried::Kept(reading));
+            return self.base.context.number(peer, Carried::Values(reading));
         }
         if let Some(next) = self
             .edges
@@ -118,17 +118,17 @@ impl Core {
     }
 
     fn dispatch(&mut self, peer: Instance, message: Carried, now: Time) {
-        let is_data = matches!(message, Carried::Queue(_) | Carried::Kept(_));
+        let is_data = matches!(message, Carried::Queue(_) | Carried::Values(_));
         let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
         match message {
             Carried::Request(message) => patterns.services.handle_message(peer, message, now),
             Carried::Queue(message) => patterns.queues.handle_message(peer, message, now),
-            Carried::Kept(message) => {
+            Carried::Values(message) => {
                 let yields = matches!(
                     message,
                     values::Message::Claim { .. } | values::Message::Superseded(_)
                 );
-                patterns.kept.handle_message(peer, message, now);
+                patterns.values.handle_message(peer, message, now);
                 if yields {
                     self.review_barriers();
                 }

@@ -50,7 +50,7 @@ impl Core {
         let gossiped = self.base.rules.read_gossiped(&topology);
         self.base
             .disk
-            .handle_topology(&patterns.kept, &topology, context.now);
+            .handle_topology(&patterns.values, &topology, context.now);
         let before = context.mesh.live().clone();
         self.base
             .absences

@@ -41,19 +41,19 @@ impl Core {
     pub fn review_move(&mut self, now: Time) -> Option<Move> {
         self.enter(now);
         let earlier = self.course.take();
-        let (queues, kept, mesh) = (self.queues(), self.kept(), self.mesh());
+        let (queues, values, mesh) = (self.queues(), self.values(), self.mesh());
         if !mesh.has_successor() {
             return None;
         }
         let [tasks, topics] =
-            [queues.moving(), kept.moving()].map(|it| it.unreplicated + it.handing_off);
-        let (left, values) = (tasks + topics, kept.stats());
-        let is_placed = queues.is_settled() && (values.topics == 0 || kept.has_claimed());
+            [queues.moving(), values.moving()].map(|it| it.unreplicated + it.handing_off);
+        let (left, stats) = (tasks + topics, values.stats());
+        let is_placed = queues.is_settled() && (stats.topics == 0 || values.has_claimed());
         if left.items == 0 && is_placed {
             return None;
         }
-        let (now, held_bytes) = (mesh.awake_time(now), queues.held_bytes() + values.bytes);
-        let reports = kept.progress_reports();
+        let (now, held_bytes) = (mesh.awake_time(now), queues.held_bytes() + stats.bytes);
+        let reports = values.progress_reports();
         let stalled = earlier.filter(|it| {
             left.bytes >= it.left_bytes
                 && held_bytes < it.held_bytes + RECEIVED_BYTES
@@ -75,7 +75,7 @@ impl Core {
 
     /// The size of the replicas that a draining node keeps until other nodes have them.
     pub fn replica_bytes(&self) -> usize {
-        let replicas = self.queues().moving().replicas + self.kept().moving().replicas;
+        let replicas = self.queues().moving().replicas + self.values().moving().replicas;
         usize::from(self.mesh().has_successor()) * replicas.bytes
     }
 }

@@ -16,7 +16,7 @@ impl Core {
             let context = &mut self.base.context;
             context.protection.update(
                 &mut self.base.patterns.router,
-                &self.base.patterns.kept,
+                &self.base.patterns.values,
                 &context.mesh,
             );
             let output = self.base.context.outputs.pop_front();
@@ -55,7 +55,7 @@ impl Core {
         let Patterns {
             router,
             services,
-            kept,
+            values,
             ..
         } = &mut self.base.patterns;
         let context = &mut self.base.context;
@@ -99,20 +99,20 @@ impl Core {
             Inner::Missed(client, name) => self.report_gap(client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
             Inner::GroupHas(receipt, error) => router.handle_group_has(receipt, error),
-            Inner::AppendToLog(record, stamp) => kept.handle_record(record, stamp, now),
+            Inner::AppendToLog(record, stamp) => values.handle_record(record, stamp, now),
             Inner::SendToSubscribers {
                 origin,
                 header,
                 body,
                 stamp,
             } => router.handle_replicated(origin, header, &body, stamp, now),
-            Inner::MarkDelivered(origin, record) => kept.handle_finished(origin, record),
-            Inner::MarkReached(origin, record) => kept.handle_reached(origin, record),
+            Inner::MarkDelivered(origin, record) => values.handle_finished(origin, record),
+            Inner::MarkReached(origin, record) => values.handle_reached(origin, record),
             Inner::AckToOrigin(origin, record) => router.report_done(origin, record, now),
             Inner::Elsewhere(partition) => router.handle_elsewhere(partition, now),
             Inner::Merged(partition) => router.handle_merged(partition),
             Inner::Restored(it) => router.handle_restored(&it),
-            Inner::Fetch(node, fetch) => kept.fetch(node, fetch, now),
+            Inner::Fetch(node, fetch) => values.fetch(node, fetch, now),
             Inner::Page(to, page) => router.handle_page(to, *page, now),
             Inner::Got(from, page, stale) => {
                 services.handle_page(from, &page, &stale, now);

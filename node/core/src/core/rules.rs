@@ -30,7 +30,7 @@ impl Core {
             let longer = Vec::from_iter(all.filter(|it| *it != prefix && it.starts_with(prefix)));
             let has_other_rule =
                 |name: &[u8]| longer.iter().any(|it| name.starts_with(it.as_bytes()));
-            let mut topics = self.base.patterns.kept.stored_topics(prefix.as_bytes());
+            let mut topics = self.base.patterns.values.stored_topics(prefix.as_bytes());
             topics.any(|(name, has_value)| {
                 searched += 1;
                 searched > SEARCHED_TOPICS || has_value && !has_other_rule(name)
@@ -42,7 +42,7 @@ impl Core {
     /// Whether the rules of all members and of the hub have arrived. Until then, a rule that seems
     /// removed may only be late.
     fn knows_all_rules(&self) -> bool {
-        self.base.patterns.kept.has_joined() && !self.edges.awaits_hub_rules()
+        self.base.patterns.values.has_joined() && !self.edges.awaits_hub_rules()
     }
 
     /// A peer has sent rules of members.

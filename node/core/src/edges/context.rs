@@ -111,7 +111,7 @@ impl Context<'_> {
     /// The clock that stamps the values of this mesh.
     pub(super) fn clock(&self) -> u64 {
         self.base
-            .kept()
+            .values()
             .clock_start()
             .get()
             .saturating_add(self.now.as_nanos() as u64)

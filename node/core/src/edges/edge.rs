@@ -384,11 +384,11 @@ impl Edge {
         self.messages.follow_hub(&self.sessions);
         self.messages.review(context, &mut self.facts, local);
         let wanted = self.facts.wanted();
-        let [subscribed, kept] = [&wanted, &self.keeper.kept()].map(|all| {
+        let [subscribed, mirrored] = [&wanted, &self.keeper.mirrored()].map(|all| {
             let unfetched = all.iter().filter(|it| !self.fetched.contains_key(*it));
             Prefixes::from_iter(unfetched.cloned())
         });
-        let lingering = self.lingering.review(subscribed, &kept, context.now);
+        let lingering = self.lingering.review(subscribed, &mirrored, context.now);
         if let Some(terms) = self.sessions.terms() {
             let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));
             self.topics

@@ -16,7 +16,7 @@ pub(super) struct Steady {
 
 impl Steady {
     pub(super) fn watch(&mut self, base: &Base, now: Time) {
-        let start = base.kept().clock_start().get();
+        let start = base.values().clock_start().get();
         if start.abs_diff(self.start) > CLOCK_JITTER_NANOS || base.disk.is_restoring() {
             let stamp = start.saturating_add(now.as_nanos() as u64);
             self.since = now + Time::from_nanos(ERA_GRID_NANOS - stamp % ERA_GRID_NANOS);

@@ -154,7 +154,7 @@ impl Session {
         for unacked in &mut self.unacked {
             if matches!(
                 *unacked.message,
-                Carried::Request(_) | Carried::Queue(_) | Carried::Kept(_)
+                Carried::Request(_) | Carried::Queue(_) | Carried::Values(_)
             ) {
                 unacked.message = Rc::clone(&nothing);
             }

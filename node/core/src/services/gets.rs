@@ -14,7 +14,7 @@ use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK, Reader};
-use crate::values::NOT_KEPT;
+use crate::values::NO_KEEP_RULE;
 use crate::values::get::{Owners, Reading};
 use crate::wire::services::Code;
 use crate::wire::values::{FetchKind, Page};
@@ -179,7 +179,7 @@ impl Gets {
     fn refusal(&self, client: ClientId, get: &Get) -> Option<(Code, &'static str)> {
         let of_client = self.open.iter().filter(|it| it.client == client);
         if !self.orders.may_keep(&get.prefix) {
-            Some((Code::BadRequest, NOT_KEPT))
+            Some((Code::BadRequest, NO_KEEP_RULE))
         } else if get.is_partial && get.partitions.is_empty() {
             Some((Code::Timeout, MISSING))
         } else if self.is_withdrawn {

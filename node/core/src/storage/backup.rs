@@ -44,7 +44,7 @@ pub struct Added {
 impl BackupPage {
     pub(crate) fn read(
         queues: &Queues,
-        kept: &LastValues,
+        values: &LastValues,
         cursor: &[u8],
         wall: Option<Time>,
         now: Time,
@@ -54,14 +54,14 @@ impl BackupPage {
             _ => postcard::from_bytes(cursor).map_err(|_| FormatError::Malformed)?,
         };
         let mut rows = Rows::default();
-        rows.header.clocks = Clocks::new(wall.unwrap_or_else(|| kept.wall(now)));
+        rows.header.clocks = Clocks::new(wall.unwrap_or_else(|| values.wall(now)));
         let next = match cursor {
             Cursor::Tasks(after) => {
                 let next = queues.read_backup(&after, PAGE_BYTES, &mut rows, now);
                 Some(next.map_or(Cursor::Topics(None), Cursor::Tasks))
             }
             Cursor::Topics(after) => {
-                let next = kept.read_backup(after.as_deref(), PAGE_BYTES, &mut rows, now);
+                let next = values.read_backup(after.as_deref(), PAGE_BYTES, &mut rows, now);
                 next.map(|name| Cursor::Topics(Some(name)))
             }
         };
@@ -74,12 +74,15 @@ impl Added {
     /// Adds the tasks and topics that this node owns from one part of a backup.
     pub(crate) fn restore(
         queues: &mut Queues,
-        kept: &mut LastValues,
+        values: &mut LastValues,
         part: Rows,
         again: bool,
         now: Time,
     ) -> Self {
-        let (mut added, clocks) = (Self::default(), part.header.clocks.resumed(kept.wall(now)));
+        let (mut added, clocks) = (
+            Self::default(),
+            part.header.clocks.resumed(values.wall(now)),
+        );
         for (position, (queue, rows)) in part.queues.into_iter().enumerate() {
             let (before, restored) = (added.restored.total(), &mut added.restored);
             let change = queues.add_backup((&queue, rows), (clocks, again), restored, now);
@@ -89,14 +92,14 @@ impl Added {
         }
         if !part.partitions.is_empty() {
             let outcomes = &mut added.restored.topics;
-            added.partitions = kept.add_backup(part.partitions, clocks, again, outcomes, now);
+            added.partitions = values.add_backup(part.partitions, clocks, again, outcomes, now);
         }
         added
     }
 
-    pub(crate) fn is_committed(&self, queues: &Queues, kept: &LastValues) -> bool {
+    pub(crate) fn is_committed(&self, queues: &Queues, values: &LastValues) -> bool {
         let mut changes = self.changes.iter();
         changes.all(|(queue, change)| queues.is_replicated(queue, *change))
-            && kept.has_synced(&self.partitions)
+            && values.has_synced(&self.partitions)
     }
 }

@@ -192,7 +192,9 @@ impl Start {
             } else if let Some((partition, rows)) = self.rows.partitions.pop_first() {
                 let keys = self.keys.remove(&partition).unwrap_or_default();
                 merged += 1 + work_of(&rows) + keys.len();
-                patterns.kept.restore(partition, (rows, keys), clocks, now);
+                patterns
+                    .values
+                    .restore(partition, (rows, keys), clocks, now);
             } else {
                 break;
             }

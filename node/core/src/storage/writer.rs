@@ -167,7 +167,7 @@ impl Storage {
         let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
         self.members.note_batch();
         patterns.queues.note_batch();
-        patterns.kept.note_batch();
+        patterns.values.note_batch();
         self.phase = Phase::Writing(now);
         (self.lazy_at, self.header_at) = (now + LAZY_BATCH_EVERY, now + HEADER_EVERY);
         Some(batch)
@@ -212,7 +212,7 @@ impl Storage {
     ) -> Batch {
         let (mesh, now) = (&context.mesh, context.now);
         let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
-        let clocks = self.clock.read(patterns.kept.wall(now), now);
+        let clocks = self.clock.read(patterns.values.wall(now), now);
         invariant("the stored clocks never go back", || {
             clocks.running >= self.written.running && clocks.elapsed >= self.written.elapsed
         });
@@ -237,12 +237,12 @@ impl Storage {
         };
         rows.horizons = horizon.take_rows();
         patterns.queues.take_changes(&mut rows, &mut recent, now);
-        patterns.kept.take_changes(&mut rows, &mut recent, now);
+        patterns.values.take_changes(&mut rows, &mut recent, now);
         if let Some(extension) = &mut rows.header.extension {
-            extension.evidence = self.members.take_evidence(!patterns.kept.has_left_rows());
+            extension.evidence = self.members.take_evidence(!patterns.values.has_left_rows());
         }
         self.recent
-            .add(&mut rows, recent, patterns.kept.holds_keys());
+            .add(&mut rows, recent, patterns.values.holds_keys());
         rows.groups = self.groups.take_changed();
         invariant("no row number is used twice", || {
             rows.header.sequence >= self.sequence
@@ -273,7 +273,7 @@ impl Storage {
             }
             self.members.handle_synced();
             patterns.queues.handle_synced(now);
-            patterns.kept.handle_synced(now);
+            patterns.values.handle_synced(now);
         }
     }
 
@@ -360,17 +360,17 @@ impl Storage {
         }
         let clocks = self
             .clock
-            .read(patterns.kept.wall(context.now), context.now);
+            .read(patterns.values.wall(context.now), context.now);
         if let Phase::Starting(start) = &mut self.phase {
             if self.is_leaving && start.is_waiting() {
                 // This node leaves without merging its disk, so no claim must wait for those
                 // copies.
-                patterns.kept.note_restored();
+                patterns.values.note_restored();
             }
             if !start.merge_some(patterns, clocks, context.now) {
                 return;
             }
-            patterns.kept.note_restored();
+            patterns.values.note_restored();
             self.phase = Phase::Idle;
         }
         if self.members.note_disks(&context.mesh) || was_set(self.written, clocks) {
@@ -393,7 +393,7 @@ impl Storage {
         let Some(meeting) = start.end_wait(&context.mesh, &self.members, absences, now) else {
             return;
         };
-        let (time, wall) = (horizon.clock(now), patterns.kept.wall(now));
+        let (time, wall) = (horizon.clock(now), patterns.values.wall(now));
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);

@@ -103,7 +103,7 @@ fn body_bytes(message: &Carried) -> usize {
         Carried::Core(Message::Part(part)) => sum(&part.body),
         Carried::Request(it) => it.body().map_or(0, |body| body.len()),
         Carried::Queue(it) => it.bodies().map(|body| body.len()).sum(),
-        Carried::Kept(it) => it.bodies().map(|body| body.len()).sum(),
+        Carried::Values(it) => it.bodies().map(|body| body.len()).sum(),
         _ => 0,
     }
 }

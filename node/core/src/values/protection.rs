@@ -43,7 +43,7 @@ impl Protection {
     /// The merged rules have this version, and protect these prefixes.
     pub(crate) fn handle_rules(
         &mut self,
-        (router, kept): (&Router, &mut LastValues),
+        (router, values): (&Router, &mut LastValues),
         mesh: &Mesh,
         version: u64,
         protected: impl FnOnce() -> Vec<Vec<u8>>,
@@ -53,7 +53,7 @@ impl Protection {
         }
         let prefixes = protected();
         if prefixes != self.prefixes {
-            kept.handle_protected(prefixes.clone());
+            values.handle_protected(prefixes.clone());
             self.prefixes = prefixes;
             self.review(router, mesh);
         }
@@ -61,8 +61,8 @@ impl Protection {
 
     /// Announces whether this node is full, and checks the other members' announcements. The call
     /// is cheap if nothing has changed.
-    pub(crate) fn update(&mut self, router: &mut Router, kept: &LastValues, mesh: &Mesh) {
-        if self.is_full != kept.is_full() {
+    pub(crate) fn update(&mut self, router: &mut Router, values: &LastValues, mesh: &Mesh) {
+        if self.is_full != values.is_full() {
             self.is_full = !self.is_full;
             match self.is_full {
                 true => router.announce(FULL),

@@ -232,7 +232,7 @@ pub struct Gap {
     /// matching subscription or queue rule, which matches the same clients as its topic.
     pub counts: BTreeMap<Vec<u8>, u64>,
     /// The partitions in which last values were dropped.
-    pub kept: BTreeSet<PartitionId>,
+    pub values_in: BTreeSet<PartitionId>,
 }
 
 /// The load of a node, which it sends to its peers after each change.

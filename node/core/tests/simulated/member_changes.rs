@@ -98,7 +98,7 @@ fn costs(mesh: &mut Mesh<Core>, change: impl FnOnce(&mut Mesh<Core>)) -> Costs {
     COSTS.take();
     change(mesh);
     mesh.pass(2 * SECOND);
-    let owned = mesh.nodes.values().map(|it| it.kept().owned().len());
+    let owned = mesh.nodes.values().map(|it| it.values().owned().len());
     assert_eq!(
         owned.sum::<usize>(),
         usize::from(zmesh_partition::PARTITIONS)

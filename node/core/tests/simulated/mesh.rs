@@ -17,7 +17,7 @@
 //! a delay over links that can break ([`Mesh::move_links`]).
 //!
 //! [`Core`]: zmesh_core::core::Core
-//! [`LastValues`]: zmesh_core::values::Kept
+//! [`LastValues`]: zmesh_core::values::LastValues
 //! [`Services`]: zmesh_core::services::Services
 //! [`Queues`]: zmesh_core::queues::Queues
 

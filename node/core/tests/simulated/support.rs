@@ -104,7 +104,7 @@ pub(crate) fn texts<'a>(bytes: &'a [u8], span: &Span) -> Vec<&'a str> {
 
 /// Whether this is a request for kept messages.
 pub(crate) fn is_fetch(message: &Carried) -> bool {
-    matches!(message, Carried::Kept(wire::values::Message::Fetch(_)))
+    matches!(message, Carried::Values(wire::values::Message::Fetch(_)))
 }
 
 /// A message without effect. It replaces a dropped one, so that the session has no gap.

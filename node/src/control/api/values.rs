@@ -14,7 +14,7 @@ use serde::Deserialize;
 use zmesh_core::core::{Core, DeletedTopic};
 use zmesh_core::pubsub::READ_TICK;
 use zmesh_core::text;
-use zmesh_core::values::NOT_KEPT;
+use zmesh_core::values::NO_KEEP_RULE;
 use zmesh_core::wire::PartitionSet;
 use zmesh_partition::PARTITIONS;
 
@@ -166,7 +166,7 @@ async fn read(
     };
     let may_keep = move |driver: &Driver| driver.input(|core, _| has_values(core, &prefix));
     if !shared.data.ask(may_keep).await.ok_or(Stopping)? {
-        return Ok(Err((StatusCode::BAD_REQUEST, format!("{NOT_KEPT}\n"))));
+        return Ok(Err((StatusCode::BAD_REQUEST, format!("{NO_KEEP_RULE}\n"))));
     }
     let Some(_room) = shared.web.room_for_answer().await else {
         let text = "busy: too many answers wait for their readers: try again\n";
@@ -230,7 +230,7 @@ async fn here(
     let ask = move |driver: &Driver| {
         driver.input(|core, now| {
             let read = read(core, &prefix, after.as_deref(), limit, now);
-            (read, core.kept().readable())
+            (read, core.values().readable())
         })
     };
     let (read, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;

@@ -136,13 +136,13 @@ impl Edge {
             return false;
         };
         let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
-        let is_kept = |it: &Bytes| {
-            self.keeper.keeps(it, &self.sessions) && context.base.kept().stats().evicted == 0
+        let is_mirrored = |it: &Bytes| {
+            self.keeper.keeps(it, &self.sessions) && context.base.values().stats().evicted == 0
         };
         let is_here = match self.rules.knows_hub() {
             true => shared
                 .iter()
-                .all(|it| self.rules.local().covers(it) || is_kept(it)),
+                .all(|it| self.rules.local().covers(it) || is_mirrored(it)),
             false => self.rules.local().covers(&prefix),
         };
         let message = Bytes::copy_from_slice(&chunk[span.range()]);
@@ -328,10 +328,11 @@ impl Edge {
         let ((topics, values), rules) =
             (self.facts.confirmed(context.base.mesh()), self.rules.hub());
         context.base.patterns.router.hold_snapshots(|prefix| {
-            let kept = Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(rules.keeping());
+            let with_values =
+                Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(rules.keeping());
             let is_here = |it: &Bytes| values.covers(it) || self.rules.local().covers(it);
             let allowed = self.sessions.terms().map(|it| it.allowed(Right::Subscribe));
-            allowed.is_some_and(|it| !kept.and(it).iter().all(is_here))
+            allowed.is_some_and(|it| !with_values.and(it).iter().all(is_here))
         });
         self.withheld.retain(|(client, prefix), until| {
             let waits =

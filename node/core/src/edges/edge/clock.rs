@@ -96,7 +96,7 @@ impl HubClock {
 
     /// How many nanoseconds the hub's clock is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
-        let start = Saturating(context.base.kept().clock_start().get().into());
+        let start = Saturating(context.base.values().clock_start().get().into());
         Some((self.own(context)?.0.start - start).0 as i64)
     }
 
@@ -118,7 +118,7 @@ impl HubClock {
     pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
         self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
         let (uptime, own) = (self.last_write, self.own(context));
-        let at_edge = uptime + Saturating(context.base.kept().clock_start().get().into());
+        let at_edge = uptime + Saturating(context.base.values().clock_start().get().into());
         let guess = at_edge + Saturating(stored_offset.into());
         Moment {
             uptime: stamp_of(uptime),

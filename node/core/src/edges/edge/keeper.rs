@@ -62,9 +62,9 @@ impl Keeper {
         self.profile.as_ref().and_then(|it| it.offset).unwrap_or(0)
     }
 
-    pub(super) fn kept(&self) -> Prefixes {
+    pub(super) fn mirrored(&self) -> Prefixes {
         let profile = self.profile.as_ref();
-        profile.map(|it| it.kept.clone()).unwrap_or_default()
+        profile.map(|it| it.mirrored.clone()).unwrap_or_default()
     }
 
     /// Whether the edge can answer a get itself: it has all values with this prefix, or has written
@@ -73,9 +73,9 @@ impl Keeper {
         let may_ask = sessions
             .terms()
             .is_some_and(|it| it.allowed(Right::Subscribe).covers(prefix));
-        self.profile
-            .as_ref()
-            .is_some_and(|it| it.kept.covers(prefix) || !may_ask && it.unconfirmed.covers(prefix))
+        self.profile.as_ref().is_some_and(|it| {
+            it.mirrored.covers(prefix) || !may_ask && it.unconfirmed.covers(prefix)
+        })
     }
 
     pub(super) fn set_wanted(&mut self, subscribed: &Prefixes, terms: &Terms, rules: &HubRules) {
@@ -187,7 +187,7 @@ impl Keeper {
             return has_changed;
         };
         if let Some(confirmed) = values.take_confirmed(context.base) {
-            profile.note_kept(confirmed, context.clock());
+            profile.note_mirrored(confirmed, context.clock());
             (self.confirmed, has_changed) = (confirmed.clone(), true);
         }
         if let (Some(terms), Some(_), Some(stream)) = (

@@ -20,17 +20,22 @@ use crate::names::Prefixes;
 pub(super) struct Lingering {
     subscribed: Prefixes,
     until: BTreeMap<Bytes, Time>,
-    knows_kept: bool,
+    knows_mirrored: bool,
 }
 
 impl Lingering {
     /// Returns the prefixes that have lately lost their last subscriber, among those whose values
     /// the edge has.
-    pub(super) fn review(&mut self, subscribed: Prefixes, kept: &Prefixes, now: Time) -> Prefixes {
-        if !self.knows_kept && !kept.is_empty() {
-            (self.subscribed, self.knows_kept) = (kept.clone(), true);
+    pub(super) fn review(
+        &mut self,
+        subscribed: Prefixes,
+        mirrored: &Prefixes,
+        now: Time,
+    ) -> Prefixes {
+        if !self.knows_mirrored && !mirrored.is_empty() {
+            (self.subscribed, self.knows_mirrored) = (mirrored.clone(), true);
         }
-        let before = std::mem::replace(&mut self.subscribed, subscribed).and(kept);
+        let before = std::mem::replace(&mut self.subscribed, subscribed).and(mirrored);
         self.until.retain(|it, _| !self.subscribed.covers(it));
         let room = MAX_PREFIXES.saturating_sub(self.until.len() + self.subscribed.iter().count());
         let gone = before.iter().filter(|it| !self.subscribed.covers(it));

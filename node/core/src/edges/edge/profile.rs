@@ -37,7 +37,7 @@ impl Profile {
 
     /// Orders the profiles of nodes that were apart, or have disks of different ages.
     pub(super) fn version(&self) -> (bool, u64) {
-        (self.has_contributed, self.kept_at)
+        (self.has_contributed, self.mirrored_at)
     }
 
     /// Takes over the written prefixes and the eras of an older profile, so that its writes are
@@ -91,7 +91,7 @@ impl Profile {
 
     /// Notes topics that programs have written. Returns whether the profile may have changed.
     pub(super) fn note_written(&mut self, mut names: Vec<Bytes>) -> bool {
-        let is_known = |it: &[u8]| self.kept.covers(it) || self.unconfirmed.covers(it);
+        let is_known = |it: &[u8]| self.mirrored.covers(it) || self.unconfirmed.covers(it);
         names.retain(|it| !self.written.covers(it) || !is_known(it));
         if names.is_empty() {
             return false;
@@ -104,17 +104,17 @@ impl Profile {
         true
     }
 
-    pub(super) fn note_kept(&mut self, kept: &Prefixes, clock: u64) {
-        if self.kept != *kept {
-            self.kept = kept.clone();
-            self.kept_at = clock.max(self.kept_at.saturating_add(1));
+    pub(super) fn note_mirrored(&mut self, mirrored: &Prefixes, clock: u64) {
+        if self.mirrored != *mirrored {
+            self.mirrored = mirrored.clone();
+            self.mirrored_at = clock.max(self.mirrored_at.saturating_add(1));
         }
         self.set_unconfirmed(Vec::new());
     }
 
     fn set_unconfirmed(&mut self, new: Vec<Bytes>) {
         let (all, mut bytes) = (self.unconfirmed.iter().cloned().chain(new), 0);
-        let fitting = all.filter(|it| !self.kept.covers(it)).take_while(|it| {
+        let fitting = all.filter(|it| !self.mirrored.covers(it)).take_while(|it| {
             bytes += it.len();
             bytes <= MAX_UNCONFIRMED
         });

@@ -366,7 +366,7 @@ fn keys_of(partition: PartitionId) -> RangeInclusive<Key> {
 /// If a segment has last values, calls `each` for every run of messages on one topic, with the
 /// run's first and last message.
 pub(crate) fn for_each_key(held: &Held, mut each: impl FnMut(Key, &[u8], &[u8])) {
-    if let Some(partition) = held.kept() {
+    if let Some(partition) = held.values_partition() {
         let bytes = held.segment().bytes;
         for_each_topic(&bytes, |name, first, last| {
             let key = (partition, Digest::of(name));
@@ -382,7 +382,7 @@ mod tests {
     use super::*;
     use crate::pubsub::catch_up::latest::Latest;
     use crate::pubsub::catch_up::stamps::OriginStamp;
-    use crate::pubsub::subscribers::held::{Kept, Memory};
+    use crate::pubsub::subscribers::held::{Memory, ValuesInfo};
     use crate::pubsub::subscribers::queue::Segment;
 
     #[test]
@@ -398,7 +398,7 @@ mod tests {
                 messages: 1,
             };
             let partition = 0;
-            Held::new(segment, &Memory::default(), false).of(Some(Kept {
+            Held::new(segment, &Memory::default(), false).of(Some(ValuesInfo {
                 partition: PartitionId::new(partition),
                 replaced,
             }))

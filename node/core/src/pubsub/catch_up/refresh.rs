@@ -170,13 +170,13 @@ impl Refresh {
 
 /// Changes the topic rules. Subscriptions whose topics gain `keep` get the current values.
 pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Context)) {
-    let are_kept = |context: &Context| {
+    let have_values = |context: &Context| {
         let all = subscriptions(context).map(|it| context.orders.may_keep(it));
         (Vec::from_iter(all), context.orders.hiding_or_notifying())
     };
-    let before = are_kept(context);
+    let before = have_values(context);
     change(context);
-    let after = are_kept(context);
+    let after = have_values(context);
     if before != after {
         narrow(context);
         context.refresh.doubt_all();
@@ -189,8 +189,8 @@ pub(crate) fn narrow(context: &mut Context) {
     let mut refresh = std::mem::take(&mut context.refresh);
     let had_subscribers = refresh.prefix.take().is_some();
     if context.orders.may_keep(b"") {
-        let kept = subscriptions(context).filter(|it| context.orders.may_keep(it));
-        kept.for_each(|it| refresh.include(it));
+        let with_values = subscriptions(context).filter(|it| context.orders.may_keep(it));
+        with_values.for_each(|it| refresh.include(it));
     }
     if had_subscribers && refresh.prefix.is_none() {
         refresh.latest.clear();

@@ -11,7 +11,7 @@ use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::is_reserved;
 use crate::output::Output;
 use crate::pubsub::context::Context;
-use crate::pubsub::subscribers::held::{Held, Kept};
+use crate::pubsub::subscribers::held::{Held, ValuesInfo};
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::system;
 use crate::pubsub::timers::{MAX_SNAPSHOT_BACKOFF, REPEAT_COMPLETE_EVERY, TICK};
@@ -113,11 +113,11 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         } else if prefixes(context, client).next().is_some()
             && prefixes(context, client).all(|it| is_ready(client, it))
         {
-            let kept = kept_prefixes(context, client);
-            if !kept.is_empty() {
+            let with_values = prefixes_with_values(context, client);
+            if !with_values.is_empty() {
                 // While members are silent, this node may be the one that is cut off.
                 if refresh::is_calm(context) {
-                    catching_up::repeat(context, client, &kept);
+                    catching_up::repeat(context, client, &with_values);
                 }
             } else if phase != Phase::NoRule && !context.lacks_rules {
                 enter(context, client, Phase::NoRule);
@@ -203,8 +203,13 @@ pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8
 
 /// Queues a part of a snapshot so that it cannot be dropped. The watcher would mistake a dropped
 /// value for a deleted topic.
-pub(super) fn queue(context: &mut Context, id: ClientId, segment: Segment, kept: Option<Kept>) {
-    let held = Held::new(segment, context.clients.memory(), false).of(kept);
+pub(super) fn queue(
+    context: &mut Context,
+    id: ClientId,
+    segment: Segment,
+    values: Option<ValuesInfo>,
+) {
+    let held = Held::new(segment, context.clients.memory(), false).of(values);
     let client = context.clients.get_mut(id);
     if client.is_some_and(|it| it.refill(&held, &mut context.stats, context.now)) {
         context.outputs.push_back(Output::Client(id));
@@ -224,9 +229,9 @@ pub(crate) fn prefixes(context: &Context, client: ClientId) -> impl Iterator<Ite
     all.map(Vec::as_slice).filter(|it| !is_reserved(it))
 }
 
-fn kept_prefixes(context: &Context, client: ClientId) -> BTreeSet<Vec<u8>> {
-    let kept = prefixes(context, client).filter(|it| context.orders.may_keep(it));
-    kept.map(<[u8]>::to_vec).collect()
+fn prefixes_with_values(context: &Context, client: ClientId) -> BTreeSet<Vec<u8>> {
+    let with_values = prefixes(context, client).filter(|it| context.orders.may_keep(it));
+    with_values.map(<[u8]>::to_vec).collect()
 }
 
 fn take_skipped_value(context: &mut Context, client: ClientId) -> bool {

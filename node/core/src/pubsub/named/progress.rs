@@ -73,7 +73,7 @@ struct Sent {
     bytes: usize,
     position: Option<(OriginStream, Position)>,
     /// The segment's partition, if it has values.
-    kept: Option<PartitionId>,
+    values_in: Option<PartitionId>,
 }
 
 impl Progress {
@@ -270,7 +270,7 @@ impl Progress {
             number,
             bytes,
             position,
-            kept: None,
+            values_in: None,
         });
         segment
     }
@@ -341,7 +341,7 @@ impl Progress {
             if let Some((stream, position)) = sent.position {
                 self.received.confirm(stream, position);
             }
-            late.extend(sent.kept.filter(|_| is_late));
+            late.extend(sent.values_in.filter(|_| is_late));
         }
         invariant(
             "a named client's window is empty when its host has acked everything",
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_messages_are_received_when_the_host_has_acked_all_of_them() {
+    fn last_values_are_received_when_the_host_has_acked_all_of_them() {
         let mut progress = Progress::new(b"$client.a");
         progress.note_read(b"a", 2);
         progress.confirm_read(Some(0));
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_messages_of_a_node_that_delivers_no_longer_must_be_read_again() {
+    fn last_values_of_a_node_that_delivers_no_longer_must_be_read_again() {
         let mut progress = Progress::new(b"$client.a");
         progress.note_read(b"a", 2);
         assert_eq!(progress.take_unread(), [b"a"]);
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_covered_by_kept_ones_count_as_received_after_earlier_queued_ones() {
+    fn messages_covered_by_last_values_count_as_received_after_earlier_queued_ones() {
         let mut progress = Progress::new(b"$client.a");
         let other = (Instance(1), StreamId::new(8));
         push(&mut progress, 0, 4, 1);

@@ -98,7 +98,7 @@ impl Accumulator {
         self.take(0)
     }
 
-    /// Takes the bucket that has the messages of a partition.
+    /// Takes the bucket that has the messages of a stream.
     pub(crate) fn take_stream(&mut self, stream: StreamId) -> Option<Bucket> {
         let index = bucket_of(stream);
         self.take(self.filled.iter().position(|it| it.0 == index)?)
@@ -127,7 +127,7 @@ impl Bucket {
         self.added_at
     }
 
-    /// Copies the messages into a new buffer, sorted by partition. Returns the buffer and its runs.
+    /// Copies the messages into a new buffer, sorted by stream. Returns the buffer and its runs.
     pub(crate) fn to_runs(&self) -> (Bytes, Vec<Run>) {
         let mut end = 0;
         let mut sorted = Vec::from_iter(self.entries.iter().map(|entry| {

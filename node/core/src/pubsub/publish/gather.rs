@@ -1,5 +1,5 @@
-//! Groups messages on topics with one order by partition, so that messages on many topics become
-//! few records. Their order across partitions does not matter.
+//! Groups messages on topics with one order by stream, so that messages on many topics become
+//! few records. Their order across streams does not matter.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ pub(crate) fn may_join(record: &Range<usize>, next: &Range<usize>) -> bool {
     record.end == next.start && record.len() + next.len() <= ARENA_BYTES
 }
 
-/// Neighbouring messages of one partition in a buffer.
+/// Neighbouring messages of one stream in a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) stream: StreamId,
@@ -50,8 +50,8 @@ impl Gathered {
         }
     }
 
-    /// Takes one run for each partition, and the buffer that has them: a new one, unless the
-    /// messages of each partition are neighbours already.
+    /// Takes one run for each stream, and the buffer that has them: a new one, unless the
+    /// messages of each stream are neighbours already.
     pub(crate) fn take(&mut self, chunk: &Bytes) -> (Bytes, Vec<Run>) {
         let mut runs = std::mem::take(&mut self.runs);
         runs.sort_by_key(|run| run.stream);
@@ -68,7 +68,7 @@ impl Gathered {
 }
 
 /// Copies runs with a total of `bytes` into a new buffer, and joins the neighbours of one
-/// partition.
+/// stream.
 pub(crate) fn join(
     source: &[u8],
     runs: impl Iterator<Item = Run>,

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_may_match_topics_that_are_kept() {
+    fn a_prefix_may_match_topics_with_keep() {
         let mut orders = Orders::default();
         orders.set_rules(&[TopicRule {
             keep: 1,

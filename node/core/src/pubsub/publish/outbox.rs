@@ -32,7 +32,7 @@ pub(crate) struct Undone {
     pub(crate) is_reached: bool,
 }
 
-/// All streams of this node, by partition.
+/// This node's unfinished records in all streams that have an owner.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     streams: PartitionMap<StreamId, StreamState>,
@@ -43,7 +43,7 @@ pub(crate) struct Outbox {
     next_stamp: Stamp,
 }
 
-/// The records of one partition.
+/// The unfinished records of one stream, and the owner that gets them.
 #[derive(Debug)]
 pub(crate) struct StreamState {
     next: MessageSeq,
@@ -288,7 +288,7 @@ impl Outbox {
         state.assign_from(state.assigned)
     }
 
-    /// The node that got a partition's records has refused them, because it is not the owner. The
+    /// The node that got a stream's records has refused them, because it is not the owner. The
     /// records wait until the stream's owner is chosen again.
     pub(crate) fn refuse(&mut self, stream: StreamId, now: Time) {
         let state = self.streams.get_mut(&stream);
@@ -352,7 +352,7 @@ impl Outbox {
         records.map(|record| u64::from(record.header.count)).sum()
     }
 
-    /// The number of a partition's unfinished messages, and whether its stream waits to move.
+    /// The number of a stream's unfinished messages, and whether the stream waits to move.
     pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
         let Some(state) = self.streams.get(&stream) else {
             return (0, false);

@@ -35,10 +35,10 @@ impl Gap {
         assert!(read.is_ok(), "messages are matched before");
     }
 
-    /// Notes the partition of dropped messages.
+    /// Notes the partition of dropped messages, if their stream carries last values.
     pub(crate) fn note_stream(&mut self, stream: StreamId) {
         if let StreamKind::Values(partition) = stream.kind() {
-            self.kept.insert(partition);
+            self.values_in.insert(partition);
         }
     }
 
@@ -46,7 +46,7 @@ impl Gap {
         for (prefix, count) in other.counts {
             *self.counts.entry(prefix).or_default() += count;
         }
-        self.kept.extend(other.kept);
+        self.values_in.extend(other.values_in);
     }
 }
 

@@ -116,7 +116,7 @@ impl Outgoing {
         self.main.add_page(page);
     }
 
-    /// The queue in which a partition's droppable messages wait.
+    /// The queue in which a stream's droppable messages wait.
     pub(crate) fn queue_of(&mut self, stream: StreamId) -> &mut Batches {
         match stream {
             StreamId::DIRECT => &mut self.backlog,

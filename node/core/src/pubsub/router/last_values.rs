@@ -77,8 +77,7 @@ impl Router {
         self.send_accumulated();
     }
 
-    /// Notifies an origin that its record is done: the partition, its last number there, and how
-    /// many nodes have it.
+    /// Notifies an origin that its record is done.
     pub fn report_done(&mut self, origin: Instance, record: RecordAck, now: Time) {
         let context = self.context.at(now);
         self.origin.in_flight.report_done(context, origin, record);

@@ -182,7 +182,7 @@ impl Client {
         if let Some(progress) = &mut self.progress
             && !progress.admit(record, messages)
         {
-            self.has_skipped_value |= held.kept().is_some();
+            self.has_skipped_value |= held.values_partition().is_some();
             stats.deliver_elsewhere(messages, bytes);
             return (Asked::Nothing, None);
         }
@@ -248,10 +248,10 @@ impl Client {
             lane,
             freed,
         } = popped?;
-        let mut kept = None;
+        let mut values_in = None;
         let segment = match what {
             Waiting::Messages(held) => {
-                kept = held.kept();
+                values_in = held.values_partition();
                 self.queue.missed.note_written(&held);
                 held.take()
             }
@@ -268,7 +268,7 @@ impl Client {
             Some(progress) => progress.send(at, self.segments, segment, now),
             None => segment,
         };
-        if let Some((progress, partition)) = self.progress.as_mut().zip(kept) {
+        if let Some((progress, partition)) = self.progress.as_mut().zip(values_in) {
             progress.note_written(partition);
         }
         stats.elsewhere_messages += messages - u64::from(segment.messages);

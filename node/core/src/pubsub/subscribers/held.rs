@@ -35,12 +35,12 @@ impl Memory {
 
 /// The partition of a segment of last values, and the values that the segment replaces.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct ValuesInfo {
     pub(crate) partition: PartitionId,
     pub(crate) replaced: Replaced,
 }
 
-impl Kept {
+impl ValuesInfo {
     /// For messages from a page, which do not say what they replace.
     pub(crate) fn unknown(partition: PartitionId) -> Self {
         let replaced = Replaced::default();
@@ -60,7 +60,7 @@ struct Shared {
     bytes: RefCell<Bytes>,
     length: usize,
     messages: u32,
-    kept: OnceCell<Kept>,
+    values: OnceCell<ValuesInfo>,
     memory: Memory,
     /// Whether the segment was copied out of its read buffer.
     is_compact: Cell<bool>,
@@ -74,7 +74,7 @@ impl Held {
             length: segment.bytes.len(),
             bytes: RefCell::new(segment.bytes),
             messages: segment.messages,
-            kept: OnceCell::new(),
+            values: OnceCell::new(),
             memory: memory.clone(),
             is_compact: Cell::new(false),
             is_counted: Cell::new(false),
@@ -84,21 +84,21 @@ impl Held {
     }
 
     /// Notes whether the topics have last values.
-    pub(crate) fn of(self, kept: Option<Kept>) -> Self {
-        if let Some(kept) = kept {
-            self.0.kept.get_or_init(|| kept);
+    pub(crate) fn of(self, values: Option<ValuesInfo>) -> Self {
+        if let Some(values) = values {
+            self.0.values.get_or_init(|| values);
         }
         self
     }
 
     /// The partition, if the topics have last values.
-    pub(crate) fn kept(&self) -> Option<PartitionId> {
-        self.0.kept.get().map(|it| it.partition)
+    pub(crate) fn values_partition(&self) -> Option<PartitionId> {
+        self.0.values.get().map(|it| it.partition)
     }
 
     /// The previous value for each run of messages on one topic in the segment.
     pub(crate) fn replaced(&self) -> impl Iterator<Item = Before> {
-        (0..).map(|run| self.0.kept.get()?.replaced.of_run(run))
+        (0..).map(|run| self.0.values.get()?.replaced.of_run(run))
     }
 
     pub(crate) fn segment(&self) -> Segment {

@@ -29,7 +29,7 @@ struct Start {
 
 #[derive(Debug, Default)]
 struct Process {
-    /// The last sequence number of each partition whose topics have one order, if the process is
+    /// The last sequence number of each stream that has an owner, if the process is
     /// their origin.
     streams: PartitionMap<StreamId, MessageSeq>,
     gone_since: Option<Time>,
@@ -142,7 +142,7 @@ impl Received {
         new
     }
 
-    /// The last received sequence number of an origin in a partition.
+    /// The last received sequence number of an origin in a stream.
     pub(crate) fn last_of(&self, origin: Instance, stream: StreamId) -> MessageSeq {
         let process = self.processes.get(&origin);
         let last = process.and_then(|it| it.streams.get(&stream));

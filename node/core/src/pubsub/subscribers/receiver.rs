@@ -10,7 +10,7 @@ use super::blocked::Blocked;
 use super::budget::{count_if_unwanted, enforce_budget, note_drop};
 use super::client::Asked;
 use super::delivered::Delivered;
-use super::held::Kept;
+use super::held::ValuesInfo;
 use super::lane::LaneId;
 use super::queue::Segment;
 use super::received::Received;
@@ -151,7 +151,7 @@ impl Receiver {
                 }
             }
         }
-        let partitions = gap.kept.iter().copied();
+        let partitions = gap.values_in.iter().copied();
         let partitions = partitions.filter(|it| it.is_valid());
         context.refresh.doubt(partitions);
     }
@@ -419,17 +419,17 @@ fn put(
             put_new(context, &ids, lane, place, &segment)
         }
         place => {
-            let kept = place.map(|it| note_published(context, it, &segment));
-            push(context, &ids, lane, kept, segment)
+            let values = place.map(|it| note_published(context, it, &segment));
+            push(context, &ids, lane, values, segment)
         }
     }
 }
 
 /// Notes the values that the subscribers get with a segment.
-fn note_published(context: &mut Context, place: Place, segment: &Segment) -> Kept {
+fn note_published(context: &mut Context, place: Place, segment: &Segment) -> ValuesInfo {
     let Place { partition, stamp } = place;
     let replaced = (context.refresh.latest).note_published(partition, stamp, &segment.bytes);
-    Kept {
+    ValuesInfo {
         partition,
         replaced,
     }
@@ -450,8 +450,8 @@ fn put_new(
             bytes: bytes.slice(span.range()),
             messages: 1,
         };
-        let kept = note_published(context, place, &segment);
-        full.extend(push(context, &ids, lane, Some(kept), segment));
+        let values = note_published(context, place, &segment);
+        full.extend(push(context, &ids, lane, Some(values), segment));
     });
     invariant("segments contain whole messages", || read.is_ok());
     full
@@ -462,7 +462,7 @@ pub(crate) fn push(
     context: &mut Context,
     ids: &[u32],
     lane: LaneId,
-    kept: Option<Kept>,
+    values: Option<ValuesInfo>,
     segment: Segment,
 ) -> Vec<ClientLane> {
     let mut full = Vec::new();
@@ -477,7 +477,7 @@ pub(crate) fn push(
         ..
     } = context;
     let dropped: u64 = stats.dropped.iter().sum();
-    let held = clients.hold(segment, lane).of(kept);
+    let held = clients.hold(segment, lane).of(values);
     for id in ids.iter().copied().map(ClientId) {
         match clients.push(id, &held, lane, stats, *now) {
             Asked::Nothing => {}

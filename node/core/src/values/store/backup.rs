@@ -1,6 +1,6 @@
 //! Adds the topics of a backup. It replaces only older messages, and deletes nothing.
 
-use super::forgetting::is_kept;
+use super::forgetting::has_keep;
 use super::{Store, has_expired};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
@@ -36,7 +36,7 @@ impl Store {
             outcomes.present += 1;
             return false;
         }
-        let is_shown = is_kept(&mut self.rules, &name) && !self.is_hidden(&name);
+        let is_shown = has_keep(&mut self.rules, &name) && !self.is_hidden(&name);
         if !is_shown || !self.has_room_for(&theirs) {
             outcomes.refused += 1;
             return false;

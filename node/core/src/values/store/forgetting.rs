@@ -27,7 +27,7 @@ const LEAST_BYTES: usize = 1 << 20;
 /// A partition remembers the numbers of at most this many origins.
 const MOST_ORIGINS: usize = 1024;
 
-pub(super) fn is_kept(rules: &mut Orders, name: &[u8]) -> bool {
+pub(super) fn has_keep(rules: &mut Orders, name: &[u8]) -> bool {
     rules.rule_of(name).is_some_and(|rule| rule.keep > 0)
 }
 

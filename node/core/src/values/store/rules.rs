@@ -1,6 +1,6 @@
 //! Applies changed rules to the stored topics, partition by partition.
 
-use super::forgetting::is_kept;
+use super::forgetting::has_keep;
 use super::{Store, clock, keep_of};
 use crate::mesh::Time;
 use crate::pubsub::Orders;
@@ -30,7 +30,7 @@ impl Store {
         let mut dropped = PartitionSet::default();
         // A topic has the same old and new rule as the longest of these prefixes that it matches.
         for prefix in Vec::from_iter(both.map(|it| it.prefix.as_bytes().to_vec())) {
-            let is_dropped = is_kept(&mut before, &prefix) && !is_kept(&mut self.rules, &prefix);
+            let is_dropped = has_keep(&mut before, &prefix) && !has_keep(&mut self.rules, &prefix);
             if is_dropped || keep_of(&mut self.rules, &prefix) < keep_of(&mut before, &prefix) {
                 let (found, _) = self.partitions_with(&prefix, &PartitionSet::all());
                 if is_dropped {
@@ -62,7 +62,7 @@ impl Store {
     /// Whether a topic is about to be forgotten, because the last change has ended its rule.
     pub(super) fn has_lost_rule(&mut self, name: &[u8]) -> bool {
         let former = self.former.as_mut();
-        former.is_some_and(|it| is_kept(&mut it.0, name)) && !is_kept(&mut self.rules, name)
+        former.is_some_and(|it| has_keep(&mut it.0, name)) && !has_keep(&mut self.rules, name)
     }
 
     /// Forgets the topics that have lost their rule in one more partition. Returns the work, or

@@ -1,5 +1,6 @@
 //! Tests of storing, merging and forgetting values.
 
+mod backups;
 mod laws;
 mod work;
 
@@ -226,29 +227,6 @@ fn a_resend_takes_the_place_of_a_later_value_that_was_not_hidden() {
 }
 
 #[test]
-fn a_backup_has_no_hidden_entries() {
-    let (mut values, clocks) = (apart(5), crate::disk::Clocks::new(DAY));
-    values.note_changes();
-    for (number, value) in (1..).zip(["deleted", "", "new"]) {
-        values.store(
-            &record((1, number), Some(number), TOPICS[0], value),
-            Stamp::new(number),
-            NOW,
-        );
-    }
-    let (name, partitions) = (TOPICS[0].as_bytes(), values.take_rows(clocks, NOW).0);
-    assert_eq!(partitions[&partition()].topics[name].entries.len(), 3);
-    // A stale file has the rows of a disk.
-    let stale = crate::disk::Rows {
-        partitions,
-        ..Default::default()
-    };
-    let restored = &stale.into_parts()[0].partitions[&partition()].topics[name];
-    let backup = values.backup_rows(name, clocks, NOW).unwrap();
-    assert_eq!([restored.entries.len(), backup.entries.len()], [2, 2]);
-}
-
-#[test]
 fn version_0_2_0_gets_no_finished_ids_and_its_own_drop_nothing() {
     let mut values = keeping(1);
     write(&mut values, (1, 7), TOPICS[0], "x", 1);
@@ -440,25 +418,6 @@ fn a_returning_disk_brings_back_no_history_that_has_expired() {
 }
 
 #[test]
-fn a_restore_does_not_repeat_an_expired_history() {
-    let (mut backup, mut values) = (keeping(5), Store::default());
-    (1..=2).for_each(|it| write(&mut backup, (1, it), TOPICS[0], &it.to_string(), it));
-    let keep_for = Some(Time::from_secs(60));
-    values.set_rules(
-        &[TopicRule {
-            keep_for,
-            ..rule(5)
-        }],
-        1 << 20,
-        NOW,
-    );
-    values.set_wall(2 * DAY, NOW);
-    let topic = backup.export(partition(), NOW + DAY).topics.remove(0);
-    values.add_topic(topic, true, &mut Default::default(), NOW);
-    assert_eq!(read(&mut values), ["1", "2"]);
-}
-
-#[test]
 fn evicted_topics_make_only_older_disks_stale_and_do_not_pile_up_for_a_stuck_one() {
     let mut values = keeping(1);
     values.note_changes();
@@ -483,30 +442,6 @@ fn two_copies_of_a_value_agree_on_the_lower_age() {
     assert!(ahead.merge(partition(), export(&right), NOW));
     assert_eq!(export(&ahead).topics, export(&right).topics);
     assert_eq!(unwritten(&mut ahead), 1);
-}
-
-#[test]
-fn a_backup_from_a_fast_clock_replaces_only_an_earlier_backup() {
-    let (mut fast, mut values) = (keeping(1), keeping(1));
-    write(&mut values, (9, 1), TOPICS[1], "new", 1_000_000);
-    for day in 1..=2 {
-        for (number, topic) in (1..).zip(TOPICS) {
-            write(
-                &mut fast,
-                (day, number),
-                topic,
-                &day.to_string(),
-                1_000_000 + 86_400 * day,
-            );
-        }
-        for topic in export(&fast).topics {
-            values.add_topic(topic, false, &mut Default::default(), NOW);
-        }
-    }
-    assert_eq!(
-        TOPICS.map(|it| read_at(&mut values, it, NOW)),
-        [["2"], ["new"], ["2"]]
-    );
 }
 
 #[test]

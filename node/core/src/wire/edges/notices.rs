@@ -34,7 +34,7 @@ pub(crate) struct Contact {
 pub(crate) struct Profile {
     pub(crate) topics: Vec<HubRule>,
     /// The prefixes whose last values the edge has read from the hub.
-    pub(crate) kept: Prefixes,
+    pub(crate) mirrored: Prefixes,
     pub(crate) written: Prefixes,
     /// Some topics that the edge has written, but not yet read from the hub. They are never
     /// shortened to prefixes.
@@ -45,7 +45,7 @@ pub(crate) struct Profile {
     pub(crate) has_contributed: bool,
     /// The edge's clock when the prefixes read from the hub last changed. It rises with each
     /// change.
-    pub(crate) kept_at: u64,
+    pub(crate) mirrored_at: u64,
     /// Measurements of the hub's clock, oldest first. They convert the times of the edge's writes
     /// to the hub's time.
     pub(crate) eras: Vec<Era>,

@@ -12,7 +12,7 @@ const PUBLISH: [&str; 4] = ["$zmesh.publish", "id", "v", "x"];
 fn a_sync_whose_answer_is_lost_is_repeated_while_values_keep_coming() {
     let mut it = Stored::new(2);
     it.mesh.intercept = |_, _, message| {
-        if let Carried::Kept(Message::Synced(request)) = message {
+        if let Carried::Values(Message::Synced(request)) = message {
             *request = SyncSeq::ZERO;
         }
     };

@@ -125,7 +125,7 @@ fn a_lower_keep_frees_a_full_disk() {
     stored.send(1, &["$zmesh.publish", "4", "v2", "too much"]);
     set_keep(&mut stored, 1);
     let node = stored.restart(1);
-    assert_eq!(stored.mesh.nodes[&node].kept().stats().messages, 1);
+    assert_eq!(stored.mesh.nodes[&node].values().stats().messages, 1);
     assert_eq!(stored.state(node).1, ["$zmesh.value v 3"]);
 }
 

@@ -25,7 +25,7 @@ fn short_of_memory() -> Stored {
     set_memory(&mut stored, 2, 1);
     stored.kill(4);
     stored.pass(10);
-    assert!(stored.mesh.nodes[&2].kept().skipped_bytes() > 0);
+    assert!(stored.mesh.nodes[&2].values().skipped_bytes() > 0);
     stored
 }
 
@@ -91,8 +91,8 @@ fn a_node_lacks_no_values_of_a_replica_that_it_has_parked() {
     stored.mesh.input(short, Input::Joined);
     stored.pass(3);
     stored.start(Table::new());
-    assert!(stored.mesh.nodes[&short].kept().skipped_bytes() > 0);
+    assert!(stored.mesh.nodes[&short].values().skipped_bytes() > 0);
     set_memory(&mut stored, short, 1 << 20);
     stored.pass(20);
-    assert_eq!(stored.mesh.nodes[&short].kept().skipped_bytes(), 0);
+    assert_eq!(stored.mesh.nodes[&short].values().skipped_bytes(), 0);
 }

@@ -205,6 +205,6 @@ fn the_last_node_counts_its_data_as_left_while_its_disk_is_lost() {
             .at(1, |it, now| it.handle_disk_loss(is_lost, now));
         let core = &stored.mesh.nodes[&1];
         assert_eq!(core.queues().tasks_left(), count);
-        assert_eq!(core.kept().topics_abandoned(), count);
+        assert_eq!(core.values().topics_abandoned(), count);
     }
 }

@@ -57,7 +57,7 @@ impl Stored {
         self.settle();
         COPIED.take();
         self.mesh.intercept = |_, _, message| {
-            let Carried::Kept(message) = message else {
+            let Carried::Values(message) = message else {
                 return;
             };
             let offer = match &*message {
@@ -97,7 +97,7 @@ impl Stored {
     }
 
     fn left(&self) -> usize {
-        let all = self.mesh.nodes.values().map(|it| it.kept().moving());
+        let all = self.mesh.nodes.values().map(|it| it.values().moving());
         all.map(|it| it.unreplicated.items + it.handing_off.items)
             .sum()
     }
@@ -225,7 +225,7 @@ fn a_slow_move_repeats_no_offer_and_makes_no_node_overdue() {
 #[test]
 fn after_a_death_only_the_lost_copies_are_sent() {
     let mut stored = Stored::filled(3);
-    let lost = stored.mesh.nodes[&3].kept().stats().topics;
+    let lost = stored.mesh.nodes[&3].values().stats().topics;
     stored.kill(3);
     assert_eq!(stored.settle(), lost);
     assert_eq!(

@@ -189,7 +189,7 @@ fn an_edge_reports_no_expiry_for_what_it_has_evicted() {
     world.pass(3);
     (0..20).for_each(|it| world.publish(A, &format!("v{it} {}", "x".repeat(5000))));
     world.pass(40);
-    assert!(world.core(A).kept().stats().evicted > 0);
+    assert!(world.core(A).values().stats().evicted > 0);
     let messages = world.read(subscriber);
     assert!(messages.len() >= 20 && messages.iter().all(|it| it.ends_with('x')));
     world.pass(40);

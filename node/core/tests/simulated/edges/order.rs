@@ -83,9 +83,9 @@ fn writes_on_the_line_are_redated_when_the_hubs_clock_steps() {
     (0..20).for_each(|_| world.step(STEP / 20));
     world.line(A).is_stalled = [true; 2];
     // A node follows its wall clock for a second after its start.
-    let before = world.core(hub).kept().clock_start();
+    let before = world.core(hub).values().clock_start();
     world.mesh(hub).input(hub, Input::Clock(20_010 * DAY));
-    assert!(world.core(hub).kept().clock_start() > before);
+    assert!(world.core(hub).values().clock_start() > before);
     write_all(&mut world, &[(hub, "v1 old"), (A, "v1 new")]);
     world.line(A).is_stalled = [false; 2];
     world.pass(8);
@@ -106,7 +106,7 @@ fn nodes_that_start_together_share_their_clock_before_they_join() {
     while !nodes.iter().any(|it| may_join(&world, *it)) {
         world.step(STEP);
     }
-    let [one, other] = nodes.map(|it| world.core(it).kept().clock_start());
+    let [one, other] = nodes.map(|it| world.core(it).values().clock_start());
     assert_eq!(one, other);
 }
 

@@ -65,11 +65,11 @@ fn a_stamp_from_the_future_counts_as_the_present() {
     world.sites[0].wall -= 10 * DAY;
     let hub = world.sites[0].start(Default::default());
     world.pass(2);
-    let clock = world.core(hub).kept().clock_start();
+    let clock = world.core(hub).values().clock_start();
     world.connect(A, hub);
     world.pass(3);
     assert_eq!(world.get(hub, "v"), ["v1 future"]);
-    assert!(world.core(hub).kept().clock_start().get() < clock.get() + 1000);
+    assert!(world.core(hub).values().clock_start().get() < clock.get() + 1000);
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn read_get(mesh: &mut Mesh<Core>, node: u64) -> Option<usize> {
 }
 
 fn topics(mesh: &Mesh<Core>) -> Vec<usize> {
-    Vec::from_iter(mesh.nodes.values().map(|it| it.kept().stats().topics))
+    Vec::from_iter(mesh.nodes.values().map(|it| it.values().stats().topics))
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn beyond_a_lowered_limit_a_new_value_evicts_only_its_own_size() {
     for size in [SIZE / 2, SIZE - 1] {
         write(&mut mesh, "v0", &"y".repeat(size));
     }
-    assert_eq!(mesh.nodes[&1].kept().stats().evicted, 0);
+    assert_eq!(mesh.nodes[&1].values().stats().evicted, 0);
     write(&mut mesh, "vw", &value());
-    assert_eq!(mesh.nodes[&1].kept().stats().evicted, 1);
+    assert_eq!(mesh.nodes[&1].values().stats().evicted, 1);
     assert_eq!(topics(&mesh), [TOPICS]);
 }
 
@@ -100,7 +100,7 @@ fn a_value_that_can_never_fit_evicts_no_other() {
             mesh.pass(2 * SECOND);
         }
         assert_eq!(topics(&mesh), [TOPICS + 1; 2]);
-        assert_eq!(mesh.nodes[&1].kept().stats().evicted, 1);
+        assert_eq!(mesh.nodes[&1].values().stats().evicted, 1);
     }
 }
 
@@ -119,11 +119,11 @@ fn values_stay_where_they_are_until_a_node_has_the_memory() {
         "{:?}",
         topics(&mesh)
     );
-    assert!(mesh.nodes[&2].kept().skipped_bytes() > 50 * SIZE);
+    assert!(mesh.nodes[&2].values().skipped_bytes() > 50 * SIZE);
     assert_eq!(get(&mut mesh, 1), None);
     limit(&mut mesh, 2, 70, false);
     mesh.pass(10 * SECOND);
-    assert_eq!(mesh.nodes[&2].kept().skipped_bytes(), 0);
+    assert_eq!(mesh.nodes[&2].values().skipped_bytes(), 0);
     end(&mut mesh, 1);
     assert_eq!(get(&mut mesh, 2), Some(TOPICS));
 }
@@ -162,7 +162,7 @@ fn the_rule_of_an_absent_member_protects_values_also_at_a_new_node() {
     limit(&mut mesh, 3, 70, false);
     mesh.pass(2 * SECOND);
     (0..20).for_each(|it| write(&mut mesh, &format!("cache{it}"), &value()));
-    assert!(mesh.nodes[&3].kept().stats().evicted > 0);
+    assert!(mesh.nodes[&3].values().stats().evicted > 0);
     assert_eq!(get(&mut mesh, 3), Some(TOPICS));
 }
 

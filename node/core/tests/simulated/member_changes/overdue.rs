@@ -22,7 +22,7 @@ fn overdue(fault: fn(&mut Mesh<Core>)) -> Mesh<Core> {
     let view = topology(3, &mesh.ids(), &mesh.ids());
     mesh.at(3, |it, now| it.handle_topology(view, now));
     fault(&mut mesh);
-    while mesh.nodes[&3].kept().owned().is_empty() {
+    while mesh.nodes[&3].values().owned().is_empty() {
         mesh.pass(mesh.tick);
     }
     expect_awaited(&mesh, &[SILENT]);
@@ -35,7 +35,7 @@ fn delay_answers(mesh: &mut Mesh<Core>) {
 
 fn lose_messages(mesh: &mut Mesh<Core>) {
     mesh.intercept = |_, ends, message| {
-        if let ((1, 3) | (3, 1), Carried::Kept(message)) = (ends, message) {
+        if let ((1, 3) | (3, 1), Carried::Values(message)) = (ends, message) {
             *message = Message::Finished(Vec::new());
         }
     };

@@ -23,7 +23,7 @@ fn returned(side: &[u64]) -> Mesh<Core> {
     mesh.pass(SECOND);
     expect_acks(&mut mesh, 2);
     mesh.intercept = |mesh, ends, message| {
-        if ends.1 == 1 && matches!(message, Carried::Kept(Message::Merge(_))) {
+        if ends.1 == 1 && matches!(message, Carried::Values(Message::Merge(_))) {
             mesh.separated.insert(ends);
         }
     };
@@ -44,7 +44,7 @@ fn check_wait(mut mesh: Mesh<Core>, seconds: u32) {
                 mesh.at(1, |it, now| it.handle_ack(Instance(node), ack, now));
             }
         }
-        let kept = mesh.nodes[&1].kept();
+        let kept = mesh.nodes[&1].values();
         assert!(kept.stats().topics < TOPICS);
         assert!(kept.readable().is_empty(), "after {second} s");
     }

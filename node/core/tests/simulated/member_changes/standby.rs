@@ -51,7 +51,7 @@ fn set(mesh: &mut Mesh<Core>, node: u64, value: &str) {
 }
 
 fn topics_at(mesh: &Mesh<Core>, node: u64) -> usize {
-    mesh.nodes[&node].kept().stats().topics
+    mesh.nodes[&node].values().stats().topics
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_node_hands_its_values_off_without_its_failing_disk() {
         publish(&mut mesh, FIT, "x");
         pass(&mut mesh);
         assert!(
-            !mesh.nodes[&FIT].kept().is_drained(),
+            !mesh.nodes[&FIT].values().is_drained(),
             "acks wait for the disk"
         );
         announce(&mut mesh, Some(Standby::DiskFailing));
@@ -133,7 +133,7 @@ fn the_keys_of_values_expire_beside_an_unreachable_node() {
     set(&mut mesh, FIT, "old");
     mesh.pass(130 * SECOND);
     mesh.intercept = |_, _, message| {
-        if let Carried::Kept(Message::Merge(piece)) = message {
+        if let Carried::Values(Message::Merge(piece)) = message {
             assert_eq!(piece.contents.keys, []);
         }
     };

@@ -21,7 +21,7 @@ fn reloaded(names: &[&'static str], typo: TopicRule) -> World {
 
 fn stored(world: &World) -> usize {
     let cores = world.mesh.nodes.values();
-    cores.map(|it| it.kept().stats().messages).sum()
+    cores.map(|it| it.values().stats().messages).sum()
 }
 
 fn without_rule(world: &mut World, name: &'static str) -> Vec<String> {

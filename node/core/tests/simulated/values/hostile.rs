@@ -33,13 +33,13 @@ fn no_number_in_a_message_makes_a_node_panic() {
     let mut count = 0;
     for (from, to, message) in SENT.take() {
         let mut bytes = Vec::new();
-        encode_carried(&Carried::Kept(message), |it| bytes.extend_from_slice(&it));
+        encode_carried(&Carried::Values(message), |it| bytes.extend_from_slice(&it));
         let span = support::span(&bytes.clone().into());
         let head = span.topic_start as usize..span.topic_end as usize - 7;
         for (at, byte) in head.flat_map(|at| [(at, 0), (at, 0xff)]) {
             let mut wrong = bytes.clone();
             wrong[at..at + 8].fill(byte);
-            if let Ok(Carried::Kept(wrong)) = decode(&wrong.into(), &span) {
+            if let Ok(Carried::Values(wrong)) = decode(&wrong.into(), &span) {
                 mesh.at(to, |it, now| it.handle_message(Instance(from), wrong, now));
                 count += 1;
             }

@@ -205,7 +205,7 @@ fn a_paused_owner_does_not_list_its_values_as_current() {
     let mut mesh = Nodes::with_values();
     mesh.pass(Time::from_secs(3));
     let is_complete = |mesh: &Nodes| {
-        let kept = mesh.nodes[&READER].kept();
+        let kept = mesh.nodes[&READER].values();
         kept.readable() == *kept.owned()
     };
     assert!(is_complete(&mesh));

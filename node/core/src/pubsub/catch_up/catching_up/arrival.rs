@@ -16,7 +16,7 @@ use crate::pubsub::catch_up::refresh::{PageTopics, Topic};
 use crate::pubsub::catch_up::{refresh, snapshots};
 use crate::pubsub::context::Context;
 use crate::pubsub::publish::owner::for_each_message;
-use crate::pubsub::subscribers::held::Kept;
+use crate::pubsub::subscribers::held::ValuesInfo;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::pubsub::subscribers::receiver::push;
@@ -246,10 +246,10 @@ fn deliver(
             bytes: context.catching_up.large.share(message),
             messages: 1,
         };
-        let kept = Kept::unknown(topic.partition);
+        let values = ValuesInfo::unknown(topic.partition);
         match is_watcher {
-            true => snapshots::queue(context, client, segment, Some(kept)),
-            false => _ = push(context, &[client.0], lane, Some(kept), segment),
+            true => snapshots::queue(context, client, segment, Some(values)),
+            false => _ = push(context, &[client.0], lane, Some(values), segment),
         }
     }
 }

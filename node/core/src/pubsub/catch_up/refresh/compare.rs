@@ -22,7 +22,7 @@ use crate::pubsub::catch_up::missed::{Key, Start};
 use crate::pubsub::catch_up::stamps::OriginStamp;
 use crate::pubsub::context::Context;
 use crate::pubsub::publish::owner::for_each_message;
-use crate::pubsub::subscribers::held::{Held, Kept};
+use crate::pubsub::subscribers::held::{Held, ValuesInfo};
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::wire::values::Page;
@@ -213,14 +213,14 @@ pub(crate) fn handle_page(
         PartitionSet::default(),
     );
     for partition in read.iter() {
-        let kept = partitions.remove(&partition).unwrap_or_default();
+        let stored = partitions.remove(&partition).unwrap_or_default();
         let place = (partition, pruned.contains(&partition));
-        let ([lost, expired], evicted) = lost::values(context, place, &request.prefix, &kept);
-        let deleted = lost::deletions(context, partition, &kept);
+        let ([lost, expired], evicted) = lost::values(context, place, &request.prefix, &stored);
+        let deleted = lost::deletions(context, partition, &stored);
         match pass.compare(
             context,
             partition,
-            &[kept, lost, deleted, expired],
+            &[stored, lost, deleted, expired],
             &evicted,
         ) {
             true => current.insert(partition),
@@ -415,7 +415,7 @@ fn refill(
                 let bytes = extract(topic.chunk, topic.spans[at].range());
                 let segment = Segment { bytes, messages: 1 };
                 Held::new(segment, context.clients.memory(), false)
-                    .of(Some(Kept::unknown(topic.partition)))
+                    .of(Some(ValuesInfo::unknown(topic.partition)))
             });
             let (stats, now) = (&mut context.stats, context.now);
             let client = context.clients.get_mut(id);

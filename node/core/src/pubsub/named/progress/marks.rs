@@ -113,14 +113,14 @@ impl Progress {
     pub(crate) fn note_written(&mut self, partition: PartitionId) {
         self.written.insert(partition);
         if let Some(sent) = self.sent.back_mut() {
-            sent.kept = Some(partition);
+            sent.values_in = Some(partition);
         }
     }
 
     /// Forgets, at a takeover, which partitions this node has written values of. Unacked values
     /// still count, because they may wait in the socket.
     pub(crate) fn forget_written(&mut self) {
-        self.written = self.sent.iter().filter_map(|it| it.kept).collect();
+        self.written = self.sent.iter().filter_map(|it| it.values_in).collect();
     }
 
     /// Reports to the other nodes that values of a partition were delayed in this node's socket,

@@ -81,7 +81,7 @@ impl InFlight {
         self.due.pop_front()
     }
 
-    /// A node has refused the records of a partition, because another node owns it. The records go
+    /// A node has refused the records of a stream, because another node owns it. The records go
     /// to the new owner at once, if it is known. The same node would only refuse them again.
     pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, stream: StreamId) {
         self.outbox.refuse(stream, context.now);

@@ -116,7 +116,7 @@ impl Origin {
         self.accumulators.insert(client, accumulator);
     }
 
-    /// Sends all accumulated messages of a partition, so that they do not replace an acked value
+    /// Sends all accumulated messages of a stream, so that they do not replace an acked value
     /// that was read after them.
     pub(super) fn flush_stream(
         &mut self,

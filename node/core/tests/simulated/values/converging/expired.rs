@@ -45,7 +45,7 @@ fn only_silent_topics_are_deleted_and_their_memory_is_free() {
     subscriber.run(&mut mesh, KEEP_FOR);
     subscriber.check(&State::new());
     let mut cores = mesh.nodes.values();
-    assert!(cores.all(|it| it.kept().stats().bytes == 0));
+    assert!(cores.all(|it| it.values().stats().bytes == 0));
 }
 
 #[test]
@@ -55,7 +55,8 @@ fn a_value_that_arrives_and_expires_during_a_snapshot_is_deleted() {
     mesh.subscribe(HERE, watcher, b"S.");
     subscriber.run(&mut mesh, 1);
     mesh.intercept = |_, _, message| {
-        if matches!(message, Carried::Kept(Message::Fetch(it)) if it.id.kind() == FetchKind::Snapshot)
+        if let Carried::Values(Message::Fetch(it)) = message
+            && it.id.kind() == FetchKind::Snapshot
         {
             *message = nothing();
         }

@@ -212,7 +212,7 @@ fn return_with_old_copy(mut mesh: Nodes) {
         value.inspect(|it| mesh.set(owners[0], 0..TOPICS, it));
         subscriber.run(&mut mesh, 1);
     }
-    assert_eq!(mesh.nodes[&2].kept().stats().topics, TOPICS);
+    assert_eq!(mesh.nodes[&2].values().stats().topics, TOPICS);
     // A new subscriber gets the old values, and the running one must not follow it.
     let mut new = Subscriber::new(&mut mesh, 11);
     new.run(&mut mesh, 3);

@@ -199,9 +199,9 @@ fn a_get_fails_while_both_copies_of_some_values_are_cut_off() {
 #[test]
 fn a_node_that_is_cut_off_reports_its_values_as_left() {
     let (mut mesh, _) = start();
-    assert_eq!(mesh.nodes[&HERE].kept().topics_left(), 0);
+    assert_eq!(mesh.nodes[&HERE].values().topics_left(), 0);
     mesh.isolate();
-    assert!(mesh.nodes[&HERE].kept().topics_left() > 0);
+    assert!(mesh.nodes[&HERE].values().topics_left() > 0);
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_cut_off_node_reports_its_values_as_left_if_its_only_peer_leaves_too() {
     let (mut mesh, _) = start();
     mesh.cut_off(HERE, &ALL[2..], std::time::Duration::MAX);
     mesh.view_of(HERE, &ALL[..2], &[]);
-    assert!(mesh.nodes[&HERE].kept().topics_left() > 0);
+    assert!(mesh.nodes[&HERE].values().topics_left() > 0);
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn the_last_node_waits_with_its_values_for_one_that_is_still_joining() {
         ALL.iter()
             .for_each(|it| mesh.view_of(*it, &ALL[..], members));
         mesh.run(5);
-        let kept = mesh.nodes[&HERE].kept();
+        let kept = mesh.nodes[&HERE].values();
         (kept.is_drained(), kept.topics_left() > 0)
     };
     assert_eq!(view(&mut mesh, &[HERE]), (true, false));

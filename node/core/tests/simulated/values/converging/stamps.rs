@@ -225,14 +225,14 @@ fn nodes_that_have_met_order_their_values_whatever_their_wall_clocks_say() {
 fn a_new_node_takes_the_clock_of_its_mesh() {
     for hours in [1, 9] {
         let mut mesh = Nodes::with_clocks([5; 3]);
-        let start = mesh.nodes[&HERE].kept().clock_start();
+        let start = mesh.nodes[&HERE].values().clock_start();
         mesh.join();
         mesh.input(4, Input::Clock(hours * HOUR));
         Settings::keeping(1).apply(&mut mesh, 4);
         mesh.input(4, Input::Joined);
         mesh.run(3);
         for node in mesh.nodes.values() {
-            let error = Time::from_nanos(node.kept().clock_start().get().abs_diff(start.get()));
+            let error = Time::from_nanos(node.values().clock_start().get().abs_diff(start.get()));
             assert!(error < Time::from_secs(1), "{error:?}");
         }
     }
@@ -273,10 +273,10 @@ fn readers_wait_for_a_returned_node_that_offers_its_copies_late() {
     all.iter()
         .for_each(|it| mesh.view_of(*it, &all[..], side(*it)));
     mesh.run(6);
-    assert!(mesh.nodes[&HERE].kept().readable().is_empty());
+    assert!(mesh.nodes[&HERE].values().readable().is_empty());
     mesh.update_views();
     mesh.run(4);
-    assert!(!mesh.nodes[&HERE].kept().readable().is_empty());
+    assert!(!mesh.nodes[&HERE].values().readable().is_empty());
     assert_eq!(mesh.current(), state(0..TOPICS, "new"));
 }
 
