@@ -11,6 +11,7 @@ use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{Message, connect, receive};
 use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node};
+use zmesh_core::wire::RequestSeq;
 use zmesh_core::wire::services::RequestId;
 use zmesh_node::report;
 
@@ -313,7 +314,7 @@ fn invalid_messages_get_an_error_without_other_effects() {
     // A reply may arrive late, from a worker whose node has restarted. This is no error.
     let old = RequestId {
         requester: 1,
-        number: 1,
+        number: RequestSeq::FIRST,
         attempt: 0,
     };
     let old = old.to_string();
@@ -421,7 +422,7 @@ fn a_request_can_be_explained_by_its_id() {
     assert!(text(&answer.stdout).contains("no_worker"), "{answer:?}");
     let old = RequestId {
         requester: 1,
-        number: 1,
+        number: RequestSeq::FIRST,
         attempt: 0,
     };
     assert_eq!(trace(0, &old.to_string()).status.code(), Some(1));

@@ -35,7 +35,8 @@ pub use self::mixed::Mixed;
 pub use self::partitions::PartitionSet;
 use self::pubsub::{Message, Part};
 pub use self::sequences::{
-    LogSeq, MessageSeq, OfferSeq, ReplicationSeq, Seq, SessionEpoch, SessionSeq, SyncSeq, Term,
+    LogSeq, MessageSeq, OfferSeq, ReplicationSeq, RequestSeq, Seq, SessionEpoch, SessionSeq,
+    SyncSeq, Term,
 };
 pub use self::stamp::Stamp;
 pub(crate) use self::streams::StreamKind;

@@ -37,7 +37,7 @@ impl Watch {
     /// Records an error. Its id is the one that the requester has given, or else that of the node.
     pub fn failed(&mut self, requester: ClientAt, id: &[u8], code: &[u8]) -> Option<()> {
         let tag = Tag::of(id).or_else(|| {
-            let index = (RequestId::parse(id)?.number as usize).checked_sub(1)?;
+            let index = (RequestId::parse(id)?.number.get() as usize).checked_sub(1)?;
             self.asked.get(&requester.0)?.get(index).copied()
         })?;
         let code = String::from_utf8(code.to_vec()).ok();

@@ -42,6 +42,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Scope};
 use crate::stats::Times;
+use crate::wire::RequestSeq;
 use crate::wire::services::{Code, RequestId};
 
 /// How many deadlines of finished requests may remain, in addition to the number of open requests.
@@ -78,7 +79,7 @@ pub(super) struct Ask {
     /// share.
     share: Option<(Arc<ClientRule>, usize)>,
     /// If this is one worker's part of a request to all workers: the number of the whole request.
-    survey: Option<u64>,
+    survey: Option<RequestSeq>,
     /// Whether the requester is behind a proxy and exceeds its limit of open requests.
     is_over: bool,
     /// Whether the requester has chosen a shorter deadline than the service has. A timeout then
@@ -90,10 +91,10 @@ pub(super) struct Ask {
 #[derive(Debug, Default)]
 pub(super) struct Asks {
     /// The requests without a reply, by number.
-    pub(super) open: HashMap<u64, Ask, FixedState>,
+    pub(super) open: HashMap<RequestSeq, Ask, FixedState>,
     /// Deadlines, including some of finished requests.
-    deadlines: BinaryHeap<Reverse<(Time, u64)>>,
-    last: u64,
+    deadlines: BinaryHeap<Reverse<(Time, RequestSeq)>>,
+    last: RequestSeq,
     /// The bytes of the bodies that are stored for retries and for requests to all workers.
     retry_bytes: usize,
     shares: Shares,
@@ -165,7 +166,7 @@ impl Asks {
         client: ClientId,
         request: Request,
         may_retry: bool,
-    ) -> (u64, bool) {
+    ) -> (RequestSeq, bool) {
         let Request {
             reply,
             service,
@@ -227,7 +228,13 @@ impl Asks {
 
     /// Starts the deadline of a new request, and checks the limits. With `breaks`, it also checks
     /// the circuit breaker. Returns `false` if it has refused the request.
-    fn admit(&mut self, context: &mut Context, number: u64, is_greedy: bool, breaks: bool) -> bool {
+    fn admit(
+        &mut self,
+        context: &mut Context,
+        number: RequestSeq,
+        is_greedy: bool,
+        breaks: bool,
+    ) -> bool {
         let ask = &self.open[&number];
         self.deadlines.push(Reverse((ask.until, number)));
         let refused = if ask.is_over {
@@ -251,7 +258,7 @@ impl Asks {
     }
 
     /// Why the circuit breaker refuses a new request, if it does.
-    fn check_breaker(&mut self, context: &Context, number: u64) -> Option<String> {
+    fn check_breaker(&mut self, context: &Context, number: RequestSeq) -> Option<String> {
         let service = &self.open[&number].service;
         let is_open = |number| self.open.contains_key(&number);
         match self.breakers.check(service, number, context.now, is_open) {
@@ -271,7 +278,7 @@ impl Asks {
     pub(super) fn set_worker(
         &mut self,
         context: &mut Context,
-        number: u64,
+        number: RequestSeq,
         attempt: u8,
         node: Option<Instance>,
     ) {
@@ -288,7 +295,7 @@ impl Asks {
     }
 
     /// The open request with this number, if `attempt` is its current attempt.
-    fn attempt(&mut self, number: u64, attempt: u8) -> Option<&mut Ask> {
+    fn attempt(&mut self, number: RequestSeq, attempt: u8) -> Option<&mut Ask> {
         let ask = self.open.get_mut(&number);
         ask.filter(|ask| ask.id.attempt == attempt)
     }
@@ -297,7 +304,7 @@ impl Asks {
     pub(super) fn fail_attempt(
         &mut self,
         context: &mut Context,
-        number: u64,
+        number: RequestSeq,
         attempt: u8,
         code: Code,
         text: String,
@@ -331,14 +338,20 @@ impl Asks {
         self.end(context, number, Err(failure));
     }
 
-    fn count_failure(&mut self, context: &Context, service: &Bytes, number: u64, sent: Time) {
+    fn count_failure(
+        &mut self,
+        context: &Context,
+        service: &Bytes,
+        number: RequestSeq,
+        sent: Time,
+    ) {
         let most = context.rule(service).breaker;
         self.breakers
             .failed(service, number, sent, most, context.now);
     }
 
     /// Ends a request with a reply or an error. Later outcomes of the request are ignored.
-    pub(super) fn end(&mut self, context: &mut Context, number: u64, outcome: Outcome) {
+    pub(super) fn end(&mut self, context: &mut Context, number: RequestSeq, outcome: Outcome) {
         let Some(mut ask) = self.remove(context, number) else {
             return self.take_answer(context, number, &outcome.unwrap_or_default());
         };
@@ -377,7 +390,7 @@ impl Asks {
     }
 
     /// Removes an open request.
-    fn remove(&mut self, context: &mut Context, number: u64) -> Option<Ask> {
+    fn remove(&mut self, context: &mut Context, number: RequestSeq) -> Option<Ask> {
         let ask = self.open.remove(&number)?;
         self.open.shrink();
         self.release(&ask);
@@ -394,7 +407,7 @@ impl Asks {
     pub(super) fn handle_failed(
         &mut self,
         context: &mut Context,
-        number: u64,
+        number: RequestSeq,
         scope: Option<&Scope>,
         text: String,
     ) {
@@ -408,7 +421,12 @@ impl Asks {
     }
 
     /// Writes a part of a reply. Only clients with MDP/0.2 support parts.
-    pub(super) fn write_partial(&mut self, context: &mut Context, number: u64, body: &Bytes) {
+    pub(super) fn write_partial(
+        &mut self,
+        context: &mut Context,
+        number: RequestSeq,
+        body: &Bytes,
+    ) {
         if let Some(ask) = self.open.get_mut(&number)
             && let Form::Majordomo(format) = &ask.reply.form
             && format.version == Version::V2
@@ -426,7 +444,7 @@ impl Asks {
         &mut self,
         context: &mut Context,
         scope: &Scope,
-        number: u64,
+        number: RequestSeq,
         body: Bytes,
         is_last: bool,
     ) {

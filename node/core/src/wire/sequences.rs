@@ -1,5 +1,5 @@
-//! The sequence numbers of sessions, messages and last values. Each has its own type, so that the
-//! compiler rejects a number from the wrong sequence.
+//! The sequence numbers of sessions, messages, last values and requests. Each has its own type, so
+//! that the compiler rejects a number from the wrong sequence.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -32,9 +32,23 @@ pub type SyncSeq = Seq<of::Syncs>;
 /// Numbers the streams of changes and the whole copies that an owner of values sends to replicas.
 pub type ReplicationSeq = Seq<of::Replication>;
 
+/// Numbers the requests that the clients of one node send to services.
+pub type RequestSeq = Seq<of::Requests>;
+
 /// A number in the sequence `Of`, which counts from 1. It is encoded as a plain integer.
 #[derive(
-    Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode, Serialize, Deserialize,
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Encode,
+    Decode,
+    Serialize,
+    Deserialize,
 )]
 #[bincode(bounds = "")]
 #[serde(transparent)]
@@ -128,4 +142,7 @@ mod of {
 
     #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
     pub struct Replication;
+
+    #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct Requests;
 }

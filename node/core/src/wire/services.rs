@@ -20,6 +20,7 @@ use crate::memory::compact;
 use crate::mesh::{ClientId, Time};
 use crate::names::id;
 use crate::settings::{MAX_DEADLINE, Scope};
+use crate::wire::RequestSeq;
 
 /// Memory that a message takes in addition to its body.
 pub(crate) const OVERHEAD_BYTES: usize = 256;
@@ -30,7 +31,7 @@ pub struct RequestId {
     /// The instance of the requester's node.
     pub requester: u64,
     /// The request's number at that node, from 1 on.
-    pub number: u64,
+    pub number: RequestSeq,
     /// The number of earlier attempts of the request.
     pub attempt: u8,
 }
@@ -44,7 +45,7 @@ impl std::fmt::Display for RequestId {
 impl RequestId {
     /// The id as workers get it.
     pub(crate) fn show(self) -> String {
-        id::show((self.requester, self.number, self.attempt))
+        id::show((self.requester, self.number.get(), self.attempt))
     }
 
     /// Reads what `to_string` writes.
@@ -52,7 +53,7 @@ impl RequestId {
         let (requester, number, attempt) = id::parse(text)?;
         Some(Self {
             requester,
-            number,
+            number: RequestSeq::new(number),
             attempt,
         })
     }
@@ -168,7 +169,7 @@ pub enum Message {
     /// Owner → requester's node: names the node whose worker gets the request.
     Placed {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// Which attempt of the request is meant, counted from 0.
         attempt: u8,
         /// The instance of the worker's node, or 0 if that node has returned the request.
@@ -191,14 +192,14 @@ pub enum Message {
     /// Worker's node → requester's node: the final reply.
     Answer {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// The frames of the reply.
         body: Body,
     },
     /// Owner or worker's node → requester's node: an attempt has ended without a reply.
     Fail {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// Which attempt of the request is meant, counted from 0.
         attempt: u8,
         /// The error code.
@@ -225,7 +226,7 @@ pub enum Message {
     /// Worker's node → requester's node: a part of the reply.
     Part {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// The frames of this part.
         body: Body,
     },
@@ -237,7 +238,7 @@ pub enum Message {
         /// The services that the client may answer for.
         scope: Arc<Scope>,
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// Whether this is the final part of the reply.
         is_last: bool,
         /// The frames of the reply.
@@ -246,7 +247,7 @@ pub enum Message {
     /// Worker's node → requester's node: the worker has failed the request.
     Failed {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// The services that a restricted worker may answer for, if the receiver must check that.
         scope: Option<Arc<Scope>>,
         /// The reason that the worker gave.
@@ -255,7 +256,7 @@ pub enum Message {
     /// Requester's node → all nodes: asks for [`Message::Workers`].
     ListWorkers {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
@@ -263,7 +264,7 @@ pub enum Message {
     /// Answers [`Message::ListWorkers`].
     Workers {
         /// The number of the request at its requester's node.
-        number: u64,
+        number: RequestSeq,
         /// The sender's clients that offer the service.
         workers: Vec<ClientId>,
     },

@@ -11,10 +11,11 @@ use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
+use crate::wire::RequestSeq;
 use crate::wire::services::{Code, Message, Patience};
 
 /// The open requests to all workers, by number. Each also has an [`Ask`] for its deadline.
-pub(super) type Surveys = HashMap<u64, Survey>;
+pub(super) type Surveys = HashMap<RequestSeq, Survey>;
 
 #[derive(Debug)]
 pub(super) struct Survey {
@@ -29,7 +30,7 @@ pub(super) struct Survey {
 
 impl Asks {
     /// Asks all nodes for the workers of an open request's service.
-    pub(super) fn begin_survey(&mut self, context: &mut Context, number: u64, body: &Bytes) {
+    pub(super) fn begin_survey(&mut self, context: &mut Context, number: RequestSeq, body: &Bytes) {
         if self.retry_bytes > 0 && self.retry_bytes + body.len() > context.limits.bytes {
             let text = "this node has too many bytes of open requests: ask later".into();
             return self.end(context, number, Err((Code::Busy, text)));
@@ -60,7 +61,7 @@ impl Asks {
         &mut self,
         context: &mut Context,
         node: Instance,
-        number: u64,
+        number: RequestSeq,
         workers: &[ClientId],
     ) {
         let survey = self.surveys.get_mut(&number);
@@ -117,7 +118,7 @@ impl Asks {
     pub(super) fn give_up_nodes(
         &mut self,
         context: &mut Context,
-        number: u64,
+        number: RequestSeq,
         code: Code,
         is_meant: impl Fn(&Instance) -> bool,
     ) -> bool {
@@ -134,7 +135,7 @@ impl Asks {
         true
     }
 
-    fn end_if_complete(&mut self, context: &mut Context, number: u64) {
+    fn end_if_complete(&mut self, context: &mut Context, number: RequestSeq) {
         let survey = self.surveys.get(&number);
         let Some(survey) = survey.filter(|it| it.nodes.is_empty() && it.open == 0) else {
             return;
@@ -155,7 +156,7 @@ fn write_no_reply(context: &mut Context, ask: &Ask, code: Code, text: &str) {
 
 impl Ask {
     /// Derives the request for one worker at `node` from a request to all workers.
-    fn for_worker(&self, number: u64, node: Instance) -> Self {
+    fn for_worker(&self, number: RequestSeq, node: Instance) -> Self {
         Self {
             id: crate::wire::services::RequestId { number, ..self.id },
             reply: self.reply.clone(),

@@ -6,6 +6,7 @@ use foldhash::HashMap;
 
 use crate::mesh::Time;
 use crate::services::timers::{BREAKER_FIRST_WAIT, BREAKER_MAX_WAIT, SAME_LOSS_WITHIN};
+use crate::wire::RequestSeq;
 
 /// How many services with failures are remembered.
 const MOST: usize = 10_000;
@@ -19,7 +20,7 @@ struct Breaker {
     /// While the breaker is open: when the next probe may go, and the length of the current wait.
     open: Option<(Time, Time)>,
     /// The request that tests whether the workers have recovered.
-    probe: Option<u64>,
+    probe: Option<RequestSeq>,
 }
 
 /// A breaker for each service with failures, as seen from this node.
@@ -53,9 +54,9 @@ impl Breakers {
     pub(super) fn check(
         &mut self,
         service: &Bytes,
-        number: u64,
+        number: RequestSeq,
         now: Time,
-        is_open: impl Fn(u64) -> bool,
+        is_open: impl Fn(RequestSeq) -> bool,
     ) -> Verdict {
         let Some(breaker) = self.breakers.get_mut(service) else {
             return Verdict::Pass;
@@ -85,7 +86,7 @@ impl Breakers {
     pub(super) fn failed(
         &mut self,
         service: &Bytes,
-        number: u64,
+        number: RequestSeq,
         sent: Time,
         most: u32,
         now: Time,
@@ -138,45 +139,69 @@ mod tests {
         let mut breakers = Breakers::default();
         for number in 0..3 {
             assert_eq!(
-                breakers.check(&RISK, number, at(0.0), |_| true),
+                breakers.check(&RISK, RequestSeq::new(number), at(0.0), |_| true),
                 Verdict::Pass
             );
-            breakers.failed(&RISK, number, at(0.0), 3, at(0.0));
+            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 3, at(0.0));
         }
         assert_eq!(breakers.open(), 1);
-        assert_eq!(breakers.check(&RISK, 3, at(0.5), |_| true), refusal(3, 0.5));
-        // One request passes as a probe, and the others are refused meanwhile.
-        assert_eq!(breakers.check(&RISK, 4, at(1.0), |_| true), Verdict::Pass);
         assert_eq!(
-            breakers.check(&RISK, 5, at(1.0), |it| it == 4),
+            breakers.check(&RISK, RequestSeq::new(3), at(0.5), |_| true),
+            refusal(3, 0.5)
+        );
+        // One request passes as a probe, and the others are refused meanwhile.
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(4), at(1.0), |_| true),
+            Verdict::Pass
+        );
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(5), at(1.0), |it| it
+                == RequestSeq::new(4)),
             refusal(3, 0.0)
         );
-        breakers.failed(&RISK, 4, at(1.0), 3, at(2.0));
-        assert_eq!(breakers.check(&RISK, 6, at(3.0), |_| true), refusal(4, 1.0));
-        assert_eq!(breakers.check(&RISK, 7, at(4.0), |_| true), Verdict::Pass);
+        breakers.failed(&RISK, RequestSeq::new(4), at(1.0), 3, at(2.0));
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(6), at(3.0), |_| true),
+            refusal(4, 1.0)
+        );
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(7), at(4.0), |_| true),
+            Verdict::Pass
+        );
         breakers.succeeded(&RISK);
-        assert_eq!(breakers.check(&RISK, 8, at(4.0), |_| true), Verdict::Pass);
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(8), at(4.0), |_| true),
+            Verdict::Pass
+        );
         assert_eq!(breakers.open(), 0);
     }
 
     #[test]
     fn a_probe_whose_requester_has_gone_is_followed_by_another() {
         let mut breakers = Breakers::default();
-        breakers.failed(&RISK, 1, at(0.0), 1, at(0.0));
-        assert_eq!(breakers.check(&RISK, 2, at(1.0), |_| true), Verdict::Pass);
-        assert_eq!(breakers.check(&RISK, 3, at(1.0), |_| false), Verdict::Pass);
+        breakers.failed(&RISK, RequestSeq::FIRST, at(0.0), 1, at(0.0));
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(2), at(1.0), |_| true),
+            Verdict::Pass
+        );
+        assert_eq!(
+            breakers.check(&RISK, RequestSeq::new(3), at(1.0), |_| false),
+            Verdict::Pass
+        );
     }
 
     #[test]
     fn an_answer_between_failures_resets_the_count() {
         let mut breakers = Breakers::default();
         for number in 0..10 {
-            breakers.failed(&RISK, number, at(0.0), 2, at(0.0));
+            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 2, at(0.0));
             breakers.succeeded(&RISK);
         }
         assert_eq!(breakers.open(), 0);
         // With a limit of 0, the breaker never opens.
-        (0..100).for_each(|number| breakers.failed(&RISK, number, at(0.0), 0, at(0.0)));
+        (0..100).for_each(|number| {
+            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 0, at(0.0))
+        });
         assert_eq!(breakers.open(), 0);
     }
 
@@ -184,7 +209,7 @@ mod tests {
     fn each_lost_worker_counts_although_its_request_is_older_than_the_last_failure() {
         let mut breakers = Breakers::default();
         for (number, lost) in [(0, 1.0), (1, 1.2), (2, 1.4)] {
-            breakers.failed(&RISK, number, at(0.0), 3, at(lost));
+            breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 3, at(lost));
         }
         assert_eq!(breakers.open(), 1);
     }

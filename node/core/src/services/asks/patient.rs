@@ -19,6 +19,7 @@ use crate::services::management::IS_SERVED;
 use crate::services::timers::ASK_FOR_WORKER_EVERY;
 use crate::services::workers::Workers;
 use crate::settings::MAX_DEADLINE;
+use crate::wire::RequestSeq;
 use crate::wire::services::{Code, Message, Patience, RequestId};
 
 /// The requests without a deadline that wait at this node until their service has a worker.
@@ -34,10 +35,10 @@ pub(super) struct Pending {
 #[derive(Debug, Default)]
 struct Line {
     /// The request number with which this node asks the owner whether the service has a worker.
-    question: u64,
-    requests: BTreeSet<u64>,
+    question: RequestSeq,
+    requests: BTreeSet<RequestSeq>,
     /// Requests beyond the share of their restricted client. Other requests do not wait for them.
-    excess: BTreeSet<u64>,
+    excess: BTreeSet<RequestSeq>,
 }
 
 /// The additional state of a request without a deadline.
@@ -120,7 +121,7 @@ impl Asks {
 
     /// Holds a request at this node until its service has a worker. No worker has got the request
     /// yet.
-    pub(super) fn add_pending(&mut self, context: &Context, number: u64, is_excess: bool) {
+    pub(super) fn add_pending(&mut self, context: &Context, number: RequestSeq, is_excess: bool) {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
@@ -199,7 +200,12 @@ impl Asks {
 
     /// Handles the answer to the question whether a service has a worker. If so, sends its pending
     /// requests.
-    pub(super) fn take_answer(&mut self, context: &mut Context, question: u64, answer: &Bytes) {
+    pub(super) fn take_answer(
+        &mut self,
+        context: &mut Context,
+        question: RequestSeq,
+        answer: &Bytes,
+    ) {
         let mut lines = self.pending.services.iter();
         let asked = lines.find(|(_, line)| line.question == question);
         let served = asked
@@ -217,7 +223,7 @@ impl Asks {
         let Some(line) = self.pending.services.get_mut(service) else {
             return;
         };
-        let mut due: Vec<u64> = std::iter::from_fn(|| line.requests.pop_first())
+        let mut due: Vec<RequestSeq> = std::iter::from_fn(|| line.requests.pop_first())
             .take(most)
             .collect();
         due.extend(line.excess.pop_first());
@@ -229,7 +235,7 @@ impl Asks {
         }
     }
 
-    pub(super) fn send_patient(&mut self, context: &mut Context, number: u64, body: Bytes) {
+    pub(super) fn send_patient(&mut self, context: &mut Context, number: RequestSeq, body: Bytes) {
         let Some(service) = self.open.get(&number).map(|it| &it.service) else {
             return;
         };
@@ -242,7 +248,7 @@ impl Asks {
 
     /// Starts a timer for a request that may be lost but must not be resent. Unless a worker gets
     /// the request in time, the node reports it.
-    pub(super) fn doubt(&mut self, context: &Context, number: u64) {
+    pub(super) fn doubt(&mut self, context: &Context, number: RequestSeq) {
         if let Some(ask) = self.open.get_mut(&number)
             && let Some(patient) = &mut ask.patient
         {
@@ -254,7 +260,7 @@ impl Asks {
 
     /// The timer of a request has expired. Returns whether the request stays open, which is only
     /// possible if it has no deadline.
-    pub(super) fn outlasts_doubt(&mut self, context: &mut Context, number: u64) -> bool {
+    pub(super) fn outlasts_doubt(&mut self, context: &mut Context, number: RequestSeq) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
         };

@@ -7,11 +7,12 @@ use super::Asks;
 use crate::mesh::{Time, mix};
 use crate::services::context::Context;
 use crate::services::timers::FIRST_RETRY_WAIT;
+use crate::wire::RequestSeq;
 
 /// The schedule of retries. A request may end before its retry is due.
 #[derive(Debug, Default)]
 pub(in crate::services) struct Retries {
-    due: BinaryHeap<Reverse<(Time, u64)>>,
+    due: BinaryHeap<Reverse<(Time, RequestSeq)>>,
     /// Retries that were sent.
     pub(in crate::services) count: u64,
 }
@@ -30,12 +31,12 @@ fn wait(attempts: u32, chance: u64) -> Time {
 
 impl Asks {
     /// Schedules another attempt, if the request allows it and there is time for it.
-    pub(super) fn retry(&mut self, context: &Context, number: u64) -> bool {
+    pub(super) fn retry(&mut self, context: &Context, number: RequestSeq) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
         };
         let attempts = u32::from(ask.id.attempt) + 1;
-        let chance = mix(context.me.0 ^ (number << 8) ^ u64::from(attempts));
+        let chance = mix(context.me.0 ^ (number.get() << 8) ^ u64::from(attempts));
         let at = context.now + wait(attempts, chance);
         if ask.retry_body.is_none() || at >= ask.until || ask.id.attempt == u8::MAX {
             return false;

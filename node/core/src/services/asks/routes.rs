@@ -14,6 +14,7 @@ use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
 use crate::services::workers::{Queued, Workers};
 use crate::services::{Step, management};
+use crate::wire::RequestSeq;
 use crate::wire::services::{
     Code, Direct, Fence, Message, OVERHEAD_BYTES, Patience, RequestId, Shortcut,
 };
@@ -25,13 +26,13 @@ use crate::wire::services::{
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     /// The numbers and bodies of the attempts that the current input has made.
-    new: VecDeque<(u64, Bytes)>,
+    new: VecDeque<(RequestSeq, Bytes)>,
     /// The attempts that wait for a shortcut to open or close, or for a local worker while the
     /// owner is unreachable.
-    held: BTreeMap<Bytes, BTreeMap<u64, Bytes>>,
+    held: BTreeMap<Bytes, BTreeMap<RequestSeq, Bytes>>,
     held_bytes: usize,
     /// The last request of each client and service that went to the owner, while it is open.
-    last_sent: HashMap<(ClientId, Bytes), u64, FixedState>,
+    last_sent: HashMap<(ClientId, Bytes), RequestSeq, FixedState>,
     pub(super) shortcuts: Shortcuts,
 }
 
@@ -60,13 +61,13 @@ impl Routes {
         }
     }
 
-    fn hold(&mut self, service: &Bytes, number: u64, body: &Bytes) {
+    fn hold(&mut self, service: &Bytes, number: RequestSeq, body: &Bytes) {
         self.held_bytes += OVERHEAD_BYTES + body.len();
         let held = self.held.entry(service.clone()).or_default();
         held.insert(number, compact(body));
     }
 
-    fn take_held(&mut self, service: &Bytes, number: u64) -> Option<Bytes> {
+    fn take_held(&mut self, service: &Bytes, number: RequestSeq) -> Option<Bytes> {
         let held = self.held.get_mut(service)?;
         let body = held.remove(&number)?;
         if held.is_empty() {
@@ -79,7 +80,7 @@ impl Routes {
 
 impl Asks {
     /// Sends an attempt at the end of the current input.
-    pub(super) fn send(&mut self, number: u64, body: Bytes) {
+    pub(super) fn send(&mut self, number: RequestSeq, body: Bytes) {
         self.routes.new.push_back((number, body));
     }
 
@@ -113,7 +114,7 @@ impl Asks {
         &mut self,
         context: &mut Context,
         workers: &mut Workers,
-        number: u64,
+        number: RequestSeq,
         body: &[u8],
     ) -> Route {
         let ask = &self.open[&number];
@@ -177,7 +178,7 @@ impl Asks {
         context: &mut Context,
         workers: &mut Workers,
         route: Route,
-        number: u64,
+        number: RequestSeq,
         body: Bytes,
     ) {
         let ask = self.open.get_mut(&number).expect("it has a route");

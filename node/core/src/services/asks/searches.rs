@@ -14,6 +14,7 @@ use super::{Ask, Asks};
 use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::services::context::Context;
+use crate::wire::RequestSeq;
 use crate::wire::services::{RequestId, Waiting};
 
 /// For each service that this node's endpoints call: the nodes that may run its requests, and the
@@ -24,12 +25,12 @@ use crate::wire::services::{RequestId, Waiting};
 pub(super) struct Searches {
     hosts: BTreeMap<Bytes, BTreeSet<Instance>>,
     open: BTreeMap<Bytes, Search>,
-    fence: u64,
+    fence: RequestSeq,
 }
 
 #[derive(Debug, Default)]
 struct Search {
-    fence: u64,
+    fence: RequestSeq,
     awaited: BTreeSet<Instance>,
     missing: BTreeSet<RequestId>,
 }
@@ -133,7 +134,11 @@ impl Asks {
 
     /// Asks the nodes that could have these requests whether they do. Requests with a deadline are
     /// skipped.
-    pub(super) fn search(&mut self, context: &mut Context, numbers: impl IntoIterator<Item = u64>) {
+    pub(super) fn search(
+        &mut self,
+        context: &mut Context,
+        numbers: impl IntoIterator<Item = RequestSeq>,
+    ) {
         let mut services = BTreeSet::new();
         for number in numbers {
             let Some(ask) = self.open.get(&number).filter(|it| it.is_sent_patiently()) else {
@@ -173,7 +178,7 @@ impl Asks {
         context: &Context,
         from: Instance,
         service: &Bytes,
-        fence: u64,
+        fence: RequestSeq,
         found: Option<Vec<RequestId>>,
     ) {
         let search = self.searches.open.get_mut(service);

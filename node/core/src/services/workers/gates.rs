@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{Work, Workers};
 use crate::mesh::{Instance, Time};
 use crate::services::context::Context;
+use crate::wire::RequestSeq;
 use crate::wire::services::{RequestId, Waiting};
 
 /// The requests that wait for permission to run, by requester's node and service.
@@ -21,7 +22,7 @@ pub(super) type Gates = BTreeMap<(Instance, Bytes), Gate>;
 pub(super) struct Gate {
     /// Requests with higher numbers run without asking their requester's node. `None` until that
     /// node has answered once.
-    fence: Option<u64>,
+    fence: Option<RequestSeq>,
     held: VecDeque<Work>,
 }
 
@@ -70,7 +71,7 @@ impl Workers {
         id: RequestId,
         service: Bytes,
         is_granted: bool,
-        fence: u64,
+        fence: RequestSeq,
     ) {
         let key = (Instance(id.requester), service);
         if let Some(gate) = self.gates.get_mut(&key)
@@ -94,7 +95,7 @@ impl Workers {
         context: &Context,
         from: Instance,
         service: &Bytes,
-        fence: u64,
+        fence: RequestSeq,
     ) -> Option<Vec<RequestId>> {
         let mut found = Vec::new();
         if let Some(gate) = self.gates.get_mut(&(from, service.clone())) {

@@ -6,7 +6,7 @@ use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
 use super::*;
 use crate::wire;
 use crate::wire::queues::{Message, NewEntry, Pushed};
-use crate::wire::{Carried, decode, encode_carried};
+use crate::wire::{Carried, RequestSeq, decode, encode_carried};
 
 const LIMITS: FrameLimits = FrameLimits {
     message_bytes: 64 << 20,
@@ -106,7 +106,10 @@ fn long_lists_are_read_whole() {
 #[test]
 fn only_requests_with_a_body_are_counted() {
     let body = Bytes::from_static(b"body").into();
-    let answer = wire::services::Message::Answer { number: 1, body };
+    let answer = wire::services::Message::Answer {
+        number: RequestSeq::FIRST,
+        body,
+    };
     for (message, count) in [(answer, 1), (wire::services::Message::TellRegistrations, 0)] {
         let carried = Carried::Request(message);
         assert_eq!(through(&carried), (carried, count));

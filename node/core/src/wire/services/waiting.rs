@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::RequestId;
 use crate::mesh::Instance;
+use crate::wire::RequestSeq;
 
 /// A message about requests that wait for a long time. The wire format numbers the variants in this
 /// order.
@@ -39,7 +40,7 @@ pub enum Waiting {
         /// Whether the request may run.
         is_granted: bool,
         /// The service's requests with higher numbers may run without asking.
-        fence: u64,
+        fence: RequestSeq,
     },
     /// Requester's node → owner and workers' nodes: asks which of its requests they have.
     Search {
@@ -47,7 +48,7 @@ pub enum Waiting {
         #[bincode(with_serde)]
         service: Bytes,
         /// From now on, the receiver must ask before it runs a request up to this number.
-        fence: u64,
+        fence: RequestSeq,
     },
     /// Answers [`Waiting::Search`].
     Found {
@@ -55,7 +56,7 @@ pub enum Waiting {
         #[bincode(with_serde)]
         service: Bytes,
         /// The fence of the search that is answered.
-        fence: u64,
+        fence: RequestSeq,
         /// The requests that the sender has, or `None` if it cannot tell which requests have run
         /// there.
         requests: Option<Vec<RequestId>>,

@@ -8,6 +8,7 @@ use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::services::{Limits, Services};
 use zmesh_core::settings::ServiceRule;
+use zmesh_core::wire::RequestSeq;
 use zmesh_core::wire::services::{Message, Patience, Registration, RequestId};
 use zmesh_zmtp::frames::{Item, item_at};
 
@@ -23,7 +24,7 @@ pub(crate) struct Alone {
 fn request(number: u64) -> RequestId {
     RequestId {
         requester: 1,
-        number,
+        number: RequestSeq::new(number),
         attempt: 0,
     }
 }
