@@ -63,7 +63,8 @@ pub enum ClientKind {
         /// Whether the client's requests have a deadline, and it gets errors.
         errors: bool,
     },
-    /// ROUTER at a bound endpoint. With a credit above 1, requests begin with their id.
+    /// A ROUTER socket that works for a service, at an endpoint that this node binds. With a credit
+    /// above 1, each request begins with its request id.
     Router {
         /// The name of the service.
         service: Bytes,
@@ -185,12 +186,13 @@ impl Clients {
         &mut self.replies
     }
 
-    /// Tells the clients with notices if this node has lost or regained its ability to ack.
+    /// Tells the clients that have asked for notices when this node loses or regains its ability to
+    /// ack.
     pub(crate) fn announce_state(&mut self, mesh: &Mesh) {
         self.notices.handle_mesh(&mut self.replies, mesh);
     }
 
-    /// Tells the clients with notices that this node is about to stop.
+    /// Tells the clients that have asked for notices that this node is about to stop.
     pub(crate) fn announce_leaving(&mut self) {
         self.notices.handle_leaving(&mut self.replies);
     }
@@ -211,7 +213,8 @@ impl Clients {
         self.notified_at_edge.insert(client);
     }
 
-    /// Whether a client is told at its join whether the group is new.
+    /// Whether a client that joins a group is told if the group is new. Only clients that have
+    /// asked for notices are told.
     pub(crate) fn wants_continuity(&self, client: ClientId) -> bool {
         self.notices.has_asked(client) || self.notified_at_edge.contains(&client)
     }
@@ -228,7 +231,8 @@ impl Clients {
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => patterns.router.may_read(client),
             Some(kind) if kind.uses_requests() => {
-                // A client with a task is always read, because it may report the task as done.
+                // Ignore the limits for requests and pushes while the client has a task, because
+                // its next message may report that task as done.
                 let has_tasks = patterns.queues.in_flight_of(client) > 0;
                 // A service's worker is read even if it may not push, because requesters wait for
                 // its replies.

@@ -182,7 +182,8 @@ pub enum Command {
         /// The id that the answer will have.
         id: Bytes,
     },
-    /// Gives up the first push that a full queue has refused, so that later ones are accepted.
+    /// Lets a queue accept this connection's pushes again. After a full queue has refused a push,
+    /// later pushes are refused until the client resends that push or sends this command.
     Resume {
         /// The name of the queue.
         queue: Bytes,

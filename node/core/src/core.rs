@@ -64,7 +64,8 @@ pub struct Core {
     tunnels: tunnels::State,
     barriers: Barriers,
     course: Option<moves::Course>,
-    /// The value of `Absences::changes` when the links were last woken to send the absence records.
+    /// The change counter of `Absences` when the links were last woken to tell the peers about
+    /// absent members.
     announced: u64,
 }
 
@@ -187,8 +188,8 @@ impl Core {
         self.base.may_read(client) && !self.edges.is_unread_edge(client)
     }
 
-    /// Whether neither the client nor the node waits for the other. Publishers do not wait for
-    /// their messages, unless these are acked.
+    /// Whether neither the client nor the node waits for the other. A published message counts only
+    /// if its publisher has asked for an ack.
     pub fn is_idle(&self, client: ClientId) -> bool {
         self.base.is_idle(client) && !self.edges.is_busy_with(client)
     }
@@ -250,8 +251,8 @@ impl Core {
         self.base.patterns.values.read(prefix, after, limit, now)
     }
 
-    /// Like [`Core::read_values`], but with the deletions that wait for a disk. A crash would bring
-    /// their values back, so a repeated deletion must not skip them.
+    /// Like [`Core::read_values`], but also lists deleted topics whose deletion is not on the disk
+    /// yet. A crash would bring their values back, so a repeated deletion must not skip them.
     pub fn read_undeleted(
         &mut self,
         prefix: &[u8],
@@ -306,7 +307,8 @@ impl Core {
         self.base.endpoints()
     }
 
-    /// The number of tasks and topics that this node owns, unless some are moving.
+    /// The number of tasks and topics that this node owns, or `None` while data is still moving
+    /// between nodes or being restored from a disk.
     pub fn backup_size(&mut self, now: Time) -> Option<usize> {
         self.enter(now);
         let Patterns { queues, values, .. } = &self.base.patterns;
@@ -315,8 +317,8 @@ impl Core {
         (is_settled && !is_merging).then(|| queues.owned_tasks() + values.owned_topics())
     }
 
-    /// Reads the page of a backup at a cursor, which is empty for the first page. The rows are
-    /// dated by `wall`, or else by this node's wall clock.
+    /// Reads one page of a backup. `cursor` is empty for the first page. The page records `wall` as
+    /// its wall-clock time, or else the time of this node's wall clock.
     pub fn read_backup(
         &mut self,
         cursor: &[u8],
@@ -329,8 +331,8 @@ impl Core {
         Ok(page)
     }
 
-    /// Restores the queues and topics in a part of a backup that this node owns. With `again`,
-    /// finished tasks and values return under new ids.
+    /// Restores those queues and topics in a part of a backup that this node owns. With `again`,
+    /// tasks and values that the mesh has already finished are restored, too, under new ids.
     pub fn add_backup(&mut self, mut part: Rows, again: bool, now: Time) -> Added {
         self.enter(now);
         let (router, groups) = (&mut self.base.patterns.router, part.groups.take());
@@ -339,7 +341,8 @@ impl Core {
         let has_groups = part.has_group_messages();
         let added = Added::restore(queues, values, part, again, now);
         if has_groups {
-            // The next owner of the restored group messages must wait for the group's members, too.
+            // Announce the restored groups to the peers, so that a later owner of their messages
+            // also waits for the groups' members.
             self.base
                 .disk
                 .announce(&mut self.base.context, &self.base.patterns);

@@ -91,8 +91,8 @@ impl Dialing {
     ) {
         let own = members.clone().find(|it| it.id == self.me);
         if let Some(own) = own.filter(|it| it.link != self.address) {
-            // This node has a new address, and connections from the old address get no more
-            // answers.
+            // This node has a new address. Restart the self-test and all links, because connections
+            // from the old address get no more answers.
             self.address.clone_from(&own.link);
             let new = SelfTest::new(Instance(own.nonce), Target::of(own));
             if let Some(mut old) = self.test.replace(new) {
@@ -119,8 +119,8 @@ impl Dialing {
         self.dials.retain(|peer, dial| {
             match (listed.contains(peer), has_session(*peer)) {
                 (true, _) => {}
-                // Gossip lists a newer process of the peer. The link shows whether the old process
-                // is gone.
+                // Gossip lists only a newer process of this peer. Keep dialing the old process
+                // while its session lasts, because the link shows whether it is gone.
                 (false, true) => dial.set_state(State::Dead, now),
                 (false, false) => {
                     dial.close(&mut self.outputs);
@@ -166,8 +166,9 @@ impl Dialing {
         &self.unlinked
     }
 
-    /// Whether dialed links must carry a full packet with each ping. If one path drops full
-    /// packets, idle links may share the fault, and gossip would take them for a way around it.
+    /// Whether each ping on a dialed link must be padded to a full network packet. If one path
+    /// drops full packets, idle links may have the same fault, and gossip would take them for
+    /// healthy.
     pub fn doubts_links(&self) -> bool {
         self.test.as_ref().is_some_and(SelfTest::is_running)
     }
@@ -192,7 +193,8 @@ impl Dialing {
         });
         match attempt.route() {
             Route::Through(relay) => self.proven = Some(relay),
-            // The newly linked peer may be a relay to peers that no other member reaches.
+            // Search for relays again at once, because the newly linked peer may reach nodes that
+            // no other member reaches.
             Route::Direct => {
                 for dial in self.dials.values_mut() {
                     dial.hurry(now);
@@ -252,7 +254,8 @@ impl Dialing {
 
     /// The next output. The driver must finish each before it takes the next.
     pub fn poll_output(&mut self, mesh: &Mesh) -> Option<Output> {
-        // A process that sends has not ended, whatever its address does.
+        // Drop `Gone` for a peer from which bytes still arrive. Its process runs, even if its
+        // address refuses connections.
         std::iter::from_fn(|| self.outputs.pop())
             .find(|it| !matches!(it, Output::Gone(peer) if mesh.is_answering(*peer)))
     }

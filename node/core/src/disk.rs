@@ -31,14 +31,16 @@ pub const BACKUP_FORMAT: u32 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rows {
     pub(crate) header: Header,
-    /// The names of all groups, each followed by any marks of that group; `None` if unchanged.
+    /// The names of all groups, each followed by any entries with further facts about that group.
+    /// `None` if the list is unchanged.
     pub(crate) groups: Option<Vec<Vec<u8>>>,
     pub(crate) queues: BTreeMap<Bytes, QueueRows>,
     pub(crate) partitions: BTreeMap<PartitionId, PartitionRows>,
     pub(crate) recent: BTreeMap<u64, RecentIds>,
-    /// The rows of `recent` ids with a number below this are erased.
+    /// Erases the rows of recent deduplication ids whose row number is below this.
     pub(crate) recent_from: Option<u64>,
-    /// Up to which running time of the mesh finished ids are forgotten. `None` erases the row.
+    /// For each queue or partition, the running time of the mesh up to which its finished ids are
+    /// forgotten. `None` erases the row.
     #[serde(skip)]
     pub(crate) horizons: BTreeMap<Scope, Option<u64>>,
     /// Set if the disk has lost rows that the node had synced.
@@ -70,7 +72,7 @@ pub(crate) struct Header {
     pub(crate) mesh_ms: u64,
     /// The running time of the mesh up to which any member has forgotten finished ids.
     pub(crate) forgotten_ms: u64,
-    /// The last number that a row has used.
+    /// The last value of the counter from which new rows get their numbers.
     pub(crate) sequence: u64,
     /// The names of other members, each with the running time at which it was last alive.
     pub(crate) members: BTreeMap<String, u64>,
@@ -159,7 +161,8 @@ pub(crate) struct FinishedRow {
 /// The rows of a partition of last values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartitionRows {
-    /// The partition's own row, with the numbers of its origins. `None` erases the row.
+    /// The row with the highest sequence number of each origin in this partition. `None` erases the
+    /// row.
     pub(crate) seen: Option<SeenRow>,
     /// Whether the `seen` row stays unchanged, because a later batch has the rest of the partition.
     #[serde(skip)]
@@ -170,7 +173,8 @@ pub(crate) struct PartitionRows {
     pub(crate) new_topics: BTreeSet<Bytes>,
 }
 
-/// The highest number of each origin in a partition, and the highest stamp of its forgotten topics.
+/// The highest sequence number of each origin in a partition, and the highest stamp of the
+/// partition's forgotten topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SeenRow {
     pub(crate) ids: Vec<FinishedRow>,
@@ -179,13 +183,13 @@ pub(crate) struct SeenRow {
     pub(crate) converted: Stamp,
 }
 
-/// The stamp, the origin and the number of an entry.
+/// The sort key of a topic's message: its stamp, its origin and its sequence number there.
 pub(crate) type Rank = (Stamp, u64, MessageSeq);
 
 /// The rows of a topic. A topic without entries has one row without a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicRows {
-    /// Earlier rows stay from this rank on. `None` erases them all.
+    /// The topic's rows on the disk below this rank are erased. `None` erases all its earlier rows.
     pub(crate) stay_from: Option<Rank>,
     pub(crate) entries: Vec<(Rank, EntryRow)>,
 }
@@ -197,8 +201,8 @@ pub(crate) struct EntryRow {
     /// When the topic was last touched, in running and in elapsed time.
     pub(crate) touched_at: (u64, u64),
     pub(crate) message: Option<Bytes>,
-    /// How many of the topic's last rows are visible, if earlier rows are hidden. It is encoded
-    /// after the other fields.
+    /// How many of the topic's last rows are current, if the rows before them are overwritten
+    /// entries that a merge may restore. It is encoded after the other fields.
     #[serde(skip)]
     pub(crate) shown: Option<usize>,
 }
@@ -267,8 +271,8 @@ impl Restored {
         }
     }
 
-    /// Adds the counts of a retry of one part of a backup. A retry has only the remaining queues,
-    /// but all topics. So it reports the topics that were added before as present.
+    /// Adds the counts from retrying one part of a backup. A retry has only the remaining queues,
+    /// but all topics. So topics that an earlier attempt has added must not also count as present.
     pub fn repeat(&mut self, next: Self) {
         let (added, topics) = (self.topics.added + next.topics.added, next.topics);
         self.add(next);
@@ -324,7 +328,8 @@ impl Rows {
         rows
     }
 
-    /// The disk has lost rows that were synced. Other disks may have replicas of them, or not.
+    /// Notes that the disk has lost synced rows. `is_replicated` says whether other disks had
+    /// replicas of them.
     pub fn note_loss(&mut self, is_replicated: bool) {
         self.loss = Some(if is_replicated {
             Stored::Empty

@@ -83,7 +83,8 @@ pub struct EdgeSettings {
 #[derive(Clone, Copy, Debug)]
 struct Broken;
 
-/// This node as a part of a hub or an edge. Until it is configured, all inputs and outputs pass.
+/// This node's role in a hub or an edge. Until it is configured, it intercepts none of the core's
+/// inputs and outputs.
 #[derive(Debug, Default)]
 pub(crate) struct Edges(Option<Box<State>>);
 
@@ -324,7 +325,8 @@ impl Edges {
         })
     }
 
-    /// A session to a member begins. Earlier notices may be lost.
+    /// Resends this node's notices about edges to a member with which a new session begins. They
+    /// may have been lost with the previous session.
     pub(crate) fn repeat_notices(&mut self, base: &mut Base, peer: Instance) {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.repeat_notices(context, peer),
@@ -357,7 +359,7 @@ impl Edges {
                 Role::Hub(hub) => hub.handle_notice(context, peer, notice),
                 Role::Edge(edge) => edge.handle_notice(context, peer, notice),
             }),
-            // Later versions can have further notices.
+            // Ignore a notice that cannot be decoded, because later releases may add new kinds.
             Err(_) => {}
         }
     }

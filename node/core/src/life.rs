@@ -52,7 +52,7 @@ enum Phase {
     Starting,
     /// The node has waited since this time for the members to send their subscriptions.
     Greeting(Awake),
-    /// The node waits for the ring that follows from its role.
+    /// The node has joined, and waits until the ring reflects the role that it has announced.
     Joined,
     Running,
     Draining(Drain),
@@ -93,7 +93,8 @@ impl Life {
         let members = Members::of(&topology);
         let is_unreachable = members.own_role().reason == Some(Standby::Unreachable);
         if is_unreachable && core.mesh().is_draining() && core.mesh().has_intact_disk() {
-            // The others count this node as dead, and confirm no hand-off. So it stops on its disk.
+            // Drain as if this node were alone, and leave the data on its disk. The peers count it
+            // as dead, and would confirm no hand-off.
             topology.isolate(core.mesh().me());
         }
         if self.members.is_none() {
@@ -184,8 +185,8 @@ impl Life {
         let mut new = self.fitness.judge(core, self.members.as_ref()?, now);
         new.owns &= matches!(self.phase, Phase::Joined | Phase::Running);
         if matches!(self.phase, Phase::Starting | Phase::Greeting(_)) {
-            // A joining node announces no other reason for standby, or the members would count on
-            // it as a reserve owner.
+            // While joining, announce no reason for standby except `Unreachable`. With any other
+            // reason, the members would count on this node as a reserve owner.
             new.reason = new.reason.filter(|it| *it == Standby::Unreachable);
         }
         let old = std::mem::replace(&mut self.role, new);

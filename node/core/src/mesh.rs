@@ -207,8 +207,8 @@ impl Mesh {
         let before = contact.state();
         let is_news = contact.handle(event, awake);
         let is_changed = contact.state() != before;
-        // A refused connection ends the session even of a process that gossip does not know. So
-        // that contact stays until the next view.
+        // Forget a peer that is no longer needed, but after a refused connection only with the next
+        // view. The refusal must first end the session, even if gossip does not know the peer.
         if !contact.is_needed() && event != LinkEvent::Refused {
             self.contacts.remove(&peer);
         }
@@ -324,7 +324,8 @@ impl Mesh {
         self.received_at
     }
 
-    /// The processes, by nonce, with a link that carries nothing. Gossip must know them.
+    /// The instance ids of the peers with a link that has long carried nothing. The driver must
+    /// pass them to gossip.
     pub fn broken_links(&self, now: Time) -> BTreeSet<u64> {
         let now = self.awake_time(now);
         let broken = self.contacts.iter().filter(|it| it.1.lacks_link(now));

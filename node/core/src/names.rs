@@ -24,7 +24,8 @@ const NAME_TOPIC: &[u8] = b"$zmesh.client.";
 /// The error for a name that [`is_reserved`].
 pub const RESERVED_RULE: &str = "names that begin with $zmesh., $group. or $client. are reserved";
 
-/// The prefix of announced clients, among subscriptions. No topic begins with it.
+/// A node announces a named client to its peers as a subscription to this prefix plus the name. No
+/// topic begins with it.
 pub(crate) const CLIENT: &[u8] = b"$client.";
 
 /// Notifies a client that every member knows its subscription.
@@ -62,7 +63,8 @@ pub fn is_name(prefix: &[u8]) -> bool {
     announced(prefix).is_some()
 }
 
-/// The announcement of a client, if a subscription to this prefix names it.
+/// If `prefix` is a subscription by which a client names itself, returns the subscription that
+/// announces this name to other nodes.
 pub(crate) fn announced(prefix: &[u8]) -> Option<Vec<u8>> {
     let name = prefix.strip_prefix(NAME_TOPIC)?;
     (!name.is_empty()).then(|| [CLIENT, name].concat())

@@ -121,7 +121,8 @@ impl Sessions {
         self.slots.get(slot as usize)?.as_ref()
     }
 
-    /// Panics if the slot is free. A slot stays in use at least until [`Sessions::forget`].
+    /// The peer at this index of the peer table. Panics if there is none. An index stays valid at
+    /// least until [`Sessions::forget`].
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Peer {
         self.slots[slot as usize]
             .as_mut()
@@ -209,7 +210,8 @@ impl Sessions {
     /// The link that a peer dialed is up.
     pub(crate) fn handle_accepted(&mut self, slot: Slot) {
         let peer = self.get_mut(slot);
-        // Only a newly owed ack wakes a link, so the old link's owed ack must not stay.
+        // Forget the ack that was due on the old link. A link is woken only when an ack becomes
+        // due, so a leftover ack would keep the new link from being woken.
         peer.drop_owed_ack();
         let instance = peer.instance();
         self.incoming.entry(instance).or_default().link_up();

@@ -146,8 +146,8 @@ impl Queues {
         while let Some(queue) = self.context.steps.next_queue() {
             self.owner.resume(&mut self.context, &queue);
         }
-        // Promoting and dropping replicas gets a step of its own, so that the work on owned queues
-        // cannot starve it.
+        // Renew the allowance of work before promoting and dropping replicas, so that the work on
+        // owned queues cannot starve that.
         self.context.steps.begin(now);
         self.advance_spares();
         self.dispatch_local();
@@ -219,8 +219,9 @@ impl Queues {
         self.owner.mark_cut_off(context);
         self.workers.mark_cut_off(context);
         if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
-            // The other nodes have left their tasks on their disks. They can start again beyond a
-            // network partition and deliver these tasks, and this node would not notice.
+            // Mark all tasks as redelivered, because the nodes that have gone still have them on
+            // disk. Those nodes could restart beyond a network partition, and deliver them
+            // unnoticed.
             self.owner.mark_all(context);
             self.workers.mark_all();
         }
@@ -247,8 +248,8 @@ impl Queues {
             if let Message::Moved { queue, .. } = &message {
                 context.ask_to_park(peer, queue);
             }
-            // Outcomes and commits are only reported once. All other messages can be rebuilt from
-            // the state.
+            // Of the waiting messages, keep only the reports on tasks and the acks of hand-offs,
+            // which are sent only once. All others can be rebuilt from the state.
             if let Message::Done { .. }
             | Message::Job(Job::Holding { .. })
             | Message::Failed { .. }
@@ -291,8 +292,8 @@ impl Queues {
             || merging.any(|(queue, _)| self.context.owner_of(queue) == peer)
     }
 
-    /// A peer has the ring of this node. The next check returns the queues that the peer has sent
-    /// under an older ring.
+    /// Notes that a peer now has the same ring as this node. Queues that it has sent here under an
+    /// older ring, but owns itself, are handed back at the next check.
     pub(crate) fn note_same_ring(&mut self, peer: Instance) {
         self.owner.note_same_ring(&self.context, peer);
     }

@@ -32,8 +32,8 @@ use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Setting
 /// The maximum number of absent members whose rules are remembered. Each session repeats them.
 const MOST_ABSENT: usize = 64;
 
-/// How many of the oldest members relay the rules of one that has gone, if they equal their own. If
-/// all did, the messages would grow with the square of the members.
+/// How many of the oldest members relay the rules of an absent member, if those rules equal their
+/// own. If all members did, the number of messages would grow quadratically.
 const RELAYING: usize = 3;
 
 /// A message with rules gets no further member's rules once it has this size. The rules of one
@@ -150,8 +150,8 @@ impl MeshRules {
         }
     }
 
-    /// Takes this node's identity from its membership record. Gossip raises the epoch if an earlier
-    /// process had a higher one.
+    /// Takes this node's id, name and epoch from its gossip record. The epoch orders a member's
+    /// restarts, and gossip raises it if an earlier process had a higher one.
     pub(crate) fn handle_record(&mut self, record: &[u8]) {
         if let Ok(me) = Member::decode(record)
             && (me.id.0, me.epoch) != (self.own.id, self.own.version.epoch)
@@ -164,8 +164,8 @@ impl MeshRules {
 
     /// Gives this node's rules a new version, which all peers get.
     fn announce(&mut self) {
-        // Odd revisions are reserved for the rules that other nodes derive from this node's gossip
-        // record.
+        // Add 2, because odd revisions are reserved for the rules that other nodes derive from this
+        // node's gossip record.
         self.own.version.revision += 2;
         self.changes += 1;
         for peer in self.due.keys().copied().collect::<Vec<_>>() {
@@ -175,8 +175,8 @@ impl MeshRules {
 
     /// A session to a peer begins. Earlier messages may be lost.
     pub(crate) fn handle_session(&mut self, peer: Instance) {
-        // Present members tell their rules themselves, but maybe later than this node sends values.
-        // So the peer also gets all rules that differ from this node's own.
+        // Send the rules of absent members, and all rules that differ from this node's own. Present
+        // members send theirs, too, but maybe after this node has sent values that depend on them.
         let matters = |it: &&Known| it.until.is_some() || it.differs_from(&self.own);
         let others = self.others.values().filter(matters);
         let others = others.map(|it| it.rules.id).collect();
@@ -201,8 +201,8 @@ impl MeshRules {
                 notes.positions.push(known.positions());
             }
         }
-        // This node's own rules go last: if this node has dropped a rule, the peer knows first who
-        // still has it.
+        // Send this node's own rules last. If it has dropped a rule, the peer then already knows
+        // which other members still have that rule.
         if due.others.is_empty() && std::mem::take(&mut due.own) {
             members.push(self.own.clone());
             let own = self.own_flags.positions(&self.own.settings.topics);
@@ -234,7 +234,9 @@ impl MeshRules {
             let (id, instance) = (rules.id, rules.version.instance);
             let is_new = self.is_new(&rules, from, &is_present);
             let known = Known::new(rules, positions, is_present(instance), now);
-            // A node that has relayed this version may not know all flags.
+            // Accept a known version again if its own member sends it with other flags
+            // (`when-full`, `notify-expiry`). The node that relayed it earlier may not know all
+            // flags.
             let lacks = |it: &Known| it.rules == known.rules && it.flags != known.flags;
             if !(is_new || instance == from && self.others.get(&id).is_some_and(lacks)) {
                 continue;
@@ -248,8 +250,9 @@ impl MeshRules {
             self.changes += 1;
         }
         let has_changed = needs_merge && self.merge(now);
-        // A peer must know why this node keeps a topic before it gets the values. Other relayed
-        // rules stop here, so that they cannot circulate.
+        // Forward rules that change what applies here, or that come first-hand and differ from the
+        // local ones: a peer must know a `keep` rule before it gets the values. Other rules stop
+        // here, so that they cannot circulate.
         news.retain(|(_, is_first_hand)| *is_first_hand || has_changed);
         news.into_iter().for_each(|(id, _)| self.relay(id));
         has_changed
@@ -262,8 +265,9 @@ impl MeshRules {
         from: Instance,
         is_present: impl Fn(Instance) -> bool,
     ) -> bool {
-        // A disk can have a higher epoch than a member whose clock was set back. So a running
-        // process prevails over one that has gone.
+        // Prefer the rules of a running process to those of one that has gone, whatever their
+        // versions. Rules from a disk can have the higher version if the member's clock was set
+        // back.
         let replaces = |known: &MemberRules| {
             let (old, new) = (known.version.instance, rules.version.instance);
             match (is_present(old), is_present(new)) {
@@ -273,7 +277,8 @@ impl MeshRules {
             }
         };
         let mut all = self.others.values().map(|it| &it.rules).chain([&self.own]);
-        // A process has one id. So there are no more present entries than members.
+        // Also refuse rules whose process is known under another member id, so that each running
+        // process has at most one entry.
         rules.id != self.own.id
             && all.all(|known| match known.id == rules.id {
                 true => replaces(known),

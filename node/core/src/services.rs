@@ -193,8 +193,8 @@ impl Services {
         context.now = now;
         self.workers.send_registrations(context, peer);
         let links = &mut context.links;
-        // A queued answer to a search is dropped. If an earlier reply was lost with the session,
-        // the answer would make its request look as if it had never run.
+        // Drop unsent answers to the peer's searches for lost requests. If a reply was lost with
+        // the old session, such an answer would make that request look as if it had never run.
         links.remove(peer, |it| {
             matches!(
                 it,
@@ -218,7 +218,8 @@ impl Services {
     /// Handles the messages between the roles of this node.
     fn dispatch_local(&mut self) {
         loop {
-            // A request must not overtake the registrations that wait here.
+            // Route new requests only when this node's messages to itself are handled, so that no
+            // request overtakes a worker's registration.
             if self.context.inbox.is_empty() {
                 self.asks.route(&mut self.context, &mut self.workers);
             }
@@ -297,14 +298,15 @@ impl Services {
         }
     }
 
-    /// Forwards a shortcut's fence to the next node on its path, or handles it if it is back at the
-    /// requester's node.
+    /// Forwards a fence to the next node on its path, or handles it if it is back at the
+    /// requester's node. A fence is a marker that follows earlier requests, to show that they have
+    /// arrived.
     fn pass_fence(&mut self, mut fence: Fence) {
         let (context, next) = (&mut self.context, fence.next.take());
         let is_opening = next.is_some_and(|it| it != context.owner_of(&fence.service));
         if is_opening && self.pools.has_waiting(&fence.service) {
-            // The fence would overtake the waiting requests. The owner has revoked the shortcut
-            // anyway when they began to wait.
+            // Drop the fence, which must stay behind earlier requests, because some still wait
+            // here. The shortcut that it would open was revoked anyway when they began to wait.
             return;
         }
         self.workers.report_direct(context, &fence.service);

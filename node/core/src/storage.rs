@@ -44,11 +44,12 @@ pub(crate) struct Disk {
 #[derive(Debug, Default)]
 struct Told {
     due: Due,
-    /// The version of this node's horizons that the peer knows.
+    /// The last `Horizon::version` that the peer was sent, so that it gets only later changes.
     version: Option<u64>,
 }
 
-/// The next message for a peer. News go first, because a starting node acts when it has the status.
+/// Which message about this node's disk a peer gets next. `DiskNews` precedes `DiskStatus`, because
+/// a starting peer may merge its disk as soon as it has the status.
 #[derive(Debug, Default, PartialEq)]
 enum Due {
     #[default]
@@ -148,7 +149,8 @@ impl Disk {
         self.storage.as_ref().is_some_and(|it| it.lacks_room())
     }
 
-    /// Updates the horizons, sends peers a due status, and continues the start of the disk.
+    /// Notes which finished ids the patterns have forgotten, sends peers the disk's status if that
+    /// is due, and continues to merge the disk of a starting node.
     pub(crate) fn handle_timeout(
         &mut self,
         context: &mut Context,
@@ -237,7 +239,7 @@ impl Disk {
         }
     }
 
-    /// Sends the news and the status of this node's disk to all members.
+    /// Schedules this node's `DiskNews` and `DiskStatus` for all live peers.
     pub(crate) fn announce(&mut self, context: &mut Context, patterns: &Patterns) {
         let mut peers = Vec::from_iter(context.mesh.live().iter().copied());
         peers.sort_unstable();
@@ -256,7 +258,8 @@ impl Disk {
         }
     }
 
-    /// A session to a peer begins, so the peer gets the news and the status again.
+    /// Schedules the `DiskNews` and `DiskStatus` for a peer again, because a new session to it
+    /// begins.
     pub(crate) fn handle_session(
         &mut self,
         context: &mut Context,
@@ -267,8 +270,8 @@ impl Disk {
         self.send_status(context, patterns, peer);
     }
 
-    /// Makes the news and status due for a peer, unless the mesh has no disks and no restored
-    /// groups.
+    /// Schedules the `DiskNews` and `DiskStatus` for a peer. Does nothing if the mesh has no disks
+    /// and no restored groups.
     fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
         let (mesh, sessions) = (&context.mesh, &context.sessions);
         if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
@@ -333,7 +336,8 @@ impl Disk {
             storage.note_news(&context.mesh, from, &news, context.now);
         }
         self.horizon.adopt(news.floor_ms, news.horizons);
-        // Two nodes without room would answer each other for ever.
+        // A peer with a full disk needs to know how much data this node has. Answer unless this
+        // disk is full, too, because the two nodes would then answer each other for ever.
         if news.lacks_room && !self.lacks_room() {
             self.send_status(context, patterns, from);
         }

@@ -29,7 +29,8 @@ pub fn boundary(bytes: &[u8], near: usize) -> usize {
     if near >= bytes.len() {
         return bytes.len();
     }
-    // A character or an escape has at most four bytes, and never contains the start of another.
+    // Search only the last four bytes. A character or an escape is no longer than that, and never
+    // contains the start of another.
     let mut last = near.saturating_sub(ESCAPE_BYTES - 1)..=near;
     let start = last.rfind(|at| matches!(bytes[*at], b'\\' | 0xc0..));
     start.unwrap_or(near)
@@ -65,7 +66,7 @@ fn escaped(text: &[u8]) -> Option<u8> {
     u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// A hint if a prefix ends like a pattern of NATS or MQTT.
+/// A hint for the user if a prefix ends with a wildcard of NATS or MQTT.
 pub fn wildcard_hint(prefix: &[u8]) -> Option<String> {
     let [start @ .., b'*' | b'>' | b'#'] = prefix else {
         return None;

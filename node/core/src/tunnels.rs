@@ -74,7 +74,7 @@ impl<'a> Tunnels<'a> {
         self.state.offers.remove(self.router, name);
     }
 
-    /// The node that serves a name now.
+    /// The node that currently connects the named tunnel to its server program.
     pub fn server_of(&self, name: &str) -> Option<Instance> {
         let mesh = &self.context.mesh;
         self.state
@@ -93,8 +93,8 @@ impl<'a> Tunnels<'a> {
         Some(id)
     }
 
-    /// The outcome of [`Output::DialTunnel`]. A node that cannot connect gives way to the next one,
-    /// unless the program still has other connections.
+    /// Reports the outcome of [`Output::DialTunnel`]. If this node cannot connect to the server
+    /// program, and has no other working connection to it, another node may take the tunnel over.
     pub fn handle_dialed(&mut self, id: TunnelId, is_connected: bool) {
         let Some(connection) = self.state.connections.get_mut(&id) else {
             return;
@@ -109,8 +109,8 @@ impl<'a> Tunnels<'a> {
         }
         let mut all = self.state.connections.values();
         if is_connected {
-            // A node in a minority keeps its rank, so that it does not displace the majority's
-            // server when the network heals.
+            // Take precedence over the other nodes that offer this tunnel. A node in a minority
+            // does not, or it would displace the majority's choice when the network heals.
             if !self.context.mesh.is_in_minority() {
                 self.state.offers.move_to_front(self.router, &group);
             }
@@ -206,7 +206,8 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// Closes the connections whose sessions have ended, or whose server was replaced.
+    /// Closes each connection whose session with the peer has ended, or whose tunnel another node
+    /// serves now.
     pub(crate) fn handle_tick(&mut self) {
         self.state.offers.observe(self.router);
         for peer in Vec::from_iter(self.state.outboxes.keys().copied()) {
@@ -297,7 +298,8 @@ impl State {
         Some(Carried::Tunnel(message))
     }
 
-    /// Only the last step of a drain waits for tunnels, so that they delay no hand-off.
+    /// Whether tunnels let a drain continue. Open connections count only once the node has
+    /// withdrawn, so that they delay no hand-off.
     pub(crate) fn is_drained(&self, mesh: &Mesh) -> bool {
         let mut awaited = self.outboxes.iter().filter(|it| mesh.is_awaited(*it.0));
         !self.is_withdrawn || self.connections.is_empty() && awaited.all(|it| it.1.is_empty())

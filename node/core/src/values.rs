@@ -112,7 +112,8 @@ pub struct LastValues {
     endings: Endings,
     /// Limits the background work in each step, such as expiry and forgetting handed-off copies.
     chores: Budget,
-    /// The partitions with awaited changes that did not fit into the batch that is being written.
+    /// The partitions whose changes did not fit into the current disk batch, although acks wait for
+    /// them.
     lagging: PartitionSet,
     /// How often owners have reported progress in writing the copies that this node has offered.
     progress_reports: u64,
@@ -219,7 +220,8 @@ impl LastValues {
     /// The next message for the link to a node.
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
         self.send_copies();
-        // An ack also counts refused records. So the refusal must arrive before it.
+        // Send urgent messages before the replica's ack. They include refusals, without which the
+        // owner would count refused records as stored.
         let short = self.context.take_urgent(peer);
         let short = short.or_else(|| self.replicas.take_ack(peer));
         short.or_else(|| {
@@ -252,12 +254,13 @@ impl LastValues {
         self.next_tick.is_some()
     }
 
-    /// Begins to claim and check partitions.
+    /// Starts the ticks, the replication and the take-over of partitions, when last values are
+    /// first used.
     fn activate(&mut self) {
         if !self.is_active() {
             self.next_tick = Some(self.context.now + TICK);
-            // The sessions to these peers began before last values were in use, so they have no
-            // replication stream yet.
+            // Begin replication to all live peers. That was skipped when their sessions began,
+            // because last values were not in use yet.
             for peer in BTreeSet::from_iter(self.context.mesh.live().clone()) {
                 self.replicate_all(peer);
             }
@@ -325,7 +328,8 @@ impl LastValues {
         }
     }
 
-    /// A session to a node begins. Earlier messages may be lost.
+    /// A new session to a peer begins. Repeats the replication, offers and claims that may be lost
+    /// with the old session.
     pub fn handle_session(&mut self, peer: Instance, now: Time) {
         self.context.now = now;
         self.context.forget_messages(peer);
@@ -348,8 +352,8 @@ impl LastValues {
         self.owner.replicate_all(context, copies, replicas, peer);
     }
 
-    /// An origin has sent messages to this node, as the owner of their partition. Without a
-    /// stamp, they count as new.
+    /// An origin has sent a record to this node, as the owner of its partition. Without a `stamp`,
+    /// the messages count as published now.
     pub fn handle_record(&mut self, record: Record, stamp: Option<Stamp>, now: Time) {
         self.context.now = now;
         self.activate();
@@ -363,7 +367,8 @@ impl LastValues {
         if !copies.owns(partition) && context.mine.contains(partition) {
             self.claims.hurry(context, std::iter::once(partition));
         }
-        // While a claim is open, there is nothing to decide before its answers.
+        // Claim the partitions for which records wait. If a claim is already open, its answers will
+        // resume the records.
         if self.owner.holds_records() && !self.claims.is_open() {
             self.review();
         }
@@ -425,8 +430,8 @@ impl LastValues {
         self.copies.ownership().readable(&self.context)
     }
 
-    /// Claims partitions that the ring assigns to this node, and takes over those that no other
-    /// node refuses.
+    /// Asks the peers to hand over the partitions that the ring newly assigns to this node, and
+    /// takes over those that all have granted.
     fn review(&mut self) {
         if self.is_active() && self.has_joined {
             let owned = self.copies.ownership().owned();

@@ -124,8 +124,8 @@ impl Hello {
     }
 }
 
-/// The content of a variant that no supported version sends. It cannot be decoded, and only keeps
-/// the numbers of the next variants.
+/// The payload of a message variant that is no longer sent. It cannot be decoded. The variant stays
+/// only so that later variants keep their numbers on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Retired {}
 
@@ -248,7 +248,7 @@ pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
         Message::Part(part) => Some(&part.body),
         _ => None,
     };
-    // This gives the same bytes as `Head::Mixed`, which would have to own the message.
+    // Encode a tuple, which gives the same bytes as `Head::Mixed` without owning the message.
     let mut start = encode_head(&(MIXED, message), body.is_some());
     if let Some(body) = body {
         put_header(&mut start, false, body.iter().map(Bytes::len).sum());
@@ -277,8 +277,8 @@ pub fn decode_head(chunk: &Bytes, span: &Span) -> Result<Head, WireError> {
 }
 
 fn decode_within<const LIMIT: usize>(bytes: &[u8], second: Frame) -> Result<Head, WireError> {
-    // The rest of the frame is ignored: a later version may add fields to its hello, and is refused
-    // because of its version.
+    // Ignore trailing bytes. A later version may add fields to its hello, and this node must still
+    // be able to read that hello's version.
     let read = bincode::decode_from_slice_with_context(bytes, config::<LIMIT>(), second);
     Ok(read.map_err(body::error)?.0)
 }
@@ -344,8 +344,8 @@ fn second_frame(chunk: &Bytes, span: &Span) -> Frame {
     })
 }
 
-/// Fixed-width numbers make encoding and decoding of records, the most common messages, fast.
-/// `LIMIT` is the memory that a decoded message may take.
+/// The bincode configuration of links. It has fixed-width numbers, which are fast for records, the
+/// most common messages. `LIMIT` is the memory that a decoded message may take.
 fn config<const LIMIT: usize>() -> Configuration<LittleEndian, Fixint, Limit<LIMIT>> {
     bincode::config::standard()
         .with_fixed_int_encoding()

@@ -69,8 +69,9 @@ impl Base {
             .take_segment(&mut self.patterns, client, self.context.now)
     }
 
-    /// The messages that must follow everything else that waits for a client. The notice `closed`
-    /// also waits while `is_busy` reports work of the client across an uplink.
+    /// The answers to a client's `$zmesh.sync` commands, or the notice `closed`. Both must follow
+    /// all other messages for the client. `closed` also waits while `is_busy` reports work of the
+    /// client across an uplink.
     pub(crate) fn take_last_segment(
         &mut self,
         client: ClientId,
@@ -80,7 +81,8 @@ impl Base {
         let synced = self.clients.notices_mut().take_synced(services, client);
         if synced.is_some() && self.mesh().is_draining() && self.clients.notices().has_asked(client)
         {
-            // After `leaving`, a worker moves away without `$zmesh.unserve`.
+            // Tell `services` that the client is moving to another node. After the notice
+            // `leaving`, a worker syncs and moves without sending `$zmesh.unserve`.
             self.patterns
                 .services
                 .handle_moving(client, self.context.now);

@@ -16,7 +16,7 @@ use crate::stats::Amount;
 pub enum Input<'a> {
     /// The members or the ring have changed.
     Topology(Topology),
-    /// The node has joined. Some members may not have answered.
+    /// This node has joined the mesh, even if some members have not answered its greeting.
     Joined,
     /// Some settings have changed.
     Rules(Rules<'a>),
@@ -36,7 +36,8 @@ pub enum Input<'a> {
     },
     /// The node begins to drain.
     Leaving,
-    /// The drain gives no worker anything new, and no longer waits for jobs.
+    /// The draining node stops giving tasks and requests to its workers, and no longer waits for
+    /// running jobs.
     Retiring,
     /// The node is drained: its clients are disconnected once nothing waits for them.
     Withdrawal,
@@ -57,7 +58,7 @@ pub enum Input<'a> {
     LinkAlive(Instance),
     /// Something was written to the peer.
     LinkWritten(Instance),
-    /// The link has taken these requests, replies and tasks.
+    /// The link to this peer has taken this amount of requests, replies and tasks for sending.
     LinkTook(Instance, Amount),
 
     /// A client has connected, or its kind has changed.
@@ -79,7 +80,7 @@ pub enum Input<'a> {
     /// The client's host has acked the segments of published messages up to this number: 1 is the
     /// first one that was taken from the core. Only named clients need this.
     ClientAcked(ClientId, u64),
-    /// The client's host has to ack something, and does not answer.
+    /// The client's host has stopped answering, although data waits for its TCP acks.
     ClientSilent(ClientId),
     /// These messages were taken from the core, but not written before their client disconnected.
     Unwritten {
@@ -95,7 +96,8 @@ pub enum Input<'a> {
     LinkHeard(Instance),
     /// Bytes have arrived on the link that the peer dialed, if only a ping.
     LinkReceived(Instance),
-    /// Whether the driver is hardly ever idle. Without this input, no link counts as slow.
+    /// Whether the data thread is almost never idle. Until the core gets this input, it treats no
+    /// link as slow.
     Busy(bool),
     /// The memory limit of the process, if it has one.
     Memory(Option<usize>),
@@ -103,7 +105,8 @@ pub enum Input<'a> {
     ClientRules(&'a [ClientRule]),
     /// The publisher drops messages when it is not read, as a PUB socket does.
     ClientLossy(ClientId),
-    /// [`Input::ClientAcked`] comes late for this client, so the core must not wait for it.
+    /// This client's TCP acks ([`Input::ClientAcked`]) are only estimated and come late, so they
+    /// must not limit how much is written to it.
     ClientAcksLate(ClientId),
     /// How many nodes must have a task or value before its ack: 1, the default, or 2.
     MinCopies(u8),

@@ -58,7 +58,8 @@ impl Base {
         }
     }
 
-    /// Warns of each removed `keep` rule. Before the node has joined, a rule may only be late.
+    /// Warns of each removed `keep` rule, but only after this node has joined. Before that, a
+    /// missing rule may just not have arrived yet.
     pub(crate) fn warn_of_removed_rules(&mut self) {
         if self.patterns.values.has_joined() {
             for (prefix, left) in self.rules.take_warnings(self.context.now) {

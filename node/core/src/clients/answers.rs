@@ -21,21 +21,21 @@ pub(crate) fn notify_joined(
     }
 }
 
-/// Notifies a client that its acked message is done. For a socket behind a proxy, `id` begins
-/// with its address.
+/// Sends the ack for a published message. If the publisher is behind a proxy, `id` begins with the
+/// publisher's address.
 pub(crate) fn notify_published(replies: &mut Replies, client: ClientId, id: &[u8], receivers: u32) {
     let ((address, id), receivers) = (Address::split(id), receivers.to_string());
     let frames = [b"$zmesh.published", id, receivers.as_bytes()];
     replies.send(client, &address, &frames);
 }
 
-/// The text of `timeout` for tasks and messages, if they may have waited for a replica.
+/// The text of the error `timeout` for a task or message that found no node for its replica.
 pub(crate) const NO_REPLICA: &str = "this node has `min-copies = 2`, and no other one to store a \
                                      second copy: send it again with the same id, to another node \
                                      or when one is back";
 
-/// Notifies a client that its acked message was refused, or may not have reached all interested
-/// nodes.
+/// Sends a publisher an error instead of an ack: its message was refused, or may not have reached
+/// all interested nodes.
 pub(crate) fn notify_unpublished(
     replies: &mut Replies,
     client: ClientId,

@@ -24,7 +24,7 @@ impl Clients {
         messages: &ClientMessages<'_>,
     ) {
         let (identity, now) = (messages.identity, context.now);
-        // Neighbouring pushes go to their owners together.
+        // Collect consecutive pushes, so that they go to the queues' owners together.
         let mut pushes = Vec::new();
         for span in messages.spans {
             let Some(command) = Enveloped::parse(messages.chunk, span, is_req) else {

@@ -10,8 +10,8 @@ use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, groups, is_reserved};
 use crate::pubsub::SubscribeError;
 
-/// The most prefixes of a durable subscriber. Each is a queue, so this is a worker's limit of
-/// queues.
+/// The most prefixes that a durable subscriber can subscribe to. Each prefix is a work queue, so
+/// this equals the number of queues that a worker can have.
 const MAX_PREFIXES: usize = 1000;
 
 /// The subscriptions of all durable subscribers.

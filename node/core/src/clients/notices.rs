@@ -43,6 +43,8 @@ impl State {
     }
 }
 
+/// The state of this node as clients are told it, and their unanswered `$zmesh.sync` commands.
+///
 /// Invariant: a client is told `leaving` before any refusal that the drain causes, and `closed`
 /// only when it has the answers to all that the node has executed.
 #[derive(Debug, Default)]
@@ -63,7 +65,8 @@ impl Notices {
         replies.send(client, &Address::NONE, &[NOTICE, told.name()]);
     }
 
-    /// Notes a `$zmesh.sync`. Returns an output that makes the driver look for the answer.
+    /// Queues a client's `$zmesh.sync`, or refuses it if too many are unanswered. The returned
+    /// output makes the driver fetch the client's messages, and so the answer.
     pub(crate) fn handle_sync(
         &mut self,
         replies: &mut Replies,
@@ -85,7 +88,8 @@ impl Notices {
         self.syncs.remove(&client);
     }
 
-    /// This node's gossip record may have changed. [`Notices::handle_mesh`] follows.
+    /// Reads from this node's gossip record whether its disk is failing. Call
+    /// [`Notices::handle_mesh`] afterwards to tell the clients.
     pub(crate) fn handle_record(&mut self, record: &[u8]) {
         let reason = Member::decode(record).ok().and_then(|it| it.role().reason);
         self.is_disk_failing = reason == Some(Standby::DiskFailing);

@@ -39,7 +39,8 @@ impl Enveloped {
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
         let (mut frame, mut skipped) = (next()?, 0);
         if !command::is_queue_command(frame.1) {
-            // A REQ socket sends an empty frame first, which can follow the number of its request.
+            // Skip the envelope before the command: an empty frame, before which a REQ socket may
+            // put a request number.
             let may_be_req = is_req || !address.is_empty();
             if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && may_be_req {
                 (frame, skipped) = (next()?, 1);
@@ -113,8 +114,8 @@ impl Enveloped {
     }
 }
 
-/// Tells a client that its task is committed, and the task's id. The id is empty if no owner can
-/// name the task.
+/// Acks a push whose client has asked for the task's id. The id in the ack is empty if the queue's
+/// owner cannot tell it.
 pub(crate) fn notify_identified(
     replies: &mut Replies,
     client: ClientId,

@@ -131,7 +131,8 @@ impl Rights {
             router.handle_unsubscribe(client, prefix);
         }
         for prefix in wanted.difference(&held) {
-            // If there is no room for a subscription now, it was not active before either.
+            // Ignore an error at the limit of subscriptions. The client loses nothing, because this
+            // prefix was not active before either.
             let _ = router.handle_subscribe(client, prefix, context.now);
         }
         self.notify_refused(context, router, client);
@@ -277,8 +278,9 @@ impl Clients {
                 let prefix = Bytes::copy_from_slice(prefix);
                 (Right::Subscribe, prefix, Bytes::new())
             }
-            // Members of groups send these reports, too. If another node has given out the task,
-            // that node checks the scope.
+            // Check a report against its task's queue. If the task is unknown here, the node that
+            // gave it out checks that. The right to subscribe is enough, as group members report,
+            // too.
             Command::Done { id }
             | Command::Working { id }
             | Command::Failed { id, .. }
@@ -340,8 +342,8 @@ struct Restricted {
 }
 
 impl Restricted {
-    /// Whether another subscription of the client still includes this permitted prefix. Such a
-    /// subscription is as long or shorter.
+    /// Whether any remaining subscription of the client still needs the permitted prefix `allowed`.
+    /// Only subscriptions to `allowed` or to a prefix of it can.
     fn wants(&self, allowed: &[u8]) -> bool {
         let mut shorter = (0..=allowed.len()).map(|end| &allowed[..end]);
         shorter.any(|prefix| {

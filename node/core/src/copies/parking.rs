@@ -2,10 +2,13 @@
 
 use crate::mesh::{Mesh, Time};
 
+/// Decides whether this node *parks* the data that it hands off: leaves that data on its disk.
+///
 /// Invariant: an owner's request to park holds for as long as this node leaves or has failed.
 #[derive(Debug, Default)]
 pub(crate) struct Parking {
-    /// An owner has asked this node to park. That owner may have a newer view of the members.
+    /// An owner has asked this node to leave handed-off data on its disk. That owner may have a
+    /// newer view of the members.
     is_required: bool,
     ask_at: Time,
 }
@@ -23,7 +26,8 @@ impl Parking {
         self.is_required || mesh.parks()
     }
 
-    /// Whether to ask the owners now which parked entries are finished.
+    /// Whether it is time to ask the owners which of the handed-off entries on this node's disk are
+    /// finished. If so, restarts the timer.
     pub(crate) fn take_ask_due(&mut self, every: Time, now: Time) -> bool {
         let is_due = now >= self.ask_at;
         if is_due {

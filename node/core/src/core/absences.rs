@@ -12,13 +12,14 @@ impl Core {
         &self.base.absences
     }
 
-    /// Gossip has started without an answer from any of these seeds. Call it before each topology.
+    /// Notes that none of these seed addresses answered when gossip started, so their nodes' data
+    /// may be missing. Call it before passing each topology.
     pub fn handle_silent_seeds(&mut self, seeds: &[String], now: Time) {
         self.base.absences.note_silent_seeds(seeds, now);
     }
 
-    /// Counts the data of the awaited members as lost, and returns their names. If they return all
-    /// the same, their copies are merged.
+    /// Stops waiting for the absent members whose data may be missing, and returns their names. If
+    /// such a member returns later, its copies are still merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
         let mut names = self.base.absences.accept_loss(&self.base.context.mesh);
@@ -38,14 +39,14 @@ impl Core {
         self.base.absences.is_loss_open(self.mesh(), name)
     }
 
-    /// Whether this node names a member as absent, or would wait for it at its next start.
+    /// Whether this node reports a member as absent, or would wait for that member after a restart.
     pub fn remembers(&self, name: &str) -> bool {
         self.base.absences.disks().contains(name)
             || self.base.absences.unreturned().contains(name)
             || self.base.disk.remembers(name)
     }
 
-    /// An operator has removed a member that has gone. This may be repeated.
+    /// Forgets an absent member that an operator has removed. Repeating the call is harmless.
     pub fn forget_member(&mut self, name: &str, now: Time) {
         self.enter(now);
         self.base.disk.forget_member(name, now);
@@ -53,7 +54,7 @@ impl Core {
         self.review_absences();
     }
 
-    /// Whether the disk may still have a forgotten member.
+    /// Whether this node's disk may still list a member that an operator has removed.
     pub fn is_forgetting(&self) -> bool {
         self.base.disk.is_forgetting()
     }

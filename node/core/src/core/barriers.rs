@@ -37,7 +37,8 @@ impl Core {
         self.answer_barrier(peer, true);
     }
 
-    /// Repeats this node's barrier and its answer in a new session, because both may be lost.
+    /// Resends this node's barrier, and its answer to the peer's barrier. Both may have been lost
+    /// with the previous session.
     pub(super) fn repeat_barriers(&mut self, peer: Instance) {
         self.base.context.mesh.repeat_barrier(peer);
         self.base.context.outputs.push_back(Output::Link(peer));

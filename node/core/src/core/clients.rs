@@ -33,7 +33,8 @@ impl Core {
         self.base.clients.notices().has_asked(client)
     }
 
-    /// Sends notices to a client whose connection has asked for them under another client id.
+    /// Turns notices on for a connection that has got a new client id, and had asked for notices
+    /// under its old id.
     pub fn continue_notices(&mut self, client: ClientId) {
         self.base
             .clients

@@ -48,8 +48,8 @@ impl Core {
             .is_some_and(|it| it.proxies().has_worker(client))
     }
 
-    /// Whether a client of this edge acks tasks of the hub, and has so little credit that its
-    /// unread tasks cannot hold up a PING.
+    /// Whether a client of this edge is a worker that acks tasks of the hub, with a credit so small
+    /// that its socket can receive a PING despite unread tasks.
     pub fn works_for_hub(&self, client: ClientId) -> bool {
         self.edges
             .edge()

@@ -63,7 +63,8 @@ impl Core {
         self.base.patterns.services.pause_workers(pause, now);
     }
 
-    /// Marks the messages and tasks that clients have sent so far.
+    /// Remembers how far clients have sent messages and tasks, so that a drain can wait until all
+    /// these are forwarded.
     pub(crate) fn mark_sent(&mut self, now: Time) {
         self.base.patterns.router.mark_published(now);
         self.base.patterns.queues.mark_pushed();

@@ -28,7 +28,8 @@ impl Core {
         {
             return Some(again);
         }
-        // The peer must know the rules before it gets anything that they apply to.
+        // Send the topic rules first, because the peer must know them before it gets data that they
+        // apply to.
         let rules = self.next_rules(peer).or_else(|| self.next_records(peer));
         let status = || {
             self.base.disk.take_status(
@@ -68,7 +69,7 @@ impl Core {
             })
             .or_else(|| self.next_of_tunnels(peer))?;
         let is_awaited = match &*next {
-            // A tunnel sizes its window by the delay of acks.
+            // Ask for an ack at once, because a tunnel sizes its send window by the delay of acks.
             Carried::Tunnel(_) => true,
             Carried::Queue(it) => self.base.patterns.queues.awaits_ack(it),
             _ => false,
@@ -165,8 +166,8 @@ impl Core {
                 .handle_status(context, patterns, peer, status, paused_ms),
             Carried::Session(_) | Carried::Core(_) => {}
         }
-        // An owner hears from its replica before it acks, so its statement of who has its copies is
-        // updated before the first ack.
+        // With its first data, this node renews its statement of who has its copies. That happens
+        // before the first ack, because an owner hears from its replica before it acks.
         if is_data && self.is_newly_used() {
             self.review_absences();
         }

@@ -24,7 +24,8 @@ impl Core {
     }
 
     pub(super) fn take_link_event(&mut self, peer: Instance, event: LinkEvent) {
-        // Sessions follow each change of a link, and the other patterns only lasting ones.
+        // Pass every change of a link to the sessions and the router. The other patterns learn only
+        // of lasting changes, through `share_mesh`.
         if self
             .base
             .context
@@ -65,8 +66,8 @@ impl Core {
         let returned = returned.filter(|it| context.sessions.has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();
         returned.sort_unstable();
-        // The requests and tasks for a dead peer go to other nodes now. If the peer is alive after
-        // all, it must not get them late.
+        // Drop the unacked requests and tasks for each newly dead peer, because they go to other
+        // nodes now. If the peer is alive after all, it must not get them late.
         for gone in before.difference(live) {
             for message in context.sessions.unacked_by(*gone) {
                 if let Carried::Queue(message) = message {
@@ -80,7 +81,8 @@ impl Core {
             .router
             .handle_topology(&mut context.sessions, topology, context.now);
         patterns.share_mesh(context);
-        // The returned peers got no requests and tasks while they were considered dead.
+        // Treat each returned peer as if its session were new, because it missed requests and tasks
+        // while it was considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.review_absences();
         self.review_barriers();

@@ -72,8 +72,8 @@ impl Core {
             Inner::Unpublished { client, id, .. } if client == NOBODY => {
                 self.deletions.handle_answer(&id, false);
             }
-            // While a whole mesh stops, each node commits alone. A node that cannot preserve the
-            // data answers with a timeout instead of an ack.
+            // Answer with a timeout instead of an ack if this node is stopping and cannot preserve
+            // the data. While a whole mesh stops, each node commits without a replica.
             Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
                 if mesh.withholds_acks() =>
             {

@@ -88,9 +88,9 @@ impl Core {
         Some(Carried::Mesh(Message::Rules(members, notes)))
     }
 
-    /// The rules for this node's gossip record. They are empty unless one of `members` has no link
-    /// and may lack them. An edge gossips no rules, because a rule alone would not bring values to
-    /// the hub.
+    /// The topic rules to put into this node's gossip record, for `members` that have no link to it
+    /// and may lack them. Empty if no member needs them. An edge gossips no rules, because a rule
+    /// alone would not bring values to the hub.
     pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let is_rules = |it: &Carried| matches!(it, Carried::Mesh(Message::Rules(..)));
@@ -100,7 +100,8 @@ impl Core {
                 || sessions.unacked_by(peer).any(is_rules)
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
-        // An unreachable node counts as dead, so its rules would end after an hour.
+        // Also gossip the rules if nobody can link to this node. The peers count it as dead, and
+        // would otherwise drop its rules after an hour.
         if !self.base.rules.keeps()
             || self.edges.is_edge()
             || !(mesh.is_unreachable() || unlinked.any(may_lack))

@@ -23,11 +23,12 @@ struct Link {
 
 #[derive(Debug)]
 enum Phase {
-    /// The link works, or the pause after a failure lasts.
+    /// No search for a route is running: the link works, or this node waits after a failure.
     Resting,
-    /// The link is missing or overdue.
+    /// This node searches for a route, because the link is missing or its answers are overdue.
     Searching(Search),
-    /// This attempt has reached the peer through a relay, and wins at this time.
+    /// This attempt has reached the peer through a relay. It is opened at the given time, unless
+    /// the usual route answers first.
     Found(Attempt, Time),
     Opening(Attempt),
 }
@@ -136,7 +137,8 @@ impl Dial {
             return;
         }
         match (attempt.route(), &self.phase) {
-            // The link is only slow. A new one would have to resend all that is on its way.
+            // The current link's route works, so the link is only slow. Keep it, because a new link
+            // would have to resend all unacked messages.
             (route, _) if Some(route) == self.route() => {
                 outputs.close([attempt]);
                 self.note_answer(now);
@@ -198,7 +200,8 @@ impl Dial {
             self.back_off(now);
             if let Phase::Searching(search) = &mut self.phase {
                 search.renew(now);
-                // A new attempt is faster than one that waits to repeat its first packet.
+                // Close the pending direct attempts. They may be waiting to retransmit their first
+                // packet, so a new attempt is faster.
                 outputs.close(self.racing.extract_if(.., |it| it.route() == Route::Direct));
             }
         } else if self.chosen() == Some(attempt) {
@@ -219,8 +222,9 @@ impl Dial {
         }
     }
 
-    /// A faulty route can carry the first bytes but no handshake. Such a route would win every
-    /// race, so after repeated failures relays are asked while it pauses.
+    /// Counts a failed handshake. After repeated failures, searches for a relay while the direct
+    /// route backs off. Otherwise, a route that connects but completes no handshake would always
+    /// win.
     fn note_failed_handshake(&mut self, route: Route, failure: Failure, now: Time) {
         (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
         self.back_off(now);

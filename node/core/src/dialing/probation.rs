@@ -14,7 +14,8 @@ pub(super) struct Probation {
 }
 
 impl Probation {
-    /// The link has moved to a relay.
+    /// Starts the probation of the direct route, because the link has moved to a relay. The
+    /// probation doubles if the last one has ended only recently.
     pub(super) fn begin(&mut self, now: Time) {
         self.answers_since = None;
         self.length = match self.ended_at {

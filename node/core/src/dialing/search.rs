@@ -8,8 +8,8 @@ use crate::mesh::{Instance, Time};
 /// How many members a round asks. The fastest becomes the relay.
 const ROUND: usize = 3;
 
-/// The rounds for a peer that is reported dead. If the report is wrong, the peer refutes it through
-/// any member that could be its relay.
+/// How many rounds of relays are tried for a peer that is reported dead. More are not needed: if
+/// the report is wrong, the peer refutes it through any member that could be its relay.
 const ROUNDS_IF_DEAD: u32 = 2;
 
 /// The members that could relay a link.
@@ -89,8 +89,8 @@ impl Search {
             return Vec::new();
         }
         let usable = (relays.usable)();
-        // If gossip does not suspect the peer, some member reaches it. So rounds grow until all
-        // members were asked.
+        // Ask more members in each round, until all were asked. If gossip does not suspect the
+        // peer, some member must reach it.
         let size = match peer == State::Alive && self.asked < usable.len() {
             true => ROUND.max(self.asked),
             false => ROUND,

@@ -8,7 +8,7 @@ use super::attempts::{Attempt, Failure, Output, Outputs, Route};
 use super::timers::SELF_TEST_PAUSE;
 use crate::mesh::{Instance, Time, mix};
 
-/// How many members a round asks first. One success is enough.
+/// Through how many members the self-test first tries to connect. One success is enough.
 const FIRST: usize = 3;
 
 /// This node's attempts to connect to itself through other members.
@@ -61,12 +61,15 @@ impl SelfTest {
         }
         relays.retain(|it| !self.asked.contains(it));
         if relays.is_empty() && self.racing.is_empty() {
-            // Members also decline while their link to this node is only slow.
+            // All members have been tried. Fail the test only if an attempt failed through a
+            // willing relay, because members also decline while their link to this node is merely
+            // slow.
             self.has_failed |= std::mem::take(&mut self.has_evidence);
             return self.asked.clear();
         }
         if self.asked.is_empty() {
-            // Nodes choose different relays.
+            // Shuffle the relays by this node's id, so that different nodes ask different relays
+            // first.
             relays.sort_by_key(|it| mix(it.0 ^ self.me.0));
             relays.truncate(FIRST);
             (self.next_at, self.has_evidence) = (now + SELF_TEST_PAUSE, false);

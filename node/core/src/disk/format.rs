@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::{BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The first byte of a key. The driver has the row of kind 0.
+/// The first byte of a key tells the kind of its row. Kind 0 is reserved for the driver.
 const HEADER: u8 = 1;
 const GROUPS: u8 = 2;
 const FINISHED: u8 = 3;
@@ -124,7 +124,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(SEEN, None, &[partition.get().into()])
                 .set(rows.seen.as_ref())?;
         }
-        // In the order of their keys, the topics of one page of the database change together.
+        // Write the topics in key order, so that topics on the same database page change together.
         let mut topics = Vec::from_iter(all.values().flat_map(|it| &it.topics));
         topics.sort_unstable_by_key(|(name, _)| (name.len(), *name));
         for (name, topic) in topics {
@@ -222,7 +222,8 @@ impl Rows {
                 let (row, rest) = decode_start(value)?;
                 let shown = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
                 if topic.entries.is_empty() {
-                    // Most topics have one entry, and a push would allocate four.
+                    // Reserve just one entry: most topics have no more, and `push` would allocate
+                    // four.
                     topic.entries.reserve_exact(1);
                 }
                 topic.entries.push((rank, EntryRow { shown, ..row }));
@@ -292,7 +293,7 @@ mod tests {
             let mut rows = Rows::default();
             let key = [&[kind, 0, 0, 0, 1][..], &key].concat();
             if rows.read(&key, &value).is_ok() {
-                // Backups have no hidden rows, no extension of the header, and no horizons.
+                // Before the round trip, remove the parts that only disks store and backups do not.
                 let topics = rows.partitions.values_mut().flat_map(|it| it.topics.values_mut());
                 topics.for_each(super::super::TopicRows::remove_hidden);
                 (rows.header.extension, rows.horizons) = Default::default();

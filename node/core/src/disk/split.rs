@@ -17,8 +17,8 @@ const ROW_BYTES: usize = 256;
 const NAME_BYTES: usize = 512;
 
 impl QueueRows {
-    /// Takes the tasks in their order. A row gets a new position when it is rewritten, so positions
-    /// only interleave the origins, and each origin's tasks follow their numbers.
+    /// Takes the tasks in queue order. The tasks of one origin are sorted by sequence number.
+    /// `position` only interleaves the origins, because it changes when a row is rewritten.
     pub(crate) fn take_tasks(&mut self) -> impl Iterator<Item = ((u64, u64), TaskRow)> + use<> {
         let mut tasks = std::mem::take(&mut self.tasks);
         tasks.sort_by_key(|(id, _)| *id);
@@ -48,8 +48,8 @@ impl TopicRows {
 }
 
 impl Rows {
-    /// Ages a backup up to this time of the wall clock. The nodes that restore it then add no
-    /// further time by their own clocks.
+    /// Advances a backup's clocks to the wall-clock time `wall`. The nodes that restore the backup
+    /// then add no further time by their own clocks.
     pub fn resume_at(&mut self, wall: Time) {
         self.header.clocks = self.header.clocks.resumed(wall);
         self.header.clocks.wall = u64::MAX;
@@ -67,7 +67,7 @@ impl Rows {
             all: Vec::new(),
             bytes: PART_BYTES,
         };
-        // A group's name and the marks that follow it must stay in one part.
+        // Keep each group's name in one part with the entries after it, which describe that group.
         let groups = self.groups.unwrap_or_default();
         for group in groups.chunk_by(|_, next| !next.starts_with(GROUP)) {
             let part = parts.with_room(group.iter().map(|it| NAME_BYTES + it.len()).sum());
@@ -85,7 +85,7 @@ impl Rows {
         for (partition, rows) in self.partitions {
             topics.extend(rows.topics.into_iter().map(|it| (it.0, partition, it.1)));
         }
-        // In the order of their keys, the topics of a part share the pages of a disk.
+        // Sort the topics in key order, so that restoring one part changes few pages of the disk.
         topics.sort_unstable_by(|(a, ..), (b, ..)| (a.len(), a).cmp(&(b.len(), b)));
         for (name, partition, mut topic) in topics {
             topic.remove_hidden();

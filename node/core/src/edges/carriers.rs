@@ -1,9 +1,9 @@
 //! Drops the late messages of a session for topics once its edge has opened the next session.
 //!
-//! The messages of the former session can still wait on a line, in a paused node or on a link. They
-//! would follow newer ones, or return to their edge. So both ends announce the internal client of
-//! each session to their members, ahead of its messages, and every receiver drops those of earlier
-//! epochs. The new session reports the gap.
+//! The messages of the former session can still wait on an uplink, in a paused node or on a link.
+//! They would follow newer ones, or return to their edge. So both ends announce the internal client
+//! of each session to their members, ahead of its messages, and every receiver drops those of
+//! earlier epochs. The new session reports the gap.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,12 @@ use super::timers::{CARRIER_LIFETIME, CARRIER_RENEW_EVERY};
 use crate::mesh::{ClientId, Instance, Time, mix};
 use crate::wire::edges::{Carrier, Epoch, Notice};
 
-/// A node remembers at most this many carriers. Late messages of further sessions are not dropped.
+/// A node remembers at most this many carriers (internal clients of uplink sessions for topics).
+/// Late messages of further sessions are not dropped.
 const MAX_CARRIERS: usize = 200_000;
 
-/// The carriers at all members, each with its expiry. A *carrier* is the internal client of a
-/// session for topics. Once it is *fenced*, all receivers drop its messages.
+/// The carriers at all members, each with its expiry. A *carrier* is the internal client of an
+/// uplink session for topics. Once it is *fenced*, all receivers drop its messages.
 ///
 /// Invariant: a carrier is fenced if one with the same rule and edge has a higher number. Equal
 /// numbers coexist, so that both sides of a split edge stay online.
@@ -27,16 +28,16 @@ pub(super) struct Carriers {
 }
 
 impl Carriers {
-    /// The epoch of an edge's next session for topics: the edge's id, and a number above all known
-    /// ones.
+    /// The epoch of an edge's next uplink session for topics: the edge's id, and a number above all
+    /// known ones.
     pub(super) fn next_epoch(&self, context: &Context<'_>) -> Epoch {
         let last = self
             .all
             .keys()
             .map(|it| it.epoch)
             .max_by_key(|it| it.number);
-        // A new edge id includes the time, because the hub may remember epochs under an earlier id
-        // of this node.
+        // Mix the time into a new edge id, so that it differs from this node's earlier ids. The hub
+        // may still remember higher epochs under those.
         let new = || mix(context.base.mesh().me().0) ^ context.now.as_nanos() as u64;
         Epoch {
             edge: last.map_or_else(new, |it| it.edge),
@@ -44,8 +45,8 @@ impl Carriers {
         }
     }
 
-    /// Tells all members about the carrier of a new session. Returns this node's older carriers,
-    /// whose sessions must end.
+    /// Tells all members which internal client carries an edge's topics from now on. Returns the
+    /// clients at this node that it replaces, whose uplink sessions must end.
     pub(super) fn announce(
         &mut self,
         context: &mut Context<'_>,
@@ -64,8 +65,8 @@ impl Carriers {
         self.merge(context, carriers)
     }
 
-    /// Adds announced carriers, and fences the older carriers of the same edges. Returns the newly
-    /// fenced clients of this node.
+    /// Notes which internal clients now carry the topics of edges, and drops further messages of
+    /// their predecessors. Returns the newly replaced clients at this node.
     pub(super) fn merge(&mut self, context: &mut Context<'_>, new: Vec<Carrier>) -> Vec<ClientId> {
         let mut own = Vec::new();
         for carrier in new {
@@ -97,7 +98,8 @@ impl Carriers {
             if node == context.base.mesh().me() {
                 own.push(client);
             } else {
-                // The fenced session must end, even if its node has missed the announcement.
+                // Tell the old carrier's node about the newest carrier, so that it ends the old
+                // uplink session even if it has missed the announcement.
                 let notice = Notice::Carriers(vec![newest.clone()]);
                 context.common.members.send(context.base, node, notice);
             }

@@ -23,7 +23,7 @@ use crate::settings::ClientRule;
 use crate::wire::edges::clocks::{Nanos, nanos, stamp_of};
 use crate::wire::edges::{Failure, Notice, Packet, encode_into, encoded_bytes};
 
-/// A node of an edge, and the number of its session.
+/// Identifies an uplink session: the edge's node, and the session's number there.
 pub(super) type SessionId = (u64, u64);
 
 /// The state that a node needs both as a hub and as an edge.
@@ -35,7 +35,8 @@ pub(super) struct Common {
     pub(super) pings: Pings,
     pub(super) members: Members,
     pub(super) steady: Steady,
-    /// At an edge that has measured it: the hub's clock at this node's uptime zero.
+    /// The hub's clock minus this node's uptime. Set only at an edge that has measured the hub's
+    /// clock.
     pub(super) hub_start: Option<Nanos>,
     owners: BTreeMap<ClientId, SessionId>,
     last: u32,
@@ -100,7 +101,7 @@ pub(super) struct Context<'a> {
     pub(super) now: Time,
 }
 
-/// The session that an internal client works for, and its rights.
+/// The uplink session that an internal client works for, and its rights.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Owner {
     pub(super) session: SessionId,
@@ -125,7 +126,7 @@ impl Context<'_> {
         }
     }
 
-    /// The time since the other side took this `reading` of [`Self::hub_time`]. A step of the hub's
+    /// The time since the other side took this `reading` of [`Self::hub_time`]. A jump of the hub's
     /// clock does not count as elapsed time.
     pub(super) fn since(&self, reading: Option<u64>) -> Time {
         let both = self.hub_time().zip(reading);
@@ -187,7 +188,8 @@ impl Context<'_> {
         self.enter().close(client);
     }
 
-    /// The base, ready for an input. The clock of the values may have stepped since the last input.
+    /// Returns the base after updating the clock with which the router stamps messages. That clock
+    /// may have jumped since the last input.
     pub(super) fn enter(&mut self) -> &mut Base {
         self.base.share_clock(self.now);
         self.base

@@ -73,7 +73,7 @@ const MEMBERS_DIFFER: &str = "a member of this mesh has no uplink, or another lo
 
 /// One node of an edge.
 ///
-/// Invariant: the sessions use the uplink of the holder that the `facts` name.
+/// Invariant: its uplink sessions go through the node that holds the uplink according to `facts`.
 #[derive(Debug, Default)]
 pub(crate) struct Edge {
     name: String,
@@ -90,7 +90,7 @@ pub(crate) struct Edge {
     keeper: Keeper,
     flushes: Flushes,
     requests: Requests,
-    /// The sessions that finish their open requests at draining nodes of the hub.
+    /// The uplink sessions that finish their open requests at draining nodes of the hub.
     former_requests: Vec<Requests>,
     outboxes: Outboxes,
     messages: Messages,
@@ -166,8 +166,8 @@ impl Edge {
         }
         let is_session = matches!(packet, Packet::Session(..));
         self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.base);
-        // Sessions open after the custody report, so a session's packet proves that the hub has the
-        // report.
+        // Stop reporting that this edge began without data once a packet of an uplink session
+        // arrives. Sessions open only after that report, so the hub has it.
         self.is_founder &= !is_session;
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
@@ -196,8 +196,9 @@ impl Edge {
         }
     }
 
-    /// Routes this node's sessions through the node that holds the uplink. If that is the `renewed`
-    /// node, data may have been lost on the way, so the sessions are resumed.
+    /// Routes this node's uplink sessions through the node that holds the uplink. If `renewed`
+    /// names that node, the sessions are resumed even on an unchanged route, because data may have
+    /// been lost.
     fn follow_holder(&mut self, context: &mut Context<'_>, renewed: Option<Instance>) {
         let holder = self.facts.holder(context.base.mesh());
         let node = holder.map(|it| it.0);
@@ -331,7 +332,7 @@ impl Edge {
         self.wake();
     }
 
-    /// Lets all sessions send and receive. Returns whether any work was due.
+    /// Lets all uplink sessions send and receive. Returns whether any work was due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
         self.report_custody(context);
         if self.review.is_due(context.now) {

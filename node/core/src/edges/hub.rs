@@ -40,7 +40,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::{Kind, Notice, Packet, Step};
 
-/// The sessions of one edge: five for a node, and one for each worker and each open get.
+/// The most uplink sessions of one edge. It needs five per node, and one per worker or open get.
 const MAX_SESSIONS: usize = 4096;
 
 /// The most internal clients for all edges together. When half are in use, each edge gets only
@@ -67,11 +67,11 @@ pub(crate) struct Hub {
     review: Review,
     /// The version of the members' subscriptions at the last review.
     version: u64,
-    /// The last step of the clock that the edges have heard of.
+    /// The time of the last jump of the hub's clock that the edges were told of.
     steady_since: Time,
     roster: Roster,
     custodies: custodies::Custodies,
-    /// The revision of the roster and the custodies that the disk has.
+    /// The revision of the list of edges that was last stored on the disk.
     stored: Option<u64>,
     waits: waits::Waits,
     carriers: Carriers,
@@ -184,7 +184,7 @@ impl Hub {
         packet: Packet,
     ) -> Result<(), Broken> {
         let connection = self.connections.get_mut(&client).ok_or(Broken)?;
-        // After a long pause of this node, the edge has moved on, and its packets are outdated.
+        // Close a timed-out uplink: this node was paused, so the edge's packets are outdated.
         if connection.is_silent(context.now) {
             return Err(Broken);
         }
@@ -228,7 +228,8 @@ impl Hub {
                     self.end(context, id);
                 }
             }
-            // The edge's node is a member of this hub, so its messages would circle for ever.
+            // Refuse a node that is a member of this hub, because its messages would circle for
+            // ever.
             (Packet::Session(node, ..), Some(_)) if context.base.mesh().is_live(Instance(node)) => {
                 context.write(client, &Packet::Refused(OWN_MEMBER.into()));
             }
@@ -245,9 +246,9 @@ impl Hub {
         Ok(())
     }
 
-    /// Ends the sessions of these internal clients, whose edges have opened newer sessions for
-    /// topics. The old connections may be dead without a sign, so their workers get nothing until
-    /// an edge resumes their sessions.
+    /// Ends the uplink sessions of these internal clients, whose edges have opened newer sessions
+    /// for topics. The old connections may be dead without a sign, so their workers get nothing
+    /// until an edge resumes their sessions.
     fn end_fenced(&mut self, context: &mut Context<'_>, carriers: Vec<ClientId>) {
         for carrier in carriers {
             let Some(id) = context.common.owner_of(carrier) else {
@@ -279,8 +280,8 @@ impl Hub {
             self.connections.get_mut(&client).ok_or(Broken)?,
             owner.session,
         );
-        // After a pause, the members resend the messages that this node has missed. The edge may
-        // already have got them through another node.
+        // Refuse a session for topics until this node has caught up after a pause. Members resend
+        // what it has missed, which the edge may already have got through another node.
         let is_behind = context.base.mesh().was_paused();
         let epoch = match kind {
             Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
@@ -314,8 +315,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Handles a step of a session. Fails if the session is unknown, exceeds a limit, or belongs to
-    /// another client rule.
+    /// Handles a packet of an uplink session. Fails if the session is unknown, exceeds a limit, or
+    /// belongs to another client rule.
     fn take_step(
         &mut self,
         context: &mut Context<'_>,
@@ -399,7 +400,7 @@ impl Hub {
         None
     }
 
-    /// Advances one session. Returns whether any was due.
+    /// Advances one uplink session. Returns whether any was due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
         if self.is_idle() {
             self.due.clear();
@@ -472,8 +473,8 @@ impl Hub {
 
     fn follow_rules(&mut self, context: &mut Context<'_>) {
         let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.base));
-        // After a step of the hub's clock, new terms make each edge measure the clock again. The
-        // deadlines of requests depend on that.
+        // Also resend the welcome if the hub's clock has jumped, so that each edge measures the
+        // clock again. The deadlines of requests depend on that.
         let since = context.common.steady.since();
         let has_stepped =
             since <= context.now && std::mem::replace(&mut self.steady_since, since) != since;

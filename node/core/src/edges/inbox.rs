@@ -1,4 +1,4 @@
-//! Joins the pieces that a session receives into frames.
+//! Joins the pieces that an uplink session receives into frames.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ const FRAME_BYTES: usize = 64;
 /// connection.
 const READ_BYTES: usize = 512 << 10;
 
-/// The received frames of a session that are not taken yet.
+/// The received frames of an uplink session that are not taken yet.
 ///
 /// Invariant: each frame has a buffer of its own, so its messages keep no others in memory. An
 /// empty inbox has no memory, because most sessions are idle.
@@ -37,8 +37,8 @@ impl Inbox {
         !self.whole.is_empty() || !self.rest.is_empty()
     }
 
-    /// The received bytes that are not acked until the reader takes them. An incomplete frame alone
-    /// does not count, or a frame larger than the window could never arrive.
+    /// How many received bytes stay unacked because their frames have not been read. An incomplete
+    /// frame alone does not count, or a frame larger than the send window could never arrive.
     pub(super) fn waiting(&self) -> usize {
         match self.has_frame() {
             true => self.rest.len() + self.whole_bytes + self.partial.len(),

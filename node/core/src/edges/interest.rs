@@ -54,7 +54,8 @@ impl Interest {
         }
     }
 
-    /// Asks for a confirmation, even if nothing has changed.
+    /// Asks the other side of the uplink to subscribe to `wanted` and confirm that, even if nothing
+    /// has changed. Does nothing while an earlier request is unanswered.
     pub(super) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         if !std::mem::replace(&mut self.is_waiting, true) {
             let (added, removed) = (wanted.without(&self.asked), self.asked.without(wanted));
@@ -86,7 +87,8 @@ pub(super) struct Subscriber {
     /// leaves no gap.
     removed: Option<Vec<Bytes>>,
     unplaced: Vec<Frame>,
-    /// The answers to send, each with the number of messages that must be taken before it.
+    /// The answers for the other side of the uplink. Each is sent when `taken` reaches its number,
+    /// so that it follows the messages that were queued before it.
     placed: VecDeque<(u64, Frame)>,
     taken: u64,
 }
@@ -95,7 +97,8 @@ impl Subscriber {
     pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
         let client = context.open(ClientKind::Publisher, owner);
         for topic in [&b"$zmesh.ready"[..], b"$zmesh.dropped"] {
-            // An error can be ignored: at the limit, the client's later subscriptions fail, too.
+            // Ignore an error at the limit of subscriptions, because the client's later
+            // subscriptions then fail, too.
             let _ = context
                 .base
                 .patterns

@@ -1,5 +1,5 @@
-//! Lets the frames of one session overtake each other. A *lane*, such as a queue, keeps the order
-//! of its frames. Lanes take turns, and a frame that is longer than a turn crosses in parts.
+//! Lets the frames of one uplink session overtake each other. A *lane*, such as a queue, keeps the
+//! order of its frames. Lanes take turns, and a frame that is longer than a turn crosses in parts.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};

@@ -15,7 +15,8 @@ use crate::wire::edges::Notice;
 /// nobody would repeat are still queued, and have limits of their own.
 const MAX_WAITING: usize = 1024;
 
-/// Announcements of carriers are joined into one notice up to this number.
+/// One notice to a member announces at most this many carriers (internal clients of uplink sessions
+/// for topics).
 const MAX_CARRIERS: usize = 256;
 
 /// The notices about edges that wait for the link to each member.
@@ -60,7 +61,8 @@ impl Members {
 
     pub(super) fn broadcast(&mut self, base: &mut Base, notice: &Notice) {
         let mut peers = BTreeSet::from_iter(base.mesh().live().iter().copied());
-        // A node that is reported dead may return within its session, and gets messages first.
+        // Send these notices also to members that are reported dead. Such a member may return
+        // within its session, and would otherwise get published messages before the notices.
         if matches!(
             notice,
             Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_) | Notice::Subscribers(_)

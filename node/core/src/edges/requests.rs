@@ -1,7 +1,7 @@
 //! The requests that cross an uplink, with their deadlines. It is the same at both ends.
 //!
-//! A request waits here until the line has room, so that it can still be dropped. From then on, the
-//! hub's clock tells the other side how long it has been on its way.
+//! A request waits here until the uplink has room, so that it can still be dropped. From then on,
+//! the hub's clock tells the other side how long it has been on its way.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -46,7 +46,7 @@ pub(super) struct Asked<T> {
 struct Open<T> {
     asker: T,
     until: Option<Time>,
-    /// The stream offset behind the request, once the request is sent.
+    /// Once the request is sent: the offset of its end in the uplink session's byte stream.
     end: Option<u64>,
 }
 
@@ -81,8 +81,8 @@ impl<T> Asked<T> {
         (count as u64, oldest.map(|it| now.saturating_sub(it)))
     }
 
-    /// Queues a request for the uplink, unless its id is already open. The question whether a
-    /// service has a worker is repeated under one id.
+    /// Queues a request for the uplink, unless a request with its id is already open. That happens
+    /// with queries for whether a service has a worker, which are repeated under one id.
     pub(super) fn add(&mut self, request: Request, asker: T, until: Option<Time>, now: Time) {
         if !self.open.contains_key(&request.id) {
             let end = None;
@@ -160,7 +160,7 @@ impl<T> Asked<T> {
         self.open.remove(id).map(|it| it.asker)
     }
 
-    /// Removes the requests that were sent, if their askers match.
+    /// Removes the sent requests whose requesters satisfy `is_meant`, and returns these requesters.
     pub(super) fn take_sent(&mut self, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
         let sent = self.take_if(|it| it.end.is_some() && is_meant(&it.asker));
         sent.into_values().map(|it| it.asker).collect()
@@ -232,7 +232,8 @@ impl Request {
         let (usual, most) = context.base.services().deadlines(&service);
         let left = deadline
             .map(|it| Time::from_millis(it.left_ms.into()).saturating_sub(context.since(it.sent)));
-        // Uplink version 1 carries no deadline, but this node knows for how long it was paused.
+        // Uplink version 1 carries no deadlines. So treat its requests as expired if this node has
+        // just been paused for longer than the service's deadline.
         let pause = context.base.mesh().pause().filter(|_| !stream.speaks(2));
         let is_outdated = pause.is_some_and(|it| {
             it.length >= usual && context.now < it.resumed_at + V1_REQUESTS_REFUSED_FOR

@@ -1,15 +1,15 @@
-//! For how long the clock of a hub's node has not stepped. Edges need that to date their writes.
+//! For how long the clock of a hub's node has not jumped. Edges need that to stamp their writes.
 
 use super::timers::{CLOCK_JITTER_NANOS, ERA_GRID_NANOS};
 use crate::base::Base;
 use crate::mesh::Time;
 
-/// Tracks since when the clock of a hub's node has run without a step.
+/// Tracks since when the clock of a hub's node has run without a jump.
 ///
 /// Invariant: the values that the node has restored have stamps from before `since`.
 #[derive(Debug, Default)]
 pub(super) struct Steady {
-    /// The clock at the monotonic time zero.
+    /// The hub's clock minus this node's monotonic time.
     start: u64,
     since: Time,
 }

@@ -1,4 +1,5 @@
-//! The data of one session in both directions: numbers it, resends it after a break, and paces it.
+//! The data of one uplink session in both directions: numbers it, resends it after a break, and
+//! paces it.
 
 use std::collections::VecDeque;
 
@@ -22,13 +23,13 @@ const MIN_PIECES: usize = 8;
 /// The most unacked bytes: enough for 200 Mbit/s over 150 ms.
 const MAX_WINDOW: usize = 4 << 20;
 
-/// A line whose full window moves this many bytes a second is too fast to gain from compression.
+/// An uplink whose full window moves this many bytes a second is too fast to gain from compression.
 const FAST_RATE: f64 = 20e6;
 
 /// Shorter pieces are not compressed, because they would hardly shrink.
 const MIN_PACKED_BYTES: usize = 200;
 
-/// The reliable byte stream of one session, in both directions.
+/// The reliable byte stream of one uplink session, in both directions.
 ///
 /// Invariant: each byte stays until it is acked, and a whole frame is only acked when it is taken.
 /// So the window and the limit of the lanes bound the memory at both ends.
@@ -72,24 +73,28 @@ impl Stream {
         self.version.unwrap_or(1) >= version
     }
 
-    /// Whether the edge has sent [`Frame::Move`], or the hub has taken it.
+    /// Whether this uplink session is moving to another node of the hub: the edge has sent
+    /// [`Frame::Move`], or the hub has read that frame.
     pub(super) fn is_moving(&self) -> bool {
         self.is_moving
     }
 
-    /// Sends [`Frame::Move`] once, after all other frames. Call it until the stream is moving.
+    /// Tells the hub that this uplink session moves to another node, once all other frames are
+    /// sent. Call it repeatedly until [`Self::is_moving`] holds.
     pub(super) fn send_move(&mut self) {
         if self.has_empty_lanes() && !std::mem::replace(&mut self.is_moving, true) {
             self.send(&Frame::Move);
         }
     }
 
-    /// Sends a frame that no later one overtakes. It can overtake those in lanes.
+    /// Sends a frame that no later frame overtakes. It can itself overtake frames from
+    /// [`Self::send_in`].
     pub(super) fn send(&mut self, frame: &Frame) {
         append(&mut self.unsent, frame);
     }
 
-    /// Sends a frame that keeps its order only with those of its lane.
+    /// Sends a frame that stays in order only with frames of the same `lane`. Different lanes take
+    /// turns.
     pub(super) fn send_in(&mut self, lane: &[u8], frame: &Frame) {
         let is_next = self.has_empty_lanes() && self.has_room();
         match !self.speaks(2) || is_next && encoded_bytes(frame) <= self.piece() {
@@ -98,14 +103,14 @@ impl Stream {
         }
     }
 
-    /// Sends a frame whose order does not matter. Frames of a similar length share a lane, because
-    /// all of them would be late if they took turns.
+    /// Sends a frame whose order does not matter, so that short frames overtake long ones. Frames
+    /// of similar length go one after another, because interleaving would delay them all.
     pub(super) fn send_by_length(&mut self, frame: &Frame) {
         let class = encoded_bytes(frame).max(PIECE_BYTES).ilog2() / 2;
         self.send_in(&[b'$', class as u8], frame);
     }
 
-    /// The offset after the last frame outside the lanes.
+    /// The byte offset at which the next frame from [`Self::send`] would begin.
     pub(super) fn end(&self) -> u64 {
         self.sent + self.unsent.len() as u64
     }
@@ -123,11 +128,13 @@ impl Stream {
         self.backlog() + self.inbox.memory() + self.parts.memory()
     }
 
-    /// Whether a new frame would leave at once, or with the first turn of a new lane.
+    /// Whether a new frame would be sent without a long wait: the send window has room, or the
+    /// frame can take turns with those that already wait in lanes.
     pub(super) fn has_room(&self) -> bool {
         match self.has_empty_lanes() {
             true => self.backlog() < PIECE_BYTES + self.window,
-            // Waiting lanes keep the window full, so only their own limit counts.
+            // Check only the size limit of the lanes, because the send window is always full while
+            // frames wait there.
             false => self.lanes.has_room_for(0),
         }
     }
@@ -151,7 +158,7 @@ impl Stream {
         (self.in_flight, self.fastest, self.must_report) = (0, None, true);
     }
 
-    /// The next ack or piece of data to send. If `compresses` is `None`, only a slow line gets
+    /// The next ack or piece of data to send. If `compresses` is `None`, only a slow uplink gets
     /// compressed data.
     pub(super) fn poll(&mut self, compresses: Option<bool>, now: Time) -> Option<Step> {
         let taken = self
@@ -287,7 +294,7 @@ impl Stream {
     }
 }
 
-/// Takes the first bytes. An empty buffer keeps no memory, because most sessions are idle.
+/// Takes the first bytes. An empty buffer keeps no memory, because most uplink sessions are idle.
 fn split(buffer: &mut BytesMut, length: usize) -> Bytes {
     match length == buffer.len() {
         true => std::mem::take(buffer).freeze(),

@@ -36,11 +36,11 @@ pub(super) const BACKLOG_PING_AFTER: Time = Time::from_secs(1);
 pub(super) const SETTINGS_MISMATCH_TIMEOUT: Time = Time::from_secs(5);
 
 /// A draining node of a hub waits this long for its edges to move to another node. Then it goes on,
-/// because an edge's line may have failed.
+/// because an edge's uplink may have failed.
 pub(super) const EDGE_MOVE_TIMEOUT: Time = Time::from_secs(5);
 
-/// How often a draining node of a hub checks the moving sessions. Acks of other members do not wake
-/// these sessions.
+/// How often a draining node of a hub checks the moving uplink sessions. Acks of other members do
+/// not wake these sessions.
 pub(super) const EDGE_MOVE_CHECK_EVERY: Time = Time::from_millis(10);
 
 // Sessions
@@ -49,8 +49,8 @@ pub(super) const EDGE_MOVE_CHECK_EVERY: Time = Time::from_millis(10);
 /// unstored messages are lost, and the tasks of the edge's workers are redelivered.
 pub const UPLINK_RESUMABLE: Time = Time::from_secs(30);
 
-/// An edge replaces an ended session no sooner than this long after opening it, so that a refusal
-/// by the hub causes no busy loop.
+/// An edge replaces an ended uplink session no sooner than this long after opening it, so that a
+/// refusal by the hub causes no busy loop.
 pub(super) const SESSION_REOPEN_AFTER: Time = Time::from_secs(1);
 
 /// After an uplink has opened a session for topics, the hub refuses another for this long, because
@@ -58,18 +58,18 @@ pub(super) const SESSION_REOPEN_AFTER: Time = Time::from_secs(1);
 pub(super) const TOPICS_REOPEN_AFTER: Time = Time::from_millis(500);
 
 /// A session's window shrinks while acks take this much longer than the fastest ack. So a backlog
-/// waits in its queue, and not on the line in front of requests.
+/// waits in its queue, and not on the uplink in front of requests.
 pub(super) const MAX_QUEUEING_DELAY: Time = Time::from_millis(100);
 
-/// A line counts as slow, so that its data is compressed, only if acks take at least this long.
+/// An uplink counts as slow, so that its data is compressed, only if acks take at least this long.
 pub(super) const SLOW_LINE_DELAY: Time = Time::from_millis(20);
 
-/// How often a node announces its carriers (the internal clients of its sessions for topics) to the
-/// other members.
+/// How often a node announces its carriers (the internal clients of its uplink sessions for topics)
+/// to the other members.
 pub(super) const CARRIER_RENEW_EVERY: Time = Time::from_secs(30);
 
-/// A node forgets a carrier and its fence after this time without an announcement. No link holds
-/// messages for so long.
+/// A node forgets an internal client that carries an edge's topics, and that its late messages must
+/// be dropped, after this time without an announcement. No link delays messages for so long.
 pub(super) const CARRIER_LIFETIME: Time = Time::from_secs(120);
 
 // Subscriptions
@@ -82,11 +82,11 @@ pub(super) const REVIEW_PAUSE: Time = Time::from_millis(10);
 pub(super) const REVIEW_PAUSE_PER_PREFIX: Time = Time::from_micros(20);
 
 /// A new subscription at an edge waits this long for the hub's confirmation. Then it becomes ready
-/// anyway, because the line may have just failed.
+/// anyway, because the uplink may have just failed.
 pub(super) const SUBSCRIPTION_READY_TIMEOUT: Time = Time::from_secs(5);
 
-/// After reporting lost messages, a session collects further losses for this long. Each report goes
-/// to all members and their edges.
+/// After reporting lost messages, an uplink session collects further losses for this long. Each
+/// report goes to all members and their edges.
 pub(super) const GAP_REPORT_PAUSE: Time = Time::from_secs(1);
 
 // Last values
@@ -116,11 +116,11 @@ pub(super) const MIN_OFFER_AGE: Time = Time::from_secs(1);
 pub(super) const CLOCK_SHARE_EVERY: Time = Time::from_secs(1);
 
 /// If an edge must correct its estimate of the hub's clock by more than this, it assumes that the
-/// clock has stepped.
+/// clock has jumped.
 pub(super) const HUB_CLOCK_STEP: Nanos = Saturating(250_000_000);
 
 /// An edge goes online once it knows the hub's clock to within this time. Each further round trip
-/// adds as much tolerance, because the line may just be slow. Answers within this time of each
+/// adds as much tolerance, because the uplink may just be slow. Answers within this time of each
 /// other count once, because they show a stall.
 pub(super) const HUB_CLOCK_PRECISION: Nanos = Saturating(500_000_000);
 
@@ -132,18 +132,18 @@ pub(super) const UPTIME_JITTER: Nanos = Saturating(10_000_000);
 /// changed by this much.
 pub(super) const STORED_OFFSET_STEP_NANOS: u64 = 50_000_000;
 
-/// A node of a hub takes a larger change of its clock for a step. The readings of other members
-/// move the clock by less.
+/// If the clock of a hub's node changes by more than this, it counts as a jump. Adjustments to the
+/// clocks of other members are smaller.
 pub(super) const CLOCK_JITTER_NANOS: u64 = 100_000_000;
 
-/// A period without a step of the hub's clock begins at a multiple of this time. So all edges
+/// A period without a jump of the hub's clock begins at a multiple of this time. So all edges
 /// compute the same beginning, although they get the period's age in milliseconds.
 pub(super) const ERA_GRID_NANOS: u64 = 16_000_000;
 
 // Acked messages that an edge stores
 
-/// The least time between two writes of the hub's demand to an edge's disk. Subscriptions can
-/// change all the time, and the disk may be a memory card.
+/// The least time between two writes of the hub's wanted prefixes to an edge's disk. Subscriptions
+/// can change all the time, and the disk may be a memory card.
 pub(super) const DEMAND_STORE_PAUSE: Time = Time::from_secs(1);
 
 /// For this long after it is back online, an edge checks whether groups of the hub have missed
@@ -166,16 +166,16 @@ pub(super) const LOST_GROUPS_WITHIN: Time = Time::from_secs(60);
 /// missing group or prefix. Then the hub gives that receiver up.
 pub(super) const SPLIT_RECEIVER_TIMEOUT: Time = Time::from_secs(600);
 
-/// A new session gives up no receiver for this long, even if earlier sessions have waited enough.
-/// The edge's own group members need the time to register again.
+/// A new uplink session gives up no receiver for this long, even if earlier sessions have waited
+/// enough. The edge's own group members need the time to register again.
 pub(super) const MIN_RECEIVER_WAIT: Time = Time::from_secs(5);
 
-/// An outbox stops waiting for absent subscribers when it has waited this much longer than it was
-/// free to move. Otherwise, subscribers that leave in turn could block it for ever.
+/// An edge's outbox stops waiting for absent subscribers when its blocked time exceeds its
+/// unblocked time by this much. Otherwise, subscribers that leave in turn could block it for ever.
 pub(super) const MAX_OUTBOX_HOLD: Time = Time::from_secs(120);
 
-/// For a subscriber that had stayed this long, [`MAX_OUTBOX_HOLD`] doubles. So short-lived
-/// subscribers cannot use up its time.
+/// [`MAX_OUTBOX_HOLD`] doubles for an absent subscriber that had been present this long. So
+/// short-lived subscribers cannot use up the time that the outbox waits for a steady one.
 pub(super) const SUBSCRIBER_STEADY_AFTER: Time = Time::from_secs(60);
 
 /// The hub counts the wait for absent receivers in steps of at least this time, not for each

@@ -20,7 +20,7 @@ use crate::names::Prefixes;
 use crate::pubsub::for_each_message;
 use crate::wire::edges::Frame;
 
-/// Which messages cross in this session.
+/// Which messages cross in this uplink session.
 #[derive(Clone, Copy)]
 pub(super) struct Filter<'a> {
     pub(super) rules: &'a HubRules,
@@ -75,7 +75,7 @@ impl Filter<'_> {
     }
 }
 
-/// One end of a session for topics.
+/// One end of an uplink session for topics.
 ///
 /// Invariant: one internal client publishes and subscribes, so no message goes back. The
 /// subscribers of this side learn of a gap when the first messages can arrive, because no node
@@ -133,7 +133,8 @@ impl Topics {
         self.incoming.is_pending || self.outgoing.is_pending
     }
 
-    /// Returns whether the subscriptions of either side have changed.
+    /// Publishes the messages from across the uplink, and sends this side's messages. Returns
+    /// whether the subscriptions of either side have changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

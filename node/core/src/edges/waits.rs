@@ -86,7 +86,8 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    /// The age of the oldest item, if there is any. The queue has items at these positions.
+    /// Takes a sample, and returns the age of the oldest item that waits in the queue or is unacked
+    /// in `stream`. `queue` is the range of positions that the queue holds now.
     pub(super) fn sample(&mut self, queue: Range<u64>, stream: &Stream, now: Time) -> Option<Time> {
         let unacked = stream.acked()..stream.acked() + stream.backlog() as u64;
         self.stream

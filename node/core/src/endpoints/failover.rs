@@ -171,14 +171,16 @@ impl Candidacy {
             .is_some_and(|at| now >= at + CANDIDATE_SETTLED_AFTER);
         let own = rank(mesh.me());
         match (self.holds, pause) {
-            // No peer reaches this node, so a rival would take over without being able to tell it.
+            // No peer can reach this node, so keep the address only if there is no other candidate.
+            // That candidate would take over without being able to tell this node.
             (holds, _) if mesh.is_unreachable() => holds && rival().is_none(),
             _ if is_replaced => false,
             (true, Some(it)) => {
                 other.is_none() && (it.length < REPLACED_AFTER_PAUSE || rival().is_none())
             }
             (true, None) => Some(own) > other,
-            // A node that was away does not know yet who has taken over.
+            // Do not take the address if another node holds it. A new or just paused candidate
+            // waits, too, because it may not know the holder yet.
             (false, _) if other.is_some() || !is_settled || mesh.was_paused() => false,
             (false, _) => Some((Reverse(self.place), own)) > rival(),
         }

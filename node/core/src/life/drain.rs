@@ -25,7 +25,7 @@ pub struct Connections {
     pub has_stopped_senders: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
-    /// A plain requester is expected to send its last request.
+    /// A REQ socket or a requester at an endpoint is expected to send its last request.
     pub has_callers: bool,
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
@@ -51,8 +51,8 @@ pub(super) struct Drain {
 /// The state of the publishers and pushers during a drain.
 #[derive(Debug, Default)]
 struct Senders {
-    /// When the senders' messages were marked, to check later whether they are stuck. `None` after
-    /// that check.
+    /// When the drain noted how far the senders had sent, to check later whether those messages are
+    /// stuck. `None` after that check.
     marked_at: Option<Time>,
     /// Some senders were being disconnected at the last check, so more of their messages can have
     /// come.

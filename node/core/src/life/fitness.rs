@@ -19,7 +19,8 @@ use crate::mesh::{Instance, Mesh, Standing, Time};
 /// nodes.
 pub(super) const DEAF: &str = "deaf";
 
-/// A node counts at most this many returns, which limits its wait after flapping.
+/// A node counts at most this many recoveries from failures or absences. That limits how long it
+/// waits to own data again after flapping.
 const MOST_RETURNS: u8 = 4;
 
 /// The evidence from [`Dialing`](crate::dialing::Dialing) about this node's connections.
@@ -40,7 +41,8 @@ pub(super) struct Fitness {
     pub(super) reach: Reach,
     /// Since when another member has been alive, and so could have dialed this node.
     in_company_since: Option<Time>,
-    /// Since when two members accept links. With only one, either end could be at fault.
+    /// Since when at least two other members have accepted links. A failed self-test counts only
+    /// then, because with one member, either end could be at fault.
     has_targets_since: Option<Time>,
     /// When this node was first and last seen absent, until that absence is counted.
     absence: Option<(Time, Time)>,
@@ -64,8 +66,8 @@ impl Fitness {
         }
     }
 
-    /// Takes over the number of returns from this node's previous process, so that a crash loop
-    /// counts as flapping.
+    /// Takes over from this node's previous process how often the node has failed and returned, so
+    /// that a crash loop counts as flapping.
     pub(super) fn inherit(&mut self, returns: u8, now: Time) {
         (self.returns, self.working_since) = (returns.min(MOST_RETURNS), now);
         self.is_waiting = true;
@@ -88,7 +90,8 @@ impl Fitness {
                 let disks = Vec::from_iter(fitter.map(|it| mesh.has_disk(it)));
                 disks.len() >= 2 && disks.contains(&true)
             }
-            // If a single peer does not answer either, it may be the one that has failed.
+            // With only one fitter peer, yield only if this node still hears that peer. Otherwise,
+            // the peer may be the one that has failed.
             Some(Standby::Unreachable) => fitter.next().is_some_and(|it| {
                 let is_linked = mesh.is_linked(it) && !mesh.is_cut_off_from(it);
                 fitter.next().is_some() || is_linked || self.reach.unlinked.contains(&it)
@@ -112,7 +115,8 @@ impl Fitness {
         let needed = if is_proven { 1 } else { 2 };
         self.has_targets_since = (linkable >= needed).then_some(targets);
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
-        // A pause of this node begins no failure, and ends none.
+        // Measure a new failure only from the end of this node's last pause, so that a pause causes
+        // no failure. An existing failure continues.
         let excused = if self.has_failed {
             Time::ZERO
         } else {

@@ -27,7 +27,8 @@ pub struct Facts {
     pub has_long_requests: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
-    /// A plain requester has yet to get the reply with which it is disconnected.
+    /// A REQ socket or a requester at an endpoint has yet to get its last reply, after which it is
+    /// disconnected.
     pub has_callers: bool,
     /// A worker has a request, or will get one.
     pub has_busy_workers: bool,
@@ -65,7 +66,8 @@ pub enum Act {
     PauseSlowWorkers,
     /// Close the connections through tunnels.
     CloseTunnels,
-    /// Disconnect each plain requester with its next reply, while its workers are still here.
+    /// Disconnect each REQ socket and each requester at an endpoint after its next reply, while
+    /// this node still has its workers.
     CloseCallers,
     /// Give workers only the requests that clients of this node wait for.
     PauseWorkers,
@@ -127,7 +129,8 @@ impl Steps {
         }
     }
 
-    /// Leaves time for the last steps, if the process ends after `timeout`.
+    /// Limits the drain's waits, so that time remains for the last steps before the process ends
+    /// after `timeout`.
     pub fn within(self, timeout: Time) -> Self {
         let (end, reserve) = (
             self.since.saturating_add(timeout),
@@ -174,7 +177,8 @@ impl Steps {
     fn is_through(&self, facts: &Facts, now: Time) -> bool {
         let waited = now.saturating_sub(self.since);
         let (gives_up, must_close) = (now >= self.patience_ends, now >= self.service_ends);
-        // A node that was alone may have met another one since the first step.
+        // Check again that no peer sees this node as an owner. If it was alone in the first step,
+        // it may have met a peer since.
         let is_done = facts.is_drained && !facts.is_in_view;
         match self.step {
             Step::View => !facts.is_in_view || must_close,
@@ -188,7 +192,8 @@ impl Steps {
             Step::Tunnels => !facts.has_tunnels || must_close,
             Step::Callers => !facts.has_callers || must_close,
             Step::Workers => !facts.has_busy_workers || must_close,
-            // A PULL socket of this node may have to make room for the last tasks.
+            // Wait until the last tasks are forwarded before the workers retire, because a PULL
+            // socket of this node may have to make room in their queue.
             Step::LastMessages => !facts.has_publishers && (facts.has_forwarded || must_close),
             Step::HandOn => !facts.has_publishers && is_done,
             Step::Withdrawal => facts.is_interest_known || waited >= WITHDRAWAL_TIMEOUT,

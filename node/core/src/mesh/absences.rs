@@ -58,9 +58,11 @@ pub struct Absences {
     own: Own,
     processes: BTreeMap<Instance, Process>,
     roster: Roster,
-    /// The first processes that have sent their rosters to this node.
+    /// The first processes that have sent this node their lists of all members that the mesh has
+    /// known.
     informants: BTreeSet<Instance>,
-    /// The silent seeds of a node that has met nobody, and until when it waits for them.
+    /// The seed addresses that have not answered while this node has met no peer, and until when it
+    /// waits for them.
     seeds: Option<(Vec<String>, Time)>,
     /// The members that the disk has named at the start, and that this node has not met since.
     unmet: BTreeSet<String>,
@@ -97,7 +99,8 @@ struct Process {
     is_stranger: bool,
     /// The gossip record of the process says that it has joined.
     is_member: bool,
-    /// This node is in contact with the process, so the known statement is its latest.
+    /// This node is in contact with the process, so it knows the process's latest statement of who
+    /// has its copies.
     is_current: bool,
     /// The process is alive again after a cut, but has not answered this node's barrier yet.
     is_returning: bool,
@@ -107,12 +110,14 @@ struct Process {
     was_awaited: bool,
     /// When the process or its disk came back, while its copies are still on their way.
     returned_at: Option<Time>,
-    /// The value of `Absences::changes` when this record last became due for the peers, if ever.
+    /// The value of `Absences::changes` when the facts about this process last had to be sent to
+    /// the peers, if ever.
     shared: Option<u64>,
 }
 
 impl Absences {
-    /// The members whose data may be missing. A node that has met nobody names its seeds.
+    /// The names of the absent members whose data may be missing. If this node has met no peer,
+    /// these are its seed addresses.
     pub fn awaited(&self) -> &BTreeSet<String> {
         &self.awaited
     }
@@ -150,7 +155,8 @@ impl Absences {
                 .all(|it| it.is_member && is_met(it.record.process))
     }
 
-    /// Passes a view to the mesh, which forgets the processes that are replaced.
+    /// Passes a new view to the mesh, and notes its members. Notes the state of all processes
+    /// first, because the mesh forgets those that a restart has replaced.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);
         let is_stranger =
@@ -278,13 +284,15 @@ impl Absences {
                 (it.was_live, it.is_returning) = (true, mesh.gap_of(*id) == Some(Gap::Cut));
                 continue;
             }
-            // A new process can link to this node before gossip knows it.
+            // Count the process as away, unless it is new and has linked to this node before gossip
+            // knows it.
             let is_new = state.standing() == Standing::Unknown && !it.was_live;
             if !(is_new && state.is_accepted()) {
                 it.away.get_or_insert((now, Time::ZERO));
             }
-            // A draining peer does not wait for a node that it considers dead. So after a cut, this
-            // node may have missed the peer's last statement.
+            // If a peer has left right after a cut, do not trust its last known statement. A
+            // draining peer does not wait for a node that it considers dead, so this node may have
+            // missed one.
             let was_skipped = state.standing() == Standing::Left && it.is_returning;
             it.record.fate.is_witnessed |= std::mem::take(&mut it.is_current) && !was_skipped;
             it.record.fate.has_ended |= state.is_closed()
@@ -294,7 +302,8 @@ impl Absences {
                 it.share(&mut self.changes);
             }
         }
-        // Live processes may share copies with the returned ones again, before they state so.
+        // Count the returned processes as partners of all live ones again, because they may share
+        // copies before a new statement says so.
         for it in self.processes.values_mut().filter(|it| it.away.is_none()) {
             returned
                 .iter()
@@ -350,7 +359,8 @@ impl Absences {
 
     /// Whether the node of a process has returned without its data, and no other copy is left.
     fn has_lost_copies(&self, one: &Record) -> bool {
-        // Only the node's own data folder can tell that the process did not continue alone.
+        // Trust that the data had replicas only if the node's own data folder says so. No other
+        // node can tell whether the process went on alone.
         let is_replicated =
             one.fate.successor == Some(Stored::Empty) && !one.statement.has_only_copy;
         let mut partners = self.away().filter(|it| one.is_partner_of(it));

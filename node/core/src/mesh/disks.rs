@@ -45,12 +45,13 @@ impl Mesh {
         }
     }
 
-    /// Whether this node must park what it hands off, instead of erasing it from its disk, because
-    /// the receivers may not be two nodes with disks.
+    /// Whether this node must *park* the data that it hands off: leave it on its disk, because the
+    /// receivers may not be two nodes with disks.
     pub(crate) fn parks(&self) -> bool {
         let lacks_disks = || {
             let staying = self.ring.members().filter(|it| self.stays(*it));
-            // A node that has just withdrawn still gets copies until the ring changes.
+            // Also require a disk of each live node in the ring, because a node that has just gone
+            // on standby still gets copies until the ring changes.
             let owners = self.ring.members().filter(|it| self.is_live(*it));
             let live = self.live.iter().copied();
             let storing = live.filter(|it| self.sites.standby(*it).is_none());
@@ -71,14 +72,14 @@ impl Mesh {
         }
     }
 
-    /// Whether an owner without a replica must tell `node` to park the copies that it hands off.
-    /// That node may not know yet that only one node stays.
+    /// Whether an owner without a replica must tell `node` to leave handed-off copies on its disk.
+    /// `node` may not know yet that only one node stays.
     pub(crate) fn must_park(&self, node: Instance) -> bool {
         self.has_disk(node) && self.sites.is_leaving(node)
     }
 
-    /// Whether an owner without a replica may ack a hand-off from the node `from`. A sender that
-    /// stays would erase its copy, although it is about to become the replica.
+    /// Whether an owner without a replica may ack a hand-off from the node `from`. The ack makes
+    /// `from` erase its copy, which is unsafe if `from` stays and is about to become the replica.
     pub(crate) fn may_ack_alone(&self, from: Instance) -> bool {
         self.sites.is_leaving(from) || !self.has_disk(from) && !self.needs_replica
     }

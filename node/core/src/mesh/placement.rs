@@ -23,11 +23,13 @@ impl Mesh {
             self.sites.farthest(&self.ring, partition, is_usable)
         };
         let in_ring = best(&is_reachable).or_else(|| best(&is_other));
-        // A new member enters the ring only after a delay. Acks must already wait for that member.
+        // Fall back to a peer outside the ring. A new member enters the ring only after a delay,
+        // but acks must already wait for its replica.
         in_ring.or(self.sites.staying)
     }
 
-    /// Where this node runs, the least distance of a new replica, and whether it gets no copies.
+    /// Returns where this node runs, the least distance at which it places new replicas, and
+    /// whether this node stores no copies because its weight is 0.
     pub(super) fn placement(&self) -> (Site, Distance, bool) {
         let is_usable = |it: &Instance| self.is_reachable(*it) && !self.sites.has_failed(*it);
         let usable = self.ring.members().filter(is_usable);
@@ -49,8 +51,8 @@ impl Mesh {
         (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
     }
 
-    /// Whether a peer is on standby for flapping. Such a peer asks for subscriptions before it
-    /// acks.
+    /// Whether a peer is on standby because it has failed and returned repeatedly. Such a peer asks
+    /// the members for their subscriptions before it acks a message.
     pub(crate) fn is_flapping(&self, node: Instance) -> bool {
         self.sites.standby(node) == Some(Standby::Flapping)
     }
@@ -136,7 +138,8 @@ impl Sites {
             };
             let (node, site) = (peer.instance, Site::of(&member));
             let (distance, standby) = (sites.own.distance(&site), member.standby());
-            // A peer with a failing disk still counts: acks wait rather than go without a replica.
+            // A peer on standby can be the replica of last resort, even with a failing disk. Acks
+            // should rather wait than go without a replica.
             let is_reserve = !member.leaving && standby.is_some_and(|it| it < Standby::Unreachable);
             if member.in_view() || is_reserve {
                 staying = staying.max(Some((Reverse(standby), distance, node)));

@@ -18,7 +18,8 @@ pub(super) struct Recovery {
     /// Each live peer is silent, or its messages from before a cut or a pause are still arriving.
     was_isolated: bool,
     has_dissent: bool,
-    /// This node was only suspected, and all peers have agreed except flapping ones.
+    /// This node was suspected, but not paused or cut off, and all peers except flapping ones have
+    /// agreed at its barrier.
     awaits_only_flapping: bool,
     /// A member is cut off or its messages may be old, or the members have not all agreed since.
     is_apart: bool,
@@ -87,7 +88,7 @@ impl Mesh {
         (!self.recovery.is_apart).then_some(self.recovery.changed_at)
     }
 
-    /// Whether no other node can have values that this node lacks as their owner. A member that has
+    /// Whether this node surely has all values of the partitions that it owns. A member that has
     /// been cut off for long counts as lost, unless this node has no live peer at all.
     pub(crate) fn is_complete(&self, now: Time) -> bool {
         let is_over = now >= self.recovery.widened_at + DATA_LOST_AFTER && !self.live.is_empty();
@@ -119,7 +120,8 @@ impl Mesh {
         }
     }
 
-    /// A session to a peer begins, so an open barrier may be lost.
+    /// Sends a new barrier to a peer that has not agreed yet, because the last barrier may have
+    /// been lost with the previous session.
     pub(crate) fn repeat_barrier(&mut self, peer: Instance) {
         let contact = self.contacts.get_mut(&peer);
         if let Some(contact) = contact.filter(|it| !it.barrier.is_agreed()) {
@@ -176,7 +178,8 @@ impl Mesh {
                 awake + AGREEMENT_TIMEOUT,
                 away.is_some_and(|it| it.is_pause),
             );
-            // The wait after a pause must end, even if no peer ever answers.
+            // Restart the wait for the peers, but keep the deadline of a wait after a pause. That
+            // wait must end even if no peer ever answers.
             away = Some(away.filter(|_| is_pause).unwrap_or(Away {
                 until,
                 is_pause,

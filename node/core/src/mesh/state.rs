@@ -174,7 +174,8 @@ impl PeerState {
         self.standing.is_current() && !self.is_closed() && self.is_lost()
     }
 
-    /// The properties whose change the patterns must learn of. A quick reconnect changes few.
+    /// The properties of this peer whose change must be passed to the patterns. A quick reconnect
+    /// changes few of them.
     pub(super) fn answers(self) -> [bool; 6] {
         [
             self.is_awaited(),

@@ -62,7 +62,8 @@ impl Prefixes {
         let common = |(a, b): (&Bytes, &Bytes)| a.iter().zip(b).take_while(|(a, b)| a == b).count();
         let mut shared = Vec::from_iter(self.iter().zip(self.iter().skip(1)).map(common));
         shared.sort_unstable();
-        // Two adjacent prefixes stay distinct only if the cut leaves more than their common part.
+        // Find the greatest length that leaves at most `max` prefixes. Two neighbours stay distinct
+        // only if that length exceeds their common part.
         let length = shared
             .get(max.saturating_sub(1))
             .map_or(255, |it| 255.min(*it));

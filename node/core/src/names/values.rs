@@ -24,7 +24,7 @@ pub(crate) fn deletes(message: &Span, buffer: &[u8]) -> bool {
         let topic = message.topic(buffer);
         return topic.len() <= stem(topic).len() + 1;
     }
-    // An empty frame consists of its header of two bytes.
+    // Check that all frames after the topic are empty: each then has only its header of two bytes.
     let rest = &buffer[message.topic_end as usize..message.end as usize];
     rest.len() == 2 * (message.frames as usize - 1)
 }

@@ -16,7 +16,7 @@ pub enum Inner {
     Began(Instance),
     /// A publisher has used half of its budget, so the sessions must ask all peers for acks.
     AskForAcks,
-    /// An acked message is done: all interested nodes have it.
+    /// All interested nodes have a message whose publisher waits for an ack.
     Published {
         /// The client that has published the message.
         client: ClientId,
@@ -80,7 +80,7 @@ pub enum Inner {
     Restored(Restored),
     /// A client's task is committed, unless there is an error.
     Pushed(ClientId, PushId, Option<PushError>),
-    /// A tracked push is committed. The verdict has the task's id for the client's ack.
+    /// A push whose client has asked for the task's id is committed. The `Verdict` has that id.
     Identified(ClientId, PushId, Result<Verdict, InquiryError>),
     /// A client's cancellation has ended.
     Cancelled(ClientId, PushId, Result<Verdict, InquiryError>),

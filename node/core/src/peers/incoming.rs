@@ -2,9 +2,10 @@
 
 use crate::wire::{BadMessage, SessionEpoch, SessionSeq};
 
-/// The sequence numbers of a peer's session.
+/// Tracks the sequence numbers that arrive from a peer. The epoch numbers the peer's sessions.
 ///
-/// Invariant: the epoch never decreases, and each number in it is new exactly once, in order.
+/// Invariant: the epoch never decreases. Within an epoch, each sequence number counts as new
+/// exactly once, in order.
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
     /// The epoch of the peer's current session.
@@ -20,7 +21,8 @@ impl Incoming {
         self.next = None;
     }
 
-    /// The link announces its next sequence number. Returns whether a new session begins.
+    /// The peer announces the sequence number of the next message on its link. Returns whether a
+    /// new session begins.
     pub(super) fn begin(
         &mut self,
         epoch: SessionEpoch,

@@ -6,7 +6,7 @@ use crate::mesh::{Awake, Time};
 /// The signs of life of a peer.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    /// When the peer last accepted anything.
+    /// When the peer last showed that it takes this node's messages, such as by an ack.
     progress_at: Awake,
     received_at: Awake,
     returned_at: Awake,

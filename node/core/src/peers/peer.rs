@@ -29,7 +29,7 @@ pub(crate) struct Peer {
     state: PeerState,
     /// Since when gossip has not known the peer.
     unknown_since: Option<Awake>,
-    /// The peer has left, or has been unknown for too long.
+    /// The peer has left the mesh, or gossip has not known it for too long.
     has_left: bool,
     /// The peer was unreachable before its reported death, so a refused connection does not prove
     /// that it has ended.
@@ -66,7 +66,8 @@ impl Peer {
         }
     }
 
-    /// A forgotten process has returned. Its own session may continue in the middle of a message.
+    /// Resets the state of a forgotten peer that has returned. The received parts of a large
+    /// message stay, because the peer may continue with the next part.
     pub(super) fn renew(self, now: Awake) -> Self {
         Self {
             parts: self.parts,
@@ -204,8 +205,8 @@ impl Peer {
         self.liveness.note_received(now)
     }
 
-    /// Notices that the peer is gone or stalled. `is_idle` says that nothing waits to enter the
-    /// session.
+    /// Checks whether the peer has gone or is stalled. `is_idle` says that no new message waits to
+    /// be sent to the peer.
     pub(crate) fn check(&mut self, is_idle: bool, now: Awake) {
         if self.state.standing() == Standing::Unknown {
             let since = *self.unknown_since.get_or_insert(now);
@@ -277,7 +278,8 @@ impl Peer {
         self.session.take_acked(epoch, number)
     }
 
-    /// Removes unacked requests and tasks, because other nodes get them.
+    /// Removes unacked messages about requests, tasks and copies of last values from the session,
+    /// because other nodes take over that work.
     pub(crate) fn forget_others(&mut self) {
         self.session.forget_others();
     }
@@ -291,7 +293,7 @@ impl Peer {
         self.session.next_number()
     }
 
-    /// Copies unacked messages out of their read buffers.
+    /// Copies unacked messages out of their large read buffers, so that the buffers can be freed.
     pub(crate) fn compact(&mut self) {
         self.session.compact();
     }

@@ -131,13 +131,13 @@ impl Session {
         let count = (number + 1).since(self.first).unwrap_or(0) as usize;
         let count = count.min(self.unacked.len());
         self.first += count as u64;
-        // The peer may have received more over the last link than the new link has resent. Then the
-        // link announces its next sequence number again.
+        // The ack can cover messages that arrived over the previous link and are not resent yet.
+        // `sent` then becomes `None`, so the link announces its next sequence number again.
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
         let mut asked_at = None;
         let newest_first = self.unacked.drain(..count).rev().map(|it| {
-            // If this node never asked for the ack, the wait ends when the last acked message was
-            // sent.
+            // Measure the time from sending this message to the next request for an ack. Without
+            // such a request, measure until the newest acked message was sent.
             let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
             until.saturating_sub(it.sent_at)
         });
@@ -146,7 +146,8 @@ impl Session {
         (first, acked)
     }
 
-    /// Replaces unacked requests and tasks by empty messages, so that the peer does not get them.
+    /// Replaces unacked messages about requests, tasks and copies of last values by empty messages.
+    /// So they are not resent, and the sequence numbers stay valid.
     pub(super) fn forget_others(&mut self) {
         let nothing = Rc::new(Carried::Core(Message::Done {
             records: Vec::new(),

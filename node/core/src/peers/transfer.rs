@@ -103,14 +103,16 @@ impl Sessions {
         }))
     }
 
-    /// How soon the driver must send an ack to a peer. [`Output::Accepted`] reports each rise.
+    /// How soon the driver must send an ack to a peer. [`Output::Accepted`] tells the driver
+    /// whenever the ack becomes more urgent.
     pub fn reply_urgency(&self, peer: Instance) -> Urgency {
         self.by_instance(peer)
             .and_then(Peer::owed_ack)
             .unwrap_or_default()
     }
 
-    /// Removes unacked requests and tasks from the session to a peer, because other nodes get them.
+    /// Removes unacked messages about requests, tasks and copies of last values from the session to
+    /// a peer, because other nodes take over that work.
     pub(crate) fn forget_others(&mut self, peer: Instance) {
         if let Some(peer) = self.by_instance_mut(peer) {
             peer.forget_others();
@@ -161,7 +163,8 @@ impl Sessions {
 fn urgency_of(arrival: &Arrival, mesh: &Mesh) -> Urgency {
     match arrival {
         Arrival::Began | Arrival::Resumed => Urgency::Now,
-        // The sending owner cannot know whether a publisher at the origin waits for this ack.
+        // Ack a batch from a topic's owner soon, even without a request. A publisher at the origin
+        // may wait for the ack, and the owner cannot know that.
         Arrival::Whole(Carried::Core(Message::Deliver(batch, _)))
             if batch.headers.iter().any(|it| it.stream != StreamId::DIRECT) =>
         {

@@ -49,7 +49,8 @@ pub(super) struct Context {
     pub(super) limits: Limits,
     /// The time of the current input.
     pub(super) now: Time,
-    /// The clock that the nodes share, at the monotonic time zero.
+    /// The offset from this node's monotonic time to the clock that the nodes share, in
+    /// nanoseconds.
     pub(super) clock_start: Stamp,
     /// When time-outs are checked next.
     pub(super) next_tick: Time,
@@ -64,7 +65,8 @@ pub(super) struct Context {
     pub(super) nodes: PrefixIndex,
     pub(super) clients: Clients,
     pub(super) gates: Gates,
-    /// The number of the last flush that `Router::request_flush` has asked the members for.
+    /// The number of the last flush: a request that all members confirm having sent the messages
+    /// that they have matched for this node so far.
     pub(super) flush: Option<u64>,
     pub(super) publishers: Publishers,
     /// The rules for topics.
@@ -166,7 +168,8 @@ impl Context {
         let may_exempt = is_stalled && bytes <= self.room_to_exempt(slot);
         let peer = self.peers.get_mut(slot);
         if !peer.is_member() {
-            // The outbox resends these messages when the next session begins.
+            // Send nothing without a session. The origin's outbox still has these messages, and
+            // resends them when the next session begins.
             return;
         }
         if peer.traffic.outgoing.may_be_idle() {
@@ -236,14 +239,15 @@ impl Context {
             .clients
             .push(client, &held, lane, &mut self.stats, self.now);
         match pushed {
-            // Messages of the node itself have no publisher that could wait.
+            // Ignore a request to pause the publisher, because a system message has none.
             Asked::Nothing | Asked::Hold => {}
             Asked::Wake => self.outputs.push_back(Output::Client(client)),
             Asked::Close => self.outputs.push_back(Output::CloseClient(client)),
         }
     }
 
-    /// Replaces the list of publishers that wait for subscribers at a node.
+    /// Replaces the list of this node's publishers that must wait because subscribers' queues are
+    /// full at the node in `slot`.
     pub(super) fn hold_publishers(
         &mut self,
         slot: Slot,

@@ -25,7 +25,7 @@ pub(crate) struct Interest {
     /// Unconfirmed subscriptions, by the version that added their prefix. Each version changes one
     /// prefix.
     waiting: BTreeMap<u64, SmallVec<[Waiting; 1]>>,
-    /// The version that every member has acked.
+    /// The version of this node's subscriptions that every member has acked.
     ready: u64,
     /// The last list of all prefixes that was built for a greeting, and its version.
     snapshot: (u64, Weak<Vec<Vec<u8>>>),
@@ -92,7 +92,8 @@ impl Interest {
         true
     }
 
-    /// Every member has acked `version`. Returns the subscriptions that are now ready.
+    /// Every member has acked this `version` of the subscriptions. Returns the subscriptions that
+    /// can now be confirmed to their clients.
     pub(crate) fn acked(&mut self, version: u64) -> Vec<Waiting> {
         // A returning member may have acked a lower version, but ready subscriptions stay ready.
         self.ready = self.ready.max(version);
@@ -153,13 +154,14 @@ impl Interest {
         prefixes
     }
 
-    /// Starts a new version without a change, so that an ack of it must be recent.
+    /// Raises the version of the subscriptions without changing them, and returns it. A peer's ack
+    /// of that version cannot be from before this call.
     pub(crate) fn renew(&mut self) -> u64 {
         self.version += 1;
         self.version
     }
 
-    /// The version up to which subscriptions are ready.
+    /// The version up to which all members have acked this node's subscriptions.
     pub(crate) fn ready(&self) -> u64 {
         self.ready
     }

@@ -20,7 +20,8 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::pubsub::{ClientState, Message, Tenure};
 
-/// How many stream positions one message reports at most.
+/// The most entries in one report to another node. Each entry tells up to where a named client has
+/// received one stream of an origin's messages.
 const MAX_POSITIONS: usize = 4096;
 
 /// How many earlier connections of a client stay open.
@@ -71,7 +72,8 @@ impl NamedClients {
             if let Some(progress) = context.clients.progress_mut(before.client) {
                 progress.set_active(false);
             }
-            // Another node should deliver, because it has the messages from before this connection.
+            // Give up the right to deliver to this client. Another of its nodes should take over,
+            // because that node has the messages from before this new connection.
             named.give_up(before.tenure(), context.me);
             named.has_replaced = true;
         }
@@ -97,7 +99,8 @@ impl NamedClients {
         if named.is_some_and(|it| it.others().next().is_some())
             && let Some(progress) = context.clients.progress_mut(client)
         {
-            // The messages in the client's queue are not lost: another node has them, too.
+            // Leave the queued messages to the client's other nodes, which have them too, instead
+            // of counting them as dropped.
             progress.hand_over();
         }
         self.remove(context, &name, client);
@@ -240,7 +243,8 @@ impl NamedClients {
         std::mem::take(&mut self.released)
     }
 
-    /// The host of a client has acked all segments up to `number`.
+    /// A client's host has acked by TCP all segments written to it, up to `number`. Schedules
+    /// reports of that progress to the client's other nodes.
     pub(super) fn handle_acked(&mut self, context: &mut Context, client: ClientId, number: u64) {
         let state = context.clients.get_mut(client);
         let is_news = state.is_some_and(|it| it.handle_acked(number, context.now));

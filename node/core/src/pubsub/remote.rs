@@ -65,7 +65,7 @@ pub(crate) struct Traffic {
     published_before: Amount,
     exempt_bytes: usize,
     speed: Speed,
-    /// The updates that wait for the peer's acks, each with the sequence number of its message.
+    /// What to update here when the peer acks a message, by the message's sequence number.
     on_acks: VecDeque<(SessionSeq, OnAck)>,
     /// The total of the published messages that were queued for the peer.
     given: Amount,
@@ -105,14 +105,15 @@ impl Traffic {
         }
     }
 
-    /// Removes the next update that an ack has made due. Also returns how long this node waited
-    /// before it asked for the ack.
+    /// Takes what must be updated for the next message that `ack` covers. Also returns how long
+    /// this node waited before it asked for the ack.
     pub(crate) fn take_acked(&mut self, ack: &Ack) -> Option<(OnAck, Time)> {
         let put_off = ack.put_off(self.on_acks.front()?.0)?;
         Some((self.on_acks.pop_front()?.1, put_off))
     }
 
-    /// The peer has acked a batch. Returns whether the backlog has more for the link.
+    /// The peer has acked a batch. Returns whether a slow link's backlog has further batches to
+    /// send.
     pub(crate) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
         if tally.exempt && !tally.is_droppable {
             self.exempt_bytes -= tally.bytes;
@@ -175,8 +176,8 @@ impl Remote {
         lost
     }
 
-    /// Whether the peer has confirmed the flush for this version of the subscriptions, and this
-    /// node has acked all its messages.
+    /// Whether the peer has confirmed that it has sent all messages from before this `version` of
+    /// this node's subscriptions, and this node has acked them all.
     pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
         let peer = sessions.by_instance(self.instance());
         self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
@@ -234,8 +235,8 @@ impl Remote {
         sent.chain(traffic.outgoing.tallies_mut())
     }
 
-    /// The peer is considered dead: answers to publishers no longer wait for it. Returns the
-    /// flights for which this is new.
+    /// Notes that acks to publishers no longer wait for this peer, which is considered dead.
+    /// Returns the messages in flight that were still waiting for it.
     fn excuse_batches(&mut self) -> Vec<Rc<Flight>> {
         let open = self.tallies_mut().filter(|tally| !tally.excused);
         let flights = open.flat_map(|tally| {

@@ -127,7 +127,9 @@ impl Router {
             .unknown_interest
             .handle_tick(&context.stats, ran_until);
         context.next_tick = now + TICK;
-        // Publishers that wait because of closed connections are only resumed here.
+        // Count the time that publishers were paused, and resume those with room. Only the tick
+        // resumes publishers that wait because messages of closed connections had used up the
+        // budget.
         context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;
         context.resume_publishers();
         owner.handle_tick(now);
@@ -252,8 +254,8 @@ impl Router {
         self.context.slow_links.set_lossy(client, true);
     }
 
-    /// Notes that a client's TCP acks are only estimated, and come too late to limit what is
-    /// written to it.
+    /// Notes that this node can only estimate a client's TCP acks, and only late. So writing to the
+    /// client does not wait for these acks.
     pub(crate) fn handle_late_acks(&mut self, client: ClientId) {
         if let Some(client) = self.context.clients.get_mut(client) {
             client.note_late_acks();
@@ -346,8 +348,8 @@ impl Router {
         let withdrawn = self.subscriptions.withdraw(&mut self.context);
         self.named.withdraw();
         self.propagate();
-        // This must follow `propagate`, in which a named client without another node becomes an
-        // ordinary client.
+        // Let the removed prefixes still match messages in transit, for ordinary clients. This must
+        // follow `propagate`, which turns a named client without another node into an ordinary one.
         for (client, prefix) in withdrawn {
             self.context.clients.linger(client, prefix);
         }
@@ -362,7 +364,8 @@ impl Router {
         now: Time,
     ) {
         let context = self.context.at(now);
-        // A named client subscribes before its nodes have agreed on the one that delivers.
+        // Send the notice unless another node is known to deliver. A named client subscribes before
+        // its nodes have chosen one, and would otherwise get no notice.
         if !context.clients.is_elsewhere(client) {
             context.queue_notice(client, system::denied(prefix, allowed));
         }
@@ -385,7 +388,8 @@ impl Router {
         let was_full = is_catching_up && !catching_up::has_room(context, client);
         if context.clients.is_named(client) {
             if context.has_stood_still() {
-                // This node has just been paused, so another node may have taken over the client.
+                // Write nothing yet: this node has just been paused, so another node may have taken
+                // over the client.
                 return None;
             }
             self.receiver.release(context, client);

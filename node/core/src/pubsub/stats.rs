@@ -142,9 +142,9 @@ pub struct Stats {
     pub unacked_messages: u64,
     /// Bytes that other nodes have not acked.
     pub unacked_bytes: usize,
-    /// Partitions whose stream waits to move to another owner.
+    /// Partitions whose new messages wait here for a change of owner.
     pub moving_partitions: usize,
-    /// How long partitions' streams waited to move to another owner.
+    /// How long the messages of partitions waited here for a change of owner.
     pub move_times: Times,
     /// Times that a subscriber's queue became full, in the order of [`QueuePolicy::ALL`].
     pub became_slow: [u64; QueuePolicy::ALL.len()],

@@ -61,7 +61,8 @@ fn acked_of(topic: &[u8]) -> Option<(u128, &[u8])> {
     Some((u128::from_str_radix(digits, 16).ok()?, subject))
 }
 
-/// An acked message, from its topic and its other frames with their headers.
+/// Builds a message that asks for an ack, with its deduplication key in front of the topic. `rest`
+/// has the other frames with their headers.
 pub(crate) fn acked(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
     with_key(key, b' ', topic, rest)
 }
@@ -95,7 +96,7 @@ pub fn plain(message: &Bytes) -> Bytes {
     }
 }
 
-/// Removes the mark from a marked message.
+/// Removes the deduplication key or trace id that nodes put in front of a message's topic.
 pub(crate) fn unmarked(message: &[u8], span: &Span) -> Segment {
     let topic = span.topic(message);
     let behind = span.topic_end as usize;

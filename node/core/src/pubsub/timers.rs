@@ -33,7 +33,7 @@ pub(super) const GREETING_TIMEOUT: Time = Time::from_secs(10);
 pub(super) const ACKED_PUBLISH_TIMEOUT: Time = Time::from_secs(30);
 
 /// If a record of last values has been unfinished for this long, its origin resends the partition's
-/// records, because the owner's refusal may be lost.
+/// records. The owner may have refused them in a message that was lost.
 pub(super) const RESEND_VALUES_AFTER: Time = Time::from_secs(5);
 
 /// After a change of owners, an origin holds the records of moved partitions for at most this long,
@@ -78,18 +78,19 @@ pub(super) const SUBSCRIBER_STALLED_AFTER: Time = Time::from_secs(3);
 /// node has delivered. No link delays a message for longer.
 pub(super) const GATE_SKIPS_FOR: Time = Time::from_secs(120);
 
-/// How long a receiver remembers where an owner's session began in a partition's log. Earlier
-/// records are finished by then, because sessions without acks end sooner.
+/// How long a receiver remembers how far an owner had published when its session began. Earlier
+/// messages cannot arrive after that time, because a session without acks ends sooner.
 pub(super) const SESSION_START_REMEMBERED_FOR: Time = Time::from_secs(60);
 
 // Groups
 
-/// While this node is cut off, it cannot see group members return, so the absence of members with a
-/// credit is suspended. After this time it runs again: the other nodes may have gone for good.
+/// While this node is cut off, it cannot see group members return, so it suspends the `absence`
+/// timer of groups whose members ack. After this time the timer runs again, because the other nodes
+/// may have gone for good.
 pub(super) const MAX_ABSENCE_SUSPENSION: Time = Time::from_secs(24 * 3600);
 
-/// After its warning has ended, a node still announces for this long that a group has missed
-/// messages, because cut-off nodes return one by one.
+/// When a node stops warning the operator that a group has missed messages, it still tells other
+/// nodes so for this long, because cut-off nodes return one by one.
 pub(super) const MISSED_MARK_LINGERS_FOR: Time = Time::from_secs(60);
 
 // Named clients, which connect to several nodes
@@ -115,9 +116,9 @@ pub(super) const RECHECK_TENURE_AFTER: Time = RETURN_AFTER_SILENCE;
 /// connection.
 pub(super) const SAME_CONNECT_TIME: Time = Time::from_secs(1);
 
-/// For this long after a client connects, another node may still have the connection of the
-/// program's former process, so its reports on last values are doubted. By then, TCP keep-alive has
-/// closed that connection, unless data was waiting.
+/// For this long after a named client connects, another node may still have a connection from
+/// before the client's restart. So that node's reports that the client has its last values are not
+/// trusted. By then, TCP keep-alive has closed the old connection, unless data was waiting.
 pub(super) const FORMER_CONNECTION_LASTS: Time = Time::from_secs(120);
 
 // Reading last values
@@ -144,8 +145,8 @@ pub(super) const STALE_PAGE_RETRY_EVERY: Time = Time::from_secs(1);
 /// then count anyway. A longer cut has ended the member's session.
 pub(super) const OLD_MESSAGES_TIMEOUT: Time = Time::from_secs(30);
 
-/// How often a named watcher gets the mark `complete` again. Only the watcher can see that a
-/// cut-off node has delivered, too, and has stopped.
+/// How often a watcher with several nodes is told again that its snapshot is `complete`. Only the
+/// watcher can notice that a cut-off node has also sent it values, and has stopped doing so.
 pub(super) const REPEAT_COMPLETE_EVERY: Time = Time::from_secs(1);
 
 /// The wait after an incomplete snapshot doubles with each attempt, up to this time.

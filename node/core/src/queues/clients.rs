@@ -56,8 +56,8 @@ impl Queues {
         self.pushes.refuse_when_full(client);
     }
 
-    /// A client gives up its first refused push to a queue, so its later pushes need not wait for
-    /// the resend.
+    /// Accepts a client's pushes to a queue again. After a refused push, later ones must wait for
+    /// its resend, and the client now says that it will not resend.
     pub(crate) fn handle_resume(&mut self, client: ClientId, queue: &[u8]) {
         self.pushes.resume(client, queue);
     }
@@ -120,8 +120,8 @@ impl Queues {
         self.pushes.set_name(client, name);
     }
 
-    /// Replaces the queue names that restricted clients may use, which decide whose share a queue
-    /// takes.
+    /// Replaces the prefixes of the queue names that each restricted client may use. A queue counts
+    /// towards the limits of the client whose prefix it has.
     pub(crate) fn handle_shares(&mut self, shares: Shares) {
         self.owner.set_shares(&mut self.context, shares);
     }
@@ -177,8 +177,8 @@ impl Queues {
         self.handle_scoped(client, None, command, now);
     }
 
-    /// Like [`Queues::handle_command`]. Other nodes only accept the client's reports within its
-    /// scope, if it has one.
+    /// Like [`Queues::handle_command`]. With a `scope`, other nodes accept the client's reports on
+    /// tasks only for the queues that the scope permits.
     pub(crate) fn handle_scoped(
         &mut self,
         client: ClientId,

@@ -106,8 +106,8 @@ impl Context {
     }
 
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
-        // `time-limit` only starts with a report of progress. Capping `time` applies the limit to
-        // jobs without reports, too.
+        // Cap a task's timeout, `time`, at its `time-limit`. The limit only starts with a worker's
+        // first report of progress, and would otherwise not apply to a worker that sends none.
         let limited = |rule: &WorkQueueRule| WorkQueueRule {
             time: rule.time.min(rule.jobs.time_limit.unwrap_or(Time::MAX)),
             ..rule.clone()
@@ -155,7 +155,8 @@ impl Context {
     /// Whether other nodes may still send earlier tasks of a queue, its finished ids or its
     /// workers. The queue delivers nothing meanwhile.
     pub(super) fn is_arriving(&self, queue: &[u8]) -> bool {
-        // Without a ring, a node takes itself for the owner of all that it has restored.
+        // A node with a disk also waits until it has a ring. Before that, it takes itself for the
+        // owner of all queues that it has restored.
         let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
         is_starting
             || self.mesh.is_catching_up()
@@ -264,7 +265,7 @@ impl Context {
         }
     }
 
-    /// Makes a stopping node keep its copy of a queue on its disk, if there is no replica.
+    /// Asks a stopping `node` to keep its copy of a queue on its disk, if the queue has no replica.
     pub(super) fn ask_to_park(&mut self, node: Instance, queue: &Bytes) {
         if self.mesh.must_park(node) && self.replica_of(queue).is_none() {
             self.send(node, Message::Park);
@@ -286,7 +287,8 @@ impl Context {
         }
     }
 
-    /// Notifies a publisher's node that a group has no room for its messages. This acks nothing.
+    /// Notifies a publisher's node that a group has no room for its messages. The notice has the
+    /// form of an ack, but covers no task.
     pub(super) fn report_full(&mut self, to: Instance, queue: &Bytes) {
         let (queue, number, full) = (queue.clone(), 0, Trailing(vec![true]));
         self.send(

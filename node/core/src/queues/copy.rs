@@ -129,7 +129,8 @@ impl QueueCopy {
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
         }
-        // The age of a new task begins at the end of its delay, unless the piece states its age.
+        // Set the ages of the new tasks: as the piece states them, or else counted from the end of
+        // a task's delay.
         let delays = piece.notes.iter().filter_map(|(id, note)| match note {
             Note::Delay(ms) => Some((*id, Entered::at(now + Time::from_millis(*ms)))),
             _ => None,
@@ -168,8 +169,9 @@ impl QueueCopy {
         }
     }
 
-    /// Treats a worker's reclaim as its first report of progress, unless the task has such a
-    /// report. The task then waits for that worker if this replica takes over.
+    /// A worker that had lost its connection says that it still has a task. Notes that as the
+    /// task's first report of progress, if it has none, so that the task waits for this worker if
+    /// this replica becomes the owner.
     pub(super) fn note_reclaim(&mut self, task: ReportedTask, now: Time) {
         if self.store.notes().of(task.id).is_first_report(task.mark) {
             self.store
@@ -208,8 +210,8 @@ impl QueueCopy {
         Some(id)
     }
 
-    /// Whether a message with this key is a duplicate, because its task is in this copy or
-    /// finished.
+    /// Whether a message with this idempotency key is a duplicate, because its task is in this copy
+    /// or finished.
     pub(super) fn has_message(&self, key: u128) -> bool {
         let tasks = self.deduplication.tasks(key);
         let is_known = |id: &TaskId| self.store.contains(*id) || self.finished.contains(*id);

@@ -69,8 +69,8 @@ impl Queues {
         }
         let is_complete = stored.tasks.is_empty() && ids.is_empty();
         if is_complete {
-            // The journal has not counted the queue's stored rows of finished ids, so it must
-            // replace them.
+            // Make the journal rewrite the queue's finished ids on the disk, because it does not
+            // know how many rows of them the earlier process has stored.
             context.note_dropped(queue);
         }
         if is_complete && !self.replicas.spares().is_merging(queue) {

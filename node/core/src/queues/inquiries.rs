@@ -124,8 +124,9 @@ impl Inquiries {
         affected.for_each(|it| it.asked.clear());
     }
 
-    /// Ends the late inquiries, and repeats those that no node will answer. A former owner that
-    /// lives is still awaited, because only it knows whether it has cancelled the task.
+    /// Fails the inquiries that have timed out, and repeats those that no node will answer. An
+    /// inquiry keeps waiting for a former owner that is alive, because only that node knows whether
+    /// it has cancelled the task.
     pub(super) fn check(&mut self, context: &mut Context) {
         invariant("each open inquiry counts for its client", || {
             self.of_clients.values().sum::<usize>() == self.open.len()
@@ -166,8 +167,8 @@ impl Inquiries {
             };
             context.send(*node, message);
         }
-        // A dead owner that is still in the ring got no question. It must not count as asked,
-        // because it may be back by the next check and would never answer.
+        // Store only the nodes that really got the question. A dead owner that is still in the ring
+        // got none. If it were back by the next check, the inquiry would wait for it in vain.
         (open.round, open.asked) = (round, asked);
         open.asked.retain(|it| context.mesh.is_live(*it));
         self.open.insert(self.last_ticket, open);

@@ -46,8 +46,8 @@ impl Queues {
         }
         let has_sent = self.pushes.is_idle() && !context.outbox.has_messages();
         let has_handed_off = has_sent && self.has_moved_copies() && self.workers.have_reported();
-        // A node that is alone waits for its jobs, too. The jobs may need the node for calls and
-        // pushes.
+        // Wait for the workers' running jobs even if no other node is left, because the jobs may
+        // still send requests and push tasks through this node.
         (has_handed_off || context.mesh.live().is_empty()) && !self.workers.is_any_awaited()
     }
 
@@ -59,8 +59,8 @@ impl Queues {
             || self.owner.is_drained(&self.context) && self.replicas.are_released()
     }
 
-    /// Whether the drain waits for a worker that gets no new tasks. Tasks that stay on the disk
-    /// need no worker to finish them first.
+    /// Whether the drain must wait for a local worker to finish its last tasks. It need not if the
+    /// whole mesh stops and the tasks stay on the disk.
     pub(crate) fn has_jobs(&self) -> bool {
         !self.context.mesh.stops_on_disk() && self.workers.have_jobs()
     }
@@ -74,8 +74,8 @@ impl Queues {
         self.pushes.mark();
     }
 
-    /// From the next check on, the `last` tasks of this draining node no longer wait for room in
-    /// their queues.
+    /// Lets the uncommitted tasks that `last` selects exceed the limits of their queues from the
+    /// next tick on, so that this draining node can stop.
     pub(crate) fn hurry(&mut self, last: LastTasks, now: Time) {
         self.enter(now);
         self.pushes.set_last(last);

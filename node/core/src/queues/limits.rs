@@ -17,17 +17,18 @@ pub struct Limits {
     /// Bytes of the tasks of all queues. Further tasks stay at their pushers, but each queue may
     /// always have an equal share, so the total can exceed this limit.
     pub all_bytes: usize,
-    /// If memory is short, only this part of `all_bytes` is divided into the queues' shares. It
-    /// also limits the number of tasks, because a small task can take several times the bytes that
-    /// it counts as.
+    /// The part of `all_bytes` that is divided equally among the queues, as room that each may
+    /// always use. It is less than the whole if memory is short. It also limits the number of
+    /// tasks, because a small task can take several times the bytes that it counts as.
     pub shared_bytes: usize,
-    /// How many dead letters of one queue have room of their own. Further dead letters take the
-    /// room of tasks, and new tasks evict them.
+    /// How many dead letters a queue may have in addition to its limit of tasks. Further dead
+    /// letters count against that limit, and new tasks evict them.
     pub dead_tasks: usize,
-    /// How many bytes of one queue's dead letters have room of their own. New tasks can evict the
-    /// excess.
+    /// How many bytes of dead letters a queue may have in addition to its limit for tasks. New
+    /// tasks can evict the excess.
     pub dead_bytes: usize,
-    /// How many bytes of the dead letters of all queues have room of their own.
+    /// How many bytes of dead letters all queues together may have in addition to the budget for
+    /// tasks.
     pub all_dead_bytes: usize,
     /// Uncommitted tasks of one pusher. The node stops reading from a pusher that has this many.
     /// For a client with notices, the limit applies to each queue, and further pushes are refused.
@@ -38,8 +39,8 @@ pub struct Limits {
     pub uncommitted_bytes: usize,
     /// How many bytes may wait to be written to one worker.
     pub client_bytes: usize,
-    /// Unacked bytes of hand-offs to one node, and likewise of new replicas there. The sizes of
-    /// pieces and steps follow from it.
+    /// How many bytes of hand-offs to one peer may be unacked. The same limit applies to filling
+    /// new replicas there. `piece_bytes` and `step_tasks` are derived from it.
     pub window_bytes: usize,
 }
 
@@ -47,7 +48,8 @@ impl Limits {
     /// About the memory of a queue without tasks.
     pub const EMPTY_QUEUE_BYTES: usize = 8 << 10;
 
-    /// The least bytes that a task takes of `all_bytes`.
+    /// The minimum that a task counts against the node's budget `all_bytes`, however small the task
+    /// is.
     pub(super) fn min_task_bytes(&self) -> usize {
         self.all_bytes.saturating_mul(OVERHEAD_BYTES) / self.shared_bytes.max(1)
     }
@@ -57,7 +59,8 @@ impl Limits {
         (self.window_bytes / 16).max(1)
     }
 
-    /// How many tasks one step merges, marks or drops. By default, that takes a few milliseconds.
+    /// How many tasks are merged, marked as redelivered or dropped in one go, before the node turns
+    /// to other work. By default, that takes a few milliseconds.
     pub(super) fn step_tasks(&self) -> usize {
         (self.window_bytes / 2048).max(1)
     }

@@ -14,7 +14,7 @@ use crate::wire::queues::TaskId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Operation {
-    /// Removes the tasks that wait for a worker or for their time.
+    /// Removes the tasks that wait for a worker or for the end of a delay.
     Purge,
     /// Removes all committed tasks, and the queue unless it has workers. A group without members
     /// ends.
@@ -62,7 +62,7 @@ impl Retried {
     pub const MAX_TASKS: usize = 10_000;
 }
 
-/// A task that waits for a worker or for its time.
+/// A task that waits for a worker or for the end of a delay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitingTask {
@@ -167,8 +167,9 @@ impl Queues {
         self.owner.read_backup(after, bytes, page, now)
     }
 
-    /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, finished tasks
-    /// get new ids. Returns the change that includes them.
+    /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, tasks that are
+    /// already finished are added under new ids. Returns the number of the queue's change that
+    /// includes the added tasks.
     pub(crate) fn add_backup(
         &mut self,
         (queue, stored): (&Bytes, QueueRows),

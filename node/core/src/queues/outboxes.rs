@@ -14,7 +14,8 @@ use crate::wire::edges::{OutboxId, OutboxTask};
 use crate::wire::queues::{Attempts, Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
 
 impl Queues {
-    /// From now on, [`ClientId::INTERNAL`] is woken when a queue may have new tasks.
+    /// Makes the queues wake [`ClientId::INTERNAL`] whenever one of them may have new tasks for
+    /// this edge's hub.
     pub(crate) fn watch_outboxes(&mut self, local: Prefixes) {
         self.context.local = Some(local);
         self.context.advanced = Some(BTreeSet::new());
@@ -78,13 +79,13 @@ impl Queues {
         self.owner.usage_of(&self.context, queue)
     }
 
-    /// Whether a group would refuse an acked message.
+    /// Whether a group is so full that it would refuse a message whose publisher asks for an ack.
     pub(crate) fn is_group_full(&self, queue: &[u8]) -> bool {
         self.pushes.is_group_full(&self.context, queue, true)
     }
 
-    /// Like [`Self::handle_grouped`], for messages of an outbox: they wait for room in a full
-    /// group, and are not dropped.
+    /// Adds messages from an edge's outbox to their groups. Unlike with [`Self::handle_grouped`], a
+    /// full group does not drop them: they wait for room.
     pub(crate) fn handle_patient(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
         self.pushes
@@ -99,7 +100,8 @@ impl Queues {
             .map_or(0, |it| it.store.len() - it.store.dead())
     }
 
-    /// A number that changes when a merge moves tasks. A reader must then begin at the start again.
+    /// A counter that changes when a merge reorders the queue's tasks. A caller that reads the
+    /// queue by position must then start over.
     pub(crate) fn moves_in(&self, queue: &[u8]) -> u64 {
         self.owner.copy_of(queue).map_or(0, |it| it.store.moves())
     }

@@ -90,9 +90,9 @@ impl QueueOwner {
         moving
     }
 
-    /// The number of tasks that no next owner has acked, without this node's own uncommitted
-    /// pushes. It is an estimate, because acked tasks may have ended here, so a queue with tasks
-    /// counts at least 1.
+    /// Estimates how many tasks this node still has to hand off, without its own uncommitted
+    /// pushes. The estimate can be too low, because it subtracts handed-off tasks even if they are
+    /// already gone here. So a queue with tasks counts at least 1.
     pub(super) fn tasks_left(&self, me: Instance) -> usize {
         let counts = self
             .queues
@@ -117,7 +117,8 @@ impl QueueOwner {
         self.queues.all().values().map(OwnedQueue::copy)
     }
 
-    /// The finished ids and message ids of all queues, to forget old ones.
+    /// The finished task ids and idempotency keys of all queues, so that the caller can expire old
+    /// ones.
     pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
         self.queues.iter_mut().map(|(name, it)| (name, it.ids()))
     }
@@ -150,7 +151,8 @@ impl QueueOwner {
         let has_bodies = !acked.is_empty() || tasks.iter().any(|it| !it.task.body.is_empty());
         let (admission, queues) = (&mut self.admission, &self.queues);
         if !admission.accepts_tasks(context, queues, queue, from, has_bodies) {
-            // The tasks stay at their pusher's node, which then stops reading from the pusher.
+            // Ignore the refused tasks: the pusher's node keeps them, and then stops reading from
+            // the pusher. Report a group as full, because publishers must not wait for room.
             if queue.starts_with(GROUP) {
                 context.report_full(from, queue);
             }
@@ -162,7 +164,8 @@ impl QueueOwner {
         }
     }
 
-    /// A node is about to stop, so its tasks up to this number cannot wait for room.
+    /// Lets the tasks that node `from` has pushed, up to `number`, exceed the queue's limits. That
+    /// node is about to stop, so they cannot wait for room.
     pub(super) fn handle_last(
         &mut self,
         context: &mut Context,
@@ -188,7 +191,8 @@ impl QueueOwner {
         }
     }
 
-    /// Continues the work that an earlier step has left in a queue.
+    /// Continues work on a queue that was too much for one go: ending delays, committing,
+    /// delivering and sending pieces.
     pub(super) fn resume(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.end_pauses(context);
@@ -265,8 +269,9 @@ impl QueueOwner {
         }
     }
 
-    /// Moves the messages of a group without members to members of another prefix. Drops the others
-    /// if their time is over, or other queues need the room.
+    /// Handles a group's queue that has lost its members. Moves its messages to the group's queues
+    /// for other topic prefixes, if these match and have members. Drops the remaining messages if
+    /// the members have been gone for too long, or other queues need the room.
     fn drop_abandoned(&mut self, context: &mut Context, queue: &Bytes, needs_room: bool) {
         let Some(mut review) = self.groups.review(context, &self.queues, queue, needs_room) else {
             return;

@@ -13,7 +13,8 @@ use crate::mesh::Instance;
 use crate::wire::queues::{Change, FinishedIds, Message, Piece};
 
 impl Queues {
-    /// A former owner will hand off more of a queue with these tasks and bytes.
+    /// A former owner announces that it will hand off more of a queue: about this many tasks and
+    /// bytes.
     pub(super) fn handle_announce(
         &mut self,
         from: Instance,
@@ -47,7 +48,8 @@ impl Queues {
         });
     }
 
-    /// An owner sends a change, with the sequence number of the previous one and its own.
+    /// An owner sends change number `seq` for a replica at this node. `after` is the number of the
+    /// previous change.
     pub(super) fn handle_change(
         &mut self,
         key: PeerQueue,
@@ -56,7 +58,8 @@ impl Queues {
         mut change: Change,
     ) {
         let stored = match &mut change {
-            // A complete replica gets only newly pushed tasks, so the other copies need no search.
+            // Do not search this node's other copies for these tasks, because a complete replica
+            // gets only newly pushed tasks.
             Change::Merge(it) if it.omitted.is_empty() && self.replicas.is_complete(&key) => {
                 Some(Stored::default())
             }

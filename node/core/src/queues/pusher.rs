@@ -46,7 +46,8 @@ pub(super) struct Pushes {
     counts: Counts,
     /// The node's clients are being disconnected.
     is_withdrawn: bool,
-    /// The number of the last task at [`Pushes::mark`].
+    /// The number of the newest task when [`Pushes::mark`] was called. A drain waits for the tasks
+    /// up to this number.
     marked: u64,
     /// Which tasks may exceed the limits of their queues. It is set near the end of a drain.
     last: Option<LastTasks>,
@@ -74,8 +75,8 @@ impl Pushes {
         self.marked = newest.max().unwrap_or(0);
     }
 
-    /// For each task from before [`Self::mark`] that is still uncommitted, its PUSH socket, if it
-    /// comes from one.
+    /// One item for each uncommitted task that was pushed before the call of [`Self::mark`]: its
+    /// PUSH socket, or `None` if it has another source.
     pub(super) fn marked(&self) -> impl Iterator<Item = Option<ClientId>> {
         let queues = self.queues.values();
         queues
@@ -220,8 +221,8 @@ impl Pushes {
         all: Vec<AckedPush>,
     ) {
         let (mut queues, now) = (Vec::new(), context.now);
-        // The node stops reading from a pusher at its limits, but pushes that were already read can
-        // exceed them.
+        // Check whether the pushes must be refused. The node stops reading from a pusher at its
+        // limits, but pushes that were already read can exceed them.
         let is_edge = all.first().is_some_and(|it| it.previous.is_some());
         let refusal = self.refusal(context, client, is_edge);
         let has_refusals = self.refusals.are_wanted_by(client);
@@ -239,8 +240,9 @@ impl Pushes {
                 is_tracked: push.is_tracked,
             };
             let outgoing = self.queues.get_mut(&push.queue);
-            // A resend joins the uncommitted task here. The owner could not deduplicate it if the
-            // queue stayed full until the id has expired.
+            // Let a resend wait for the same uncommitted task, instead of adding a second. The
+            // owner could not deduplicate it if the queue stayed full until the idempotency key
+            // expired.
             if let Some(acked) = outgoing.and_then(|it| it.find(push.key)) {
                 if let Some((replaced, needs_answer)) = acked.add_waiter(waiter) {
                     self.budget.end_wait(replaced.client);
@@ -279,8 +281,8 @@ impl Pushes {
         }
     }
 
-    /// Whether to accept a push of a client that has asked for refusals. Its limits apply to each
-    /// queue separately.
+    /// Whether to accept a push of a client that wants an error, instead of back-pressure, when a
+    /// queue is full. The client's limits apply to each queue separately.
     fn admit(&mut self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
@@ -321,8 +323,9 @@ impl Pushes {
         }
     }
 
-    /// The tasks up to this number are committed. Only the owner knows which were deduplicated, so
-    /// the pushers that want ids now wait for inquiries. Call it before [`Pushes::release`].
+    /// Asks the owner for the ids of the committed tasks up to `number`, for the pushers that want
+    /// them. Only the owner knows which pushes were deduplicated. Call this before
+    /// [`Pushes::release`].
     pub(super) fn identify(
         &mut self,
         context: &mut Context,
@@ -396,9 +399,9 @@ impl Pushes {
         }
     }
 
-    /// A peer has begun a new session to this node. Its answers may be lost, and it cannot repeat
-    /// those for queues that it has forgotten since. So the last task of each of its queues is
-    /// resent.
+    /// Resends the last task of each queue that `peer` owns, to get a new ack. The peer has begun a
+    /// new session to this node, so its acks may be lost, and it cannot repeat them for queues that
+    /// it has forgotten since.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
         for (queue, outgoing) in &mut self.queues {
             outgoing.repeat_last_for(context, queue, peer);

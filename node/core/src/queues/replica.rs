@@ -23,8 +23,8 @@ pub(super) const NO_REPLICA: ChangeSeq = ChangeSeq::ZERO;
 /// The ack of a node that has removed its replica on request.
 pub(super) const FORGOTTEN: ChangeSeq = ChangeSeq::MAX;
 
-/// How many reclaims of one worker are looked up in each replica. A node can have thousands of
-/// replicas.
+/// When a reconnected worker asks for its tasks back, at most this many are looked up in each
+/// replica. A node can have thousands of replicas.
 const MAX_RECLAIMS: usize = 256;
 
 /// The replica of one queue.
@@ -39,8 +39,8 @@ struct Replica {
     /// The last change that is included, and when it came.
     seq: ChangeSeq,
     changed_at: Time,
-    /// The tasks from before the last reset, in case the owner dies before the replica is complete
-    /// again.
+    /// The tasks from before the owner last restarted the replication. They stay in case the owner
+    /// dies before the replica is complete again.
     former: Former,
     /// Whether this node has sent the owner any ack for the replica, even if only [`NO_REPLICA`].
     is_reported: bool,
@@ -80,8 +80,9 @@ impl Replicas {
         &mut self.spares
     }
 
-    /// Works on the promoted and released replicas, until there is a piece to merge or the step is
-    /// over.
+    /// Continues to empty the replicas that this node takes over or no longer needs. Returns the
+    /// next piece to merge into one of its own queues, or `None` if there is no more to do in this
+    /// go.
     pub(super) fn advance_spares(&mut self, context: &mut Context) -> Option<(Bytes, Piece)> {
         let replica_of = |owner, queue: &Bytes| {
             Some(&self.queues.get(&PeerQueue::new(owner, queue.clone()))?.copy)
@@ -93,7 +94,8 @@ impl Replicas {
         self.queues.get(key).is_some_and(|it| it.is_complete)
     }
 
-    /// Makes the replicas of a queue forget which bodies they have had, so that senders omit none.
+    /// Clears the lists of task bodies that this node's replicas of a queue claim to have, so that
+    /// other nodes send every body.
     pub(super) fn clear_held(&mut self, queue: &Bytes) {
         for (_, replica) in self.queues.iter_mut().filter(|(key, _)| key.queue == queue) {
             replica.copy.store.clear_held();
@@ -102,13 +104,15 @@ impl Replicas {
         self.spares.clear_held(queue);
     }
 
-    /// The finished ids and message ids of all replicas, to forget old ones.
+    /// The finished task ids and idempotency keys of all replicas, so that the caller can expire
+    /// old ones.
     pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
         let replicas = self.queues.iter_mut();
         replicas.map(|(key, it)| (&key.queue, it.copy.ids()))
     }
 
-    /// The replicas of a queue from any owner, each with its tasks from before a reset.
+    /// This node's replicas of a queue, from any owner. Each comes with the tasks that it had
+    /// before its owner restarted the replication.
     pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, &Former)> {
         let next_owner = |from: u64| {
             let mut later = self
@@ -122,7 +126,8 @@ impl Replicas {
         replicas.map(|it| (&it.copy, &it.former)).collect()
     }
 
-    /// A worker reclaims tasks. If their owner has died, this may be the only report that survives.
+    /// Notes in the replicas that a reconnected worker is still running these tasks. If their owner
+    /// has died, this may be the only report of that work that survives.
     pub(super) fn note_reclaims(
         &mut self,
         context: &Context,
@@ -155,7 +160,7 @@ impl Replicas {
         self.queues.is_empty() && self.spares.is_empty()
     }
 
-    /// Whether this node has tasks of a queue as the replica of another node than its owner.
+    /// Whether this node still has tasks of a queue in a replica from a former owner.
     pub(super) fn has_former(&self, context: &Context, queue: &Bytes) -> bool {
         let owner = context.owner_of(queue);
         let mut all = self.queues.iter();
@@ -229,8 +234,8 @@ impl Replicas {
             } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
             }
-            // If the ack is `NO_REPLICA`, this node has considered the owner dead, and has promoted
-            // its replica. The owner must learn that once.
+            // Note that the owner gets an ack, so that `NO_REPLICA` is sent only once. That ack
+            // tells the owner that this node has considered it dead, and has promoted the replica.
             replica.is_reported = true;
             replica.seq
         };
@@ -238,7 +243,8 @@ impl Replicas {
         context.start_ticking();
     }
 
-    /// A change lacks bodies that this node does not have, so the owner must begin again.
+    /// Tells the owner to replicate the queue anew, because its change has omitted task bodies that
+    /// this node does not have.
     pub(super) fn refuse_change(&mut self, context: &mut Context, key: PeerQueue) {
         let replica = self.queues.entry(key.clone()).or_default();
         if replica.seq != NO_REPLICA || !replica.is_reported {

@@ -65,7 +65,8 @@ pub struct Stats {
     pub limit_bytes: usize,
     /// Queues that this node owns.
     pub queues: usize,
-    /// Queues that have only got tasks of one frame, and never a worker.
+    /// The number of queues that were probably created by mistake: they have never had a worker,
+    /// and their tasks have only one frame, the queue's name.
     pub stray_queues: usize,
     /// Queues without a complete replica.
     pub unreplicated: usize,
@@ -104,7 +105,8 @@ pub struct QueueStats {
     pub is_paused: bool,
     /// Whether the queue takes no more tasks.
     pub is_full: bool,
-    /// Whether the queue has only got tasks of one frame, and never a worker.
+    /// Whether the queue was probably created by mistake: it has never had a worker, and its tasks
+    /// have only one frame, the queue's name.
     pub is_stray: bool,
     /// For how long the queue's oldest ready task has waited.
     pub oldest: Option<Time>,

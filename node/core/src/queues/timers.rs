@@ -67,20 +67,21 @@ pub(super) const STEP_EVERY: Time = Time::from_millis(1);
 
 // Pushes and cancellations
 
-/// Starts when a client sends an acked push. If the task is still uncommitted then, the client gets
-/// a timeout error. The task stays, and may still be committed.
+/// If a push that asks for an ack is still uncommitted after this time, the client gets a timeout
+/// error. The task stays, and may still be committed.
 pub(super) const PUSH_TIMEOUT: Time = Time::from_secs(30);
 
-/// Starts when a node asks an owner to cancel a task, or for the id of a pushed task. The client
-/// then gets a timeout error. This outlasts a failover, but not the timeout of commands over HTTP.
+/// How long a node waits for an owner to cancel a task, or to name the id of a pushed task, before
+/// the client gets a timeout error. This outlasts a failover, but not the timeout of commands over
+/// HTTP.
 pub(super) const INQUIRY_TIMEOUT: Time = Time::from_secs(10);
 
-/// Starts when the owner has acked tasks. If the pusher's node is still in contact then, it has the
-/// ack, and a later cut does not mark these tasks as redelivered. A silent node counts as cut off
-/// after half this time.
+/// If the pusher's node is still in contact this long after the owner has acked tasks, it surely
+/// has the ack. A later cut then does not mark these tasks as redelivered. A silent node counts as
+/// cut off after half this time.
 pub(super) const COMMIT_CONFIRMED_AFTER: Time = Time::from_secs(4);
 
-/// Starts when a pusher's node has gone. The owner then forgets which tasks it has received from
+/// This long after a pusher's node has gone, the owner forgets which tasks it has received from
 /// that node. If the node returns later, it resends its uncommitted tasks in a new session.
 pub(super) const GONE_PUSHER_LIFETIME: Time = Time::from_secs(600);
 
@@ -95,13 +96,14 @@ pub(super) const SHORT_TASK_TIME: Time = Time::from_secs(1);
 /// worker's node also waits this long beyond `time-limit` before it ends a job without the owner.
 pub(super) const MIN_PROGRESS_TIMEOUT: Time = Time::from_secs(5);
 
-/// Starts when a task with reports of progress loses its worker or its owner. The task is then
-/// redelivered, unless the worker has reclaimed it. A worker needs up to 4 s to notice a lost host,
-/// and must then send its next report. Its new node searches for the task for equally long.
+/// When a task with reports of progress loses its worker or its owner, the worker has this long to
+/// ask for it back before it is redelivered. A worker needs up to 4 s to notice a lost host, and
+/// must then send its next report. The worker's new node searches for the task for equally long.
 pub(super) const RECLAIM_TIMEOUT: Time = Time::from_secs(15);
 
-/// Starts when a worker reports a task that its connection does not have. Unless a node has found
-/// the task by then, the worker's node asks all owners again. The pause doubles each time.
+/// When a worker reports a task that it did not get over this connection, its node asks all owners
+/// for the task. If none has found it after this time, the node asks again. The pause doubles each
+/// time.
 pub(super) const FIRST_SEARCH_PAUSE: Time = Time::from_millis(200);
 
 /// The longest pause between two searches for a reported task: see [`FIRST_SEARCH_PAUSE`].
@@ -116,8 +118,8 @@ pub(super) const MAX_PROGRESS_INTERVAL: Time = Time::from_secs(1);
 /// the suspect. The wait doubles with each redelivery.
 pub(super) const FIRST_ISOLATION_WAIT: Time = Time::from_millis(250);
 
-/// Starts when a worker's node holds a task back because of a suspect. The task then returns to its
-/// owner, for another worker.
+/// A worker's node holds a task back for at most this long so that a task suspected of crashing
+/// workers can run alone. The held-back task then returns to its owner, for another worker.
 pub(super) const MAX_ISOLATION_HOLD: Time = Time::from_secs(2);
 
 // Failures and outages
@@ -126,16 +128,16 @@ pub(super) const MAX_ISOLATION_HOLD: Time = Time::from_secs(2);
 /// After a shorter delay, a new owner would soon see the next attempt itself.
 pub(super) const LONG_RETRY_DELAY: Time = Time::from_secs(10);
 
-/// Starts with the first of many failures in a row. If no task is done by then, an outage begins.
-/// The owner waits because reports of failures overtake reports of successes.
+/// An outage begins if many tasks fail in a row, and none is done within this time of the first
+/// failure. The owner waits because reports of failures overtake reports of successes.
 pub(super) const OUTAGE_BEGINS_AFTER: Time = Time::from_millis(200);
 
-/// Starts with each failure. After this time plus the queue's `time`, the failures so far no longer
-/// count towards an outage.
+/// If no task fails for this time plus the queue's `time`, the earlier failures no longer count
+/// towards an outage.
 pub(super) const MAX_FAILURE_GAP: Time = Time::from_secs(300);
 
-/// Starts when a success ends an outage. A new outage within this time continues the former outage,
-/// and shares its time limit.
+/// If a new outage begins within this time after a success has ended the previous outage, both
+/// share one time limit.
 pub(super) const OUTAGE_RELAPSE_WITHIN: Time = Time::from_secs(60);
 
 /// In an outage, failed tasks are retried one by one. Each task gets a turn within this time, as
@@ -148,8 +150,8 @@ pub(super) const MIN_OUTAGE_SPACING: Time = Time::from_millis(20);
 /// The longest time between two retries in an outage, so that the owner soon notices a repair.
 pub(super) const MAX_OUTAGE_SPACING: Time = Time::from_secs(1);
 
-/// Starts with each failure of a broken worker. The worker is then no longer reported as broken,
-/// because it cannot show its repair without new tasks.
+/// A worker is reported as broken for this long after its last failure. The report must end by
+/// itself, because without new tasks the worker cannot show its repair.
 pub(super) const BROKEN_WORKER_REPORTED_FOR: Time = Time::from_secs(3600);
 
 // Old tasks, ids and queues
@@ -158,56 +160,57 @@ pub(super) const BROKEN_WORKER_REPORTED_FOR: Time = Time::from_secs(3600);
 /// the front are dropped at each visit of the queue.
 pub(super) const MAX_AGE_SWEEP_EVERY: Time = Time::from_secs(1);
 
-/// Starts when a queue drops acked tasks. The finding then ends. This is long enough for an alert.
+/// After a queue has dropped acked tasks, a finding reports that for this long, which is enough for
+/// an alert.
 pub(super) const DROP_REPORTED_FOR: Time = Time::from_secs(600);
 
-/// Starts again whenever a queue finishes a task of an origin. The queue then forgets the finished
-/// ids of that origin, unless it is an edge. An outdated copy can then bring these tasks back.
+/// A queue forgets the finished ids of an origin this long after it last finished a task of that
+/// origin, unless the origin is an edge. An outdated copy can then bring these tasks back.
 pub(super) const FINISHED_ID_LIFETIME: Time = Time::from_secs(7 * 24 * 3600);
 
-/// After a network partition, two uses of an expired message id count as one message if their ages
-/// differ by less than this. Ages are too low by their time in transit, so a margin to
-/// `KEY_LIFETIME` keeps an id from being joined with its next use.
+/// When copies merge after a network partition, two uses of an expired idempotency key count as one
+/// message if their ages differ by less than this. It is well below `KEY_LIFETIME`, because ages
+/// omit the time in transit, and a later reuse of the key must count as a new message.
 pub(super) const SAME_MESSAGE_WITHIN: Time = Time::from_secs(60);
 
-/// Not a timer: it is added to the times of message ids, which can be older than this process. It
-/// is also the highest age that a message between nodes can state.
+/// An offset that is added to the timestamps of idempotency keys, because a key can be older than
+/// this process. It equals the highest age that a message between nodes can state.
 pub(super) const MESSAGE_ID_CLOCK_OFFSET: Time = Time::from_millis(u32::MAX as u64);
 
-/// Starts with each use of a queue. If it has no tasks and no workers then, it becomes dormant:
-/// users no longer see it, and only its ids stay.
+/// A queue without tasks and workers becomes dormant this long after its last use: users no longer
+/// see it, and only its finished ids and idempotency keys stay.
 pub(super) const DORMANT_AFTER: Time = Time::from_secs(600);
 
-/// Replaces [`DORMANT_AFTER`] while more than half of a node's slots for queues are taken. If new
-/// queues wait for slots, a queue with only dead letters becomes dormant, too, and drops them.
+/// Replaces [`DORMANT_AFTER`] while a node has more than half of its maximum number of queues. If
+/// it refuses new queues, a queue with only dead letters becomes dormant, too, and drops them.
 pub(super) const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
 
 // Groups without members
 
-/// Starts when the queue of a group loses its last member. Its messages may then move to another
-/// prefix of the group, or be dropped if other queues need the room. After a network partition, no
-/// message is dropped for equally long.
+/// This long after a group's queue has lost its last member, its messages may move to the group's
+/// queue for another topic prefix, or be dropped if other queues need the room. After a network
+/// partition, no message is dropped for equally long.
 pub(super) const GROUP_ABANDONED_AFTER: Time = Time::from_secs(30);
 
-/// How often the short backlog of an abandoned prefix moves to other prefixes of its group. A long
-/// backlog moves every [`GROUP_ABANDONED_AFTER`].
+/// How often a group's queue without members moves a short backlog to the group's queues for other
+/// topic prefixes. A long backlog moves every [`GROUP_ABANDONED_AFTER`].
 pub(super) const GROUP_MOVE_EVERY: Time = Time::from_secs(1);
 
-/// Starts when a group whose members ack, or are durable subscribers, loses its last member. The
-/// owner then drops the group's backlog.
+/// A group whose members ack, or are durable subscribers, keeps its backlog for this long after it
+/// has lost its last member.
 pub(super) const GROUP_BACKLOG_LIFETIME: Time = Time::from_secs(24 * 3600);
 
-/// Starts with a restart of all nodes, or a restore. Until it ends, groups without members drop no
+/// For this long after a restart of all nodes or a restore, groups without members drop no
 /// messages, because their members may still be starting.
 pub(super) const GROUP_RETURN_TIMEOUT: Time = Time::from_secs(600);
 
 // Hand-offs and replicas
 
-/// Starts when a piece of a copy is sent. If the ack takes longer than this plus two of the fastest
-/// round trips, the window for pieces shrinks. Otherwise, it grows.
+/// If the ack of a piece of a copy takes longer than this plus two of the fastest round trips, the
+/// window of unacked pieces shrinks. Otherwise, it grows.
 pub(super) const WINDOW_TARGET_DELAY: Time = Time::from_millis(100);
 
-/// Starts when a piece of a hand-off is sent or acked. The former owner then repeats the unacked
+/// If no piece of a hand-off was sent or acked for this long, the former owner repeats the unacked
 /// pieces. The time doubles with each repetition, because the links may be slow.
 pub(super) const HANDOFF_REPEAT_AFTER: Time = Time::from_secs(5);
 
@@ -218,25 +221,27 @@ pub(super) const MAX_HANDOFF_REPEAT_AFTER: Time = Time::from_secs(80);
 /// finished. Full disks can sync the piece only when all copies have dropped the finished tasks.
 pub(super) const HANDOFF_ASK_FINISHED_EVERY: Time = Time::from_secs(2);
 
-/// Starts when a piece arrives. If the new owner cannot ack it by then, a disk may be full. The
+/// If the new owner cannot ack a piece of a hand-off within this time, a disk may be full. The
 /// owner then asks for further pieces as its workers need them, because only finished tasks make
 /// room.
 pub(super) const HANDOFF_STALLED_AFTER: Time = Time::from_secs(1);
 
-/// Starts when a piece arrives from the node that this node takes for the owner. The queue is then
-/// handed back. The sender may have the newer ring, and a needless hand-off would mark the tasks.
+/// If a node gets a hand-off from the peer that it takes for the owner, it waits this long before
+/// it hands the queue back. The peer may have the newer ring, and a needless hand-off would mark
+/// the tasks as redelivered.
 pub(super) const HANDOFF_RETURN_DELAY: Time = Time::from_secs(1);
 
-/// Starts with each piece from a node. The new owner then delivers without waiting for the rest of
-/// that node's copies. Only the order of tasks is at stake, because possible duplicates are marked.
+/// If a former owner sends no piece for this long, the new owner delivers without waiting for the
+/// rest of its hand-offs. Only the order of tasks is at stake, because possible duplicates are
+/// marked as redelivered.
 pub(super) const HANDOFF_SILENCE_TIMEOUT: Time = Time::from_secs(10);
 
 /// Two copies agree on the delay of a task if they differ by at most this. A delay seems longer at
 /// the receiver by the time that its piece was in transit.
 pub(super) const DELAY_TOLERANCE: Time = Time::from_secs(60);
 
-/// Starts with each change from an owner that is considered dead. If that owner no longer answers
-/// then, the replica's node takes over the tasks.
+/// If an owner that is considered dead has sent no change for this long, and no longer answers, the
+/// replica's node takes over the tasks.
 pub(super) const REPLICA_ORPHANED_AFTER: Time = Time::from_secs(2);
 
 /// How often a node with parked tasks asks their owners which tasks are finished, to erase those.

@@ -101,8 +101,8 @@ impl Workers {
         worker.map(|it| it.backlog().stats()).unwrap_or_default()
     }
 
-    /// Runs the timers of the workers: passes on held tasks, sends progress, and repeats searches
-    /// for reported tasks.
+    /// Runs the timers of the workers: passes on held-back tasks, sends progress to the owners, and
+    /// asks them again for reported tasks that no connection has.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.check_held(context);
         self.progressed.retain(|client| {
@@ -123,8 +123,8 @@ impl Workers {
         let Some(tasks) = worker.recall(queue) else {
             return;
         };
-        // Register while the worker still has the tasks. The owner would treat tasks that are
-        // missing in a registration as lost, and mark them as redelivered.
+        // Send the registration before the tasks are taken from the worker. The owner would treat
+        // tasks that it does not list as lost, and mark them as redelivered.
         let registration = worker.registration(key.clone(), is_closed);
         self.reports.send_one(context, key.owner, registration);
         for id in &tasks {
@@ -167,7 +167,8 @@ impl Workers {
         self.relay.handle_link_up(context, peer);
     }
 
-    /// The next message for an owner, apart from those in the [`Context`].
+    /// Builds the next report for node `to`: done tasks, relayed outcomes or a changed
+    /// registration.
     pub(super) fn take_message(&mut self, context: &mut Context, to: Instance) -> Option<Message> {
         if let Some(message) = self.reports.take_done(context, to) {
             return Some(message);
@@ -176,8 +177,8 @@ impl Workers {
             return Some(message);
         }
         let key = self.reports.take_changed(to)?;
-        // The marks are queued in the outbox, so they are sent after the registration that is
-        // returned here.
+        // Queue the redelivery marks of the worker's tasks. They reach the owner after the
+        // registration, which is returned directly.
         self.send_marks(context, &key, None);
         let mut registration = self.registration(key);
         if context.owner_of(&registration.queue) != to {
@@ -205,7 +206,7 @@ impl Workers {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, WorkerKey::new(from, queue, client), tasks, unseen);
-            // The worker may still be connected, and take other tasks.
+            // If the worker is still connected, tell its owners which tasks it takes now.
             if let Some(worker) = self.clients.get(&client) {
                 self.reports.update_all(context, client, worker);
             }
@@ -280,7 +281,7 @@ impl Workers {
     ) {
         let client = reporter.at.1;
         if id == b"$zmesh.error" {
-            // A worker may mistake an error for a task. This gets no answer, to avoid a loop.
+            // The worker took an error message for a task. Ignore it: another error could loop.
             return;
         }
         let Some(task) = TaskId::parse_reported(id) else {
@@ -334,7 +335,8 @@ impl Workers {
             .is_some()
     }
 
-    /// Reports the outcome of a task to the owner. Returns the task's number if the client had it.
+    /// Reports a task's outcome to the owner. Returns its arrival number, if the client had the
+    /// task.
     fn end(
         &mut self,
         context: &mut Context,
@@ -366,7 +368,8 @@ impl Workers {
         }
     }
 
-    /// A client has made a report about its task with this number.
+    /// Tells the owners, now or at a later tick, that a client has reported the task with this
+    /// arrival number.
     fn note_progress(&mut self, context: &mut Context, client: ClientId, number: ArrivalSeq) {
         let worker = self.clients.get_mut(&client);
         if worker.is_some_and(|it| it.note_progress(context, client, number)) {
@@ -375,8 +378,8 @@ impl Workers {
         }
     }
 
-    /// Passes on the tasks that were held back for a suspect to run alone, if the worker may get
-    /// them now.
+    /// Passes on the held-back tasks that the worker may get now. They were held back so that a
+    /// task suspected of crashing workers runs alone.
     fn release_held(&mut self, context: &mut Context, client: ClientId) {
         let Some(worker) = self.clients.get_mut(&client) else {
             return;
@@ -406,7 +409,7 @@ impl Workers {
         let (queues, why) = worker.crash();
         for (queue, mut tasks) in queues {
             if self.stage == Stage::Retiring {
-                // The node has ended the connection, so neither worker nor task is to blame.
+                // Report no task as failed, because this draining node has closed the connection.
                 tasks.clear();
             }
             let owner = context.owner_of(&queue);

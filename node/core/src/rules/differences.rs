@@ -88,7 +88,8 @@ fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
             let time = rule.filter(|it| it.keep > 0)?.keep_for_ms;
             Some((member, time.map_or_else(unset, duration)))
         });
-        // `keep` implies one order.
+        // Compare `order` only if no member has `keep`, because `keep` implies one order per topic
+        // anyway.
         if keeping.clone().next().is_some() {
             found.extend(compare(subject, "keep-for", keeping));
         } else {

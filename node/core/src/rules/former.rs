@@ -16,7 +16,8 @@ use crate::wire::rules::{FormerRules, Topic, make_valid};
 /// becomes final.
 const MOST_LISTS: usize = 16;
 
-/// The most bytes of former rules that a node sends or stores. Older lists are left out.
+/// The most bytes of removed topic rules that a node sends or stores. The oldest removals are left
+/// out.
 const MESSAGE_BYTES: usize = 64 << 10;
 
 /// The topic rules that applied before a `keep` rule was removed.
@@ -46,7 +47,8 @@ impl Former {
         self.lists.values().any(|until| *until <= now)
     }
 
-    /// The lists for a disk or a peer, the latest first.
+    /// The rule sets that applied before each removal of a `keep` rule, the latest first, to be
+    /// stored or sent to a peer.
     pub(super) fn export(&self, now: Time) -> Vec<FormerRules> {
         let mut all = Vec::from_iter(self.lists.iter().map(|(topics, until)| {
             FormerRules {
@@ -109,7 +111,8 @@ impl Former {
         self.removed(now)
     }
 
-    /// The prefixes that have lost their rule, each with the time left.
+    /// The prefixes that have lost their `keep` rule, each with the time until its values are
+    /// erased.
     pub(super) fn removed(&self, now: Time) -> Vec<(String, Time)> {
         let removed = self.removed.iter();
         Vec::from_iter(removed.map(|(prefix, until)| (prefix.clone(), until.saturating_sub(now))))

@@ -27,8 +27,9 @@ impl MeshRules {
         self.due.get(&peer).is_none_or(|it| it.own)
     }
 
-    /// This node's rules for its record, unless enough older members announce the same. Many large
-    /// records would delay the news of failures.
+    /// Encodes this node's topic rules for its gossip record. Returns `None` if enough older
+    /// members have the same rules, because many large gossip records would delay the news of
+    /// failures.
     pub(crate) fn to_gossiped(&self) -> Option<Vec<u8>> {
         let (version, topics) = (self.own.version, &self.own.settings.topics);
         let precedes = |it: &&Known| {
@@ -43,8 +44,8 @@ impl MeshRules {
         })
     }
 
-    /// Reads the rules in the members' gossip records. Members with such rules count as present
-    /// until the next topology.
+    /// Reads the topic rules in the members' gossip records. Until the next call, a member whose
+    /// record has rules counts as present, so they do not expire.
     pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Positions)> {
         let all = Vec::from_iter(topology.peers.iter().filter_map(|it| self.read(&it.record)));
         self.gossiping = all.iter().map(|it| it.0.version.instance).collect();
@@ -61,7 +62,8 @@ impl MeshRules {
         let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
         let topics = Vec::from_iter(merge(&[before, &topics]).iter().map(Topic::of));
         let positions = flags.positions(&topics);
-        // The other settings are only compared, and unknown ones must not show as a difference.
+        // Gossip carries only topic rules. Fill in the member's other settings from its known ones,
+        // or from this node's, so that unknown settings are not reported as a difference.
         let others = known.map_or(&self.own, |it| &it.rules).settings.clone();
         let rules = MemberRules {
             id: member.id.0,

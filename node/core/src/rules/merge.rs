@@ -29,7 +29,8 @@ pub(super) fn for_each_prefix<'a>(
                 .push((list, rule));
         }
     }
-    // In this order, a prefix directly precedes those that begin with it.
+    // Keep a stack of the shorter prefixes that match the current one, to inherit their rules. In
+    // sorted order, a prefix directly precedes those that begin with it.
     let mut wider: Vec<(&str, Vec<Option<&Topic>>)> = Vec::new();
     for (prefix, exact) in by_prefix {
         wider.retain(|(wide, _)| prefix.starts_with(wide));
@@ -48,7 +49,7 @@ pub(super) fn for_each_prefix<'a>(
 pub(super) fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
     let rules = rules.iter().flatten();
     let keeping = rules.clone().filter(|it| it.keep > 0);
-    // A rule without `keep-for` keeps for ever.
+    // The result is `None` if any rule lacks `keep-for`, because that rule keeps values for ever.
     let times: Option<Vec<u64>> = keeping.map(|it| it.keep_for_ms).collect();
     let longest = times.and_then(|times| times.into_iter().max());
     TopicRule {

@@ -273,8 +273,8 @@ impl Asks {
         }
     }
 
-    /// Notes the node whose worker has an attempt. `None` means that the attempt has reached no
-    /// worker after all.
+    /// Notes the node whose worker has got this attempt of a request. `None` means that the attempt
+    /// has reached no worker after all.
     pub(super) fn set_worker(
         &mut self,
         context: &mut Context,
@@ -286,8 +286,8 @@ impl Asks {
             return;
         };
         ask.worker = node;
-        // The worker's node may have gone without the owner knowing. It may also be too new for
-        // this node to know, so the request does not fail.
+        // The worker's node may have gone without the owner knowing, so retry the request or search
+        // for it. Do not fail it, because that node may just be too new to be known here.
         if node.is_some_and(|it| it != context.me && !context.mesh.live().contains(&it)) {
             self.retry(context, number);
             self.search(context, [number]);

@@ -65,8 +65,8 @@ impl Services {
             Some(Verb::Unserve { service }) => workers.unserve(context, client, &service),
             Some(Verb::Answer { id, body }) => match RequestId::parse(&id) {
                 Some(id) => workers.finish(context, client, id, Ok(body)),
-                // A worker has answered an error as if it were a request. Another error could cause
-                // a loop.
+                // Ignore a worker that answers an error as if it were a request, because another
+                // error could cause a loop.
                 None if id == "$zmesh.error" => {}
                 None => context.refuse(client, &Wrong::plain(NO_REQUEST.into())),
             },

@@ -18,7 +18,8 @@ use crate::output::Output;
 use crate::settings::{RuleSet, ServiceRule};
 use crate::wire::services::{Code, Direct, Message, Relayed, RequestId, Waiting};
 
-/// How many steps of requests are remembered.
+/// How many recent events of requests (`Step`s) a node remembers, so that a request can be traced
+/// by its id.
 const REMEMBERED: usize = 16_384;
 
 /// The limits of request/reply at a node. [`ServiceRule`] has the limits of each service.
@@ -221,7 +222,7 @@ impl Context {
             {
                 self.enqueue(to, message);
             }
-            // Other messages are dropped. The requests have a deadline.
+            // Drop other messages for a full link. Their requests then end at their deadlines.
             _ => {}
         }
     }
@@ -269,7 +270,8 @@ impl Context {
         client.is_some_and(|it| it.out.bytes() >= self.limits.bytes)
     }
 
-    /// The worker of a connection to a ROUTER socket that this node dials.
+    /// If `client` is a connection to a ROUTER socket that this node dials: the worker id that all
+    /// connections to that socket share.
     pub(super) fn dialed_worker(&self, client: ClientId) -> Option<ClientId> {
         match self.clients.get(&client)?.offer.as_ref()?.socket {
             Socket::Dialed(worker) => Some(worker),

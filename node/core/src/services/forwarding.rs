@@ -96,7 +96,8 @@ impl Services {
     /// The deadline of a request that a worker was given, unless it comes from an endpoint.
     pub(crate) fn deadline_at(&self, worker: ClientId, id: &[u8]) -> Option<Time> {
         let until = RequestId::parse(id).and_then(|id| self.workers.until(worker, id));
-        // A request that the worker no longer has counts as expired.
+        // Return time zero for a request that the worker no longer has, so that it counts as
+        // expired. A deadline far in the future stands for none.
         Some(until.unwrap_or_default()).filter(|it| *it <= self.context.now + 2 * MAX_DEADLINE)
     }
 

@@ -26,7 +26,8 @@ const LATE: &str = "some values have not arrived within 5 s, because a node has 
 const MISSING: &str = "some values may be missing, because their nodes are down or cut off: bring \
                        them back, run `zmesh accept-loss`, or wait for up to ten minutes";
 
-/// How many gets of all clients can be open: each can have a page of every node on its way.
+/// How many gets of all clients can be open. This limits memory, because each get can await a page
+/// of values from every node.
 const MOST_OPEN: usize = 1000;
 
 /// The most open gets of one client, so that a client that does not read cannot block the gets of
@@ -289,7 +290,8 @@ impl Gets {
             let open = &self.open[at];
             let is_late = open.until <= context.now;
             if open.is_full() || is_late && !open.page.is_empty() {
-                // The client gets the values so far. Its next get reads the rest, or fails.
+                // Reply with the values so far, even after a timeout. The client's next get reads
+                // the rest, or fails.
                 self.end(context, at).finish(context);
                 continue;
             }

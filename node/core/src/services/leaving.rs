@@ -74,8 +74,8 @@ impl Services {
         self.workers.begin_times().any(|it| it < time)
     }
 
-    /// Whether a requester or worker of this node still has a request that it had at this time, or
-    /// a paused worker has any.
+    /// Whether a requester or worker of this node still has a request that it already had at
+    /// `time`, or a worker that the drain has taken out of service has any request.
     pub(crate) fn has_requests_from(&self, time: Time) -> bool {
         self.is_serving_since(time)
             || self.workers.is_any_paused_busy()

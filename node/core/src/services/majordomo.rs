@@ -97,7 +97,8 @@ pub(super) struct ReadyWorker {
 impl ReadyWorker {
     /// The frames before the body of a request.
     pub(super) fn request<'a>(&mut self, id: &'a str, now: Time) -> Vec<Cow<'a, [u8]>> {
-        // The reference implementation of MDP/0.2 only accepts heartbeats as signs of life.
+        // Let the request count as a heartbeat, except for workers of the MDP/0.2 reference
+        // implementation, which accept only real heartbeats as signs of life.
         if !self.format.is_packed {
             self.sent_at = now;
         }
@@ -136,16 +137,17 @@ impl Majordomo {
         match command {
             WorkerCommand::Answer { id, answer, last } => {
                 if is_ready && format.is_packed && last {
-                    // A worker of the reference implementation reads heartbeats only while it has
-                    // no request.
+                    // Send a heartbeat before the next request, because a worker of the MDP/0.2
+                    // reference implementation reads heartbeats only while it is idle.
                     send_heartbeat(context, client, format);
                 }
                 let id = RequestId::parse(&id);
-                // A reply counts whichever node has sent the request, and even if the worker was
-                // disconnected in the meantime.
+                // Pass the reply on even if another node gave the worker the request, or the worker
+                // was disconnected in the meantime.
                 match (id, last) {
                     (Some(id), true) => workers.finish(context, client, id, answer),
-                    // The worker has the request until the last part.
+                    // Pass a partial reply on, but free the worker's credit only with the last
+                    // part.
                     (Some(id), false) => drop(workers.send(context, client, id, answer, false)),
                     (None, _) => {}
                 }
@@ -176,7 +178,8 @@ impl Majordomo {
                 self.timers.insert((due, client));
                 workers.serve(context, client, service, 1);
             }
-            // A worker's heartbeats also count for its connections to other nodes.
+            // Relay the heartbeat to the other nodes that the worker's socket is connected to,
+            // because it counts for all its connections.
             WorkerCommand::Heartbeat
                 if context.notify_siblings(client, |worker| Relayed::Heartbeat { worker })
                     || is_ready => {}
@@ -233,8 +236,8 @@ impl Majordomo {
         {
             self.timers.pop_first();
             if workers.is_working(client, now) {
-                // The worker API of the ZeroMQ guide sends no heartbeats while it works. This also
-                // counts for its connections to other nodes.
+                // Count a busy worker as alive, also at the other nodes that it is connected to.
+                // The worker API of the ZeroMQ guide sends no heartbeats while it works.
                 note_heartbeat(context, client);
                 context.notify_siblings(client, |worker| Relayed::Heartbeat { worker });
             }
@@ -244,7 +247,8 @@ impl Majordomo {
             let format = worker.format;
             let interval = format.interval();
             if now >= due + interval {
-                // This node did not run for a while, and has not read the worker's messages yet.
+                // Restart the worker's timeout, because this node was paused and has not read the
+                // worker's messages yet.
                 worker.received_at = now;
             }
             if now >= worker.received_at + MAJORDOMO_TIMEOUT {

@@ -45,8 +45,8 @@ impl Pools {
         let asked = subject(service, body);
         match service {
             IS_SERVED if self.is_served(asked) => answer(context, id, "200"),
-            // Only the owner can say that no worker exists. The asking node may have a newer ring
-            // than this node.
+            // Answer "no worker" only as the service's owner, once all workers have had time to
+            // register. The question can arrive earlier, if the asking node has a newer ring.
             IS_SERVED
                 if context.owner_of(asked) == context.me
                     && !Self::may_miss_registrations(context) =>

@@ -160,7 +160,8 @@ impl Pools {
         };
         let owner = context.cached_owner_of(management::subject(&service, &body));
         let pool = self.pools.get_mut(&service);
-        // This node may be the owner in an older or newer ring, and still know the workers.
+        // Forward the request once if another node is the owner, unless a free worker is registered
+        // here. That can be so if this node is the owner in an older or newer ring.
         let has_room = pool.as_ref().is_some_and(|pool| pool.workers.has_room());
         if owner != context.me && !passed_on && !has_room {
             let message = Message::passed_on(id, patience, service, body);
@@ -191,7 +192,8 @@ impl Pools {
                 pool.grant(context, &service, Instance(id.requester), worker);
             }
             Some(_) => {}
-            // Requests on a shortcut would take the credit for which this request waits.
+            // No worker is free, so stop other nodes from sending directly to the workers. They
+            // would take the credit for which this request waits.
             None => pool.granted.revoke(context, &service),
         }
         match picked {
@@ -219,8 +221,9 @@ impl Pools {
     fn wait_for_worker(&mut self, context: &mut Context, service: Bytes, request: Queued) {
         let now = context.now;
         let known = self.pools.get(&service);
-        // The previous owner can learn about the new ring first, and pass its requests on to this
-        // node, which then gets the registrations soon.
+        // Fail for lack of workers only if this node is the owner in its own ring. The previous
+        // owner can learn of a new ring first, and forward requests before the workers register
+        // here.
         let is_owner = context.cached_owner_of(&service) == context.me;
         if is_owner
             && !Self::may_miss_registrations(context)
@@ -260,7 +263,8 @@ impl Pools {
         };
         context.send(Instance(id.requester), placed);
         if context.is_full(node) {
-            // The `Placed` message has just filled the link to the worker's node.
+            // Free the credit and fail the request, because the `Placed` message above has just
+            // filled the link to the worker's node.
             if let Some(pool) = self.pools.get_mut(&service) {
                 pool.workers.free_credit(worker, 1);
             }
@@ -313,7 +317,8 @@ impl Pools {
             credit,
             room,
         } = registration;
-        // A dead node can still send. It registers its workers again when it returns.
+        // Add no worker of a node that counts as dead but still sends. That node registers its
+        // workers again when it returns.
         if credit > 0 && context.mesh.is_awaited(node) {
             let pool = self.pools.entry(service.clone()).or_default();
             if pool.workers.insert((node, worker), credit, room) {
@@ -362,9 +367,9 @@ impl Pools {
         }
     }
 
-    /// Recalls the requests that wait for an overbooked worker, if another worker is free. This
-    /// happens only at a tick: right after a reply, a local request would probably take the free
-    /// worker, and requests could move back and forth for ever.
+    /// Asks for the requests back that wait at a worker's node beyond the worker's credit, if
+    /// another worker is free. This happens only at a tick: right after a reply, a local request
+    /// would probably take the free worker, and requests could move back and forth for ever.
     fn recall(&mut self, context: &mut Context, service: &Bytes) {
         let pool = self.pools.get_mut(service);
         for (node, worker) in pool.into_iter().flat_map(|it| it.workers.take_overbooked()) {

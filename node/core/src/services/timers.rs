@@ -47,11 +47,13 @@ pub(super) const ASK_FOR_WORKER_EVERY: Time = Time::from_millis(250);
 /// service are declined.
 pub(super) const GRANT_SHORTCUT_EVERY: Time = Time::from_millis(100);
 
-/// Requests wait this long for the fence that opens a shortcut. Then they go to the owner instead.
+/// Before requests begin to skip the owner, they wait up to this long for proof that the earlier
+/// requests have arrived. Without it, they go to the owner instead.
 pub(super) const SHORTCUT_OPENING_TIMEOUT: Time = Time::from_secs(1);
 
-/// Requests wait this long for the fence that closes a shortcut, and then go to the owner. By then,
-/// the session with a silent host has ended, so earlier requests can no longer arrive there.
+/// When a shortcut closes, new requests wait up to this long for proof that the direct requests
+/// have arrived, and then go to the owner. By then, the session with an unresponsive worker's node
+/// has ended, so no earlier request can still arrive there.
 pub(super) const SHORTCUT_CLOSING_TIMEOUT: Time =
     SESSION_TIMEOUT.saturating_add(Time::from_secs(1));
 

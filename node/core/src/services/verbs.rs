@@ -124,9 +124,9 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
         let is_numbered = sender == Sender::Req && may_be_numbered;
         return read(chunk, &content, address, is_numbered, sender);
     }
-    // The type of a socket behind a proxy is unknown. REQ sockets that number their requests use
-    // four bytes, which count up from any value and may look like a name. But `["time", "", "x"]`
-    // can also be a DEALER socket's request to the service `time`.
+    // Try both readings if the first frame is four printable bytes, because the type of a socket
+    // behind a proxy is unknown. In `["time", "", "x"]`, `time` can be a REQ socket's request
+    // number, or the service that a DEALER socket calls.
     let is_numbered = may_be_numbered && first.len() == 4;
     let is_text = first.iter().all(u8::is_ascii_graphic);
     let read = |is_numbered| read(chunk, &content, address.clone(), is_numbered, Sender::Proxy);
@@ -188,7 +188,8 @@ fn is_for_req_sockets(first: &[u8]) -> bool {
 fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wrong> {
     let first = message.get(0).unwrap_or_default();
     let is_command = first.starts_with(b"$zmesh.");
-    // A worker may answer an error as if it were a request. Further errors would cause a loop.
+    // Treat a worker's answer to an error as a reply, which is ignored later. Refusing it with
+    // another error would cause a loop.
     let is_error = first == "$zmesh.error";
     // A message that begins with a request id is a reply even if its worker has reconnected and not
     // yet registered.

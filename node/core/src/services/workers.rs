@@ -116,10 +116,10 @@ pub(super) struct Workers {
     dialed: BTreeMap<ClientId, Dialed>,
     /// When the requests of ROUTER sockets are checked next.
     next_check: Option<Time>,
-    /// When the owners learn of the direct requests that are still in flight.
+    /// When this node next tells the owners about running requests that have skipped them.
     next_report: Option<Time>,
-    /// The last requests that workers have answered here but had got from other nodes. New sessions
-    /// repeat these reports.
+    /// The last requests that workers got from other nodes but answered here. They are reported
+    /// again in each new session, so that those nodes free the credit.
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
     pub(super) is_retiring: bool,
@@ -248,7 +248,7 @@ impl Workers {
         let entry = worker.services.entry(service.clone());
         let served = entry.or_insert_with(|| {
             self.pools.insert(&service, client);
-            // The worker may still have requests from an earlier registration.
+            // Count the requests that the worker still has from an earlier registration.
             let in_flight = worker.in_flight.values().filter(|it| it.service == service);
             Service {
                 credit,
@@ -340,8 +340,8 @@ impl Workers {
                     false => served.report_overbooked(context, worker, service),
                 }
             }
-            // The worker has gone, or may be disconnected at any time. The owner learns this before
-            // it gets the request back.
+            // Return the request to the owner, because the worker has gone or this node is about to
+            // stop. The owner learns of that first, so it picks another worker.
             None => work.request.send_back(context, work.owner, &service),
         }
     }
@@ -359,13 +359,13 @@ impl Workers {
         {
             let Queued { id, until, .. } = request;
             if until <= context.now {
-                // The deadline has passed while the request waited, so its client already has an
-                // error.
+                // Drop the request and free its credit. Its deadline has passed, so its requester
+                // already has an error.
                 self.free.add(context, served, service, client);
                 continue;
             }
             if context.is_slow(client) {
-                // With more unread bytes, the worker would be disconnected.
+                // Fail the request, because more unread bytes would disconnect the worker.
                 served.refused += 1;
                 let text = "its worker has too many unread bytes: ask later".into();
                 context.fail(id, Code::Busy, text);
@@ -456,7 +456,7 @@ impl Workers {
         }
     }
 
-    /// A client has disconnected. Its requests are lost.
+    /// Removes a worker that has disconnected. The requests that it had fail with `worker_lost`.
     pub(super) fn lose(&mut self, context: &mut Context, client: ClientId) {
         self.leaving.forget(client, None);
         let Some(worker) = self.workers.remove(&client) else {

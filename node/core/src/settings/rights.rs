@@ -135,8 +135,8 @@ impl ClientRule {
     }
 
     /// The permitted part of a subscription, as prefixes. A subscription to everything does not
-    /// include system topics. Every client may subscribe to marks, and to reports of its own
-    /// denials and drops.
+    /// include system topics. Every client may subscribe to the system topics that concern only its
+    /// own subscriptions, such as the reports of its denials and drops.
     pub fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
         if self.allows(Right::Subscribe, asked)
             || [TERM_TOPIC, CURRENT_TOPIC, CASUAL_TOPIC, DROPPED_TOPIC].contains(&asked)
@@ -146,14 +146,15 @@ impl ClientRule {
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
         let narrower = narrower.filter(|it| !is_reserved(it) || !asked.is_empty());
-        // Narrowing must not subscribe to `$zmesh.client.NAME`, which would name the client.
+        // Leave out permitted prefixes like `$zmesh.client.NAME`, because subscribing to one would
+        // give the client that name.
         let narrower = narrower.filter(|it| !is_name(it));
         let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
         if asks_for(DENIED_TOPIC, asked) {
             narrower.push(DENIED_TOPIC.to_vec());
         }
         narrower.sort_unstable();
-        // In sorted order, a prefix comes before those that begin with it.
+        // Drop each prefix that a shorter one covers. In sorted order, the shorter one comes first.
         narrower.dedup_by(|later, earlier| later.starts_with(earlier));
         narrower
     }

@@ -54,8 +54,9 @@ struct SharesByPrefix {
 }
 
 impl Shares {
-    /// One share for each rule, with the names that it lists for these rights. A right without a
-    /// list says nothing about a name.
+    /// Creates one share of an owner's room for each client rule. The share covers the prefixes
+    /// that the rule lists for `rights`. A right without a list allows all names, and adds none to
+    /// the share.
     pub(crate) fn of(rules: &[ClientRule], rights: &[Right]) -> Self {
         let mut all = Self::default();
         for rule in rules {

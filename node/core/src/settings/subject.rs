@@ -138,7 +138,7 @@ impl<R> RuleSet<R> {
             lengths.find_map(|length| self.prefixes.get(&name[..*length]))
         };
         let rule = match groups::parts(name) {
-            // An edge's own group has no name, and takes no rule.
+            // Use the default for the group without a name, which an edge uses internally.
             Some(([], _)) => None,
             Some((group, _)) => self.groups.get(group).or_else(|| by_prefix(GROUP.len())),
             None => self.names.get(name).or_else(|| by_prefix(0)),

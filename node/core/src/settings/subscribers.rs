@@ -3,8 +3,8 @@
 use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 
-/// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
-/// message.
+/// The maximum number of queue rules. A subscriber's queue has a part for each rule, and checks all
+/// parts for each message.
 pub const MAX_RULES: usize = 256;
 
 /// The limit and the policy of a subscriber's queue.
@@ -34,7 +34,8 @@ impl QueueConfig {
 impl Default for QueueConfig {
     fn default() -> Self {
         Self {
-            // At full speed, a publisher can be this far ahead of a subscriber that keeps reading.
+            // The default is large, because at full speed a publisher can be this far ahead of a
+            // subscriber that keeps reading.
             bytes: 256 << 20,
             policy: QueuePolicy::DropNewest,
         }

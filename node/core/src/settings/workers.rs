@@ -123,9 +123,11 @@ pub struct JobRule {
     pub retry_delay: Option<Duration>,
     /// The longest delay between two attempts of a task.
     pub max_retry_delay: Option<Duration>,
-    /// For how long failures do not count while all tasks fail.
+    /// If all tasks of the queue fail, an outage is assumed. For up to this long, such failures do
+    /// not count towards `attempts`.
     pub outage: Option<Duration>,
-    /// Tasks that have waited for a worker this long, or have only failed, are a finding.
+    /// A finding is reported if tasks have waited this long for a worker, or have only failed for
+    /// this long.
     pub warn_after: Option<Duration>,
     /// A waiting task is dropped this long after it was first due.
     pub max_age: Option<Duration>,
@@ -201,15 +203,17 @@ impl WorkQueueRule {
         (self.jobs.has_attempts || self.attempts != ATTEMPTS).then_some(self.attempts)
     }
 
-    /// For how long failures do not count while all tasks fail. If the rule sets `attempts`, the
-    /// default is zero, because its author may rely on that exact number.
+    /// For how long failures do not count towards `attempts` while all tasks of the queue fail. If
+    /// the rule sets `attempts`, the default is zero, because its author may rely on that exact
+    /// number.
     pub(crate) fn max_outage(&self) -> Duration {
         let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
         self.jobs.outage.unwrap_or(default)
     }
 
-    /// The rule's `absence` for a group. A rule for a prefix leaves out groups without a credit:
-    /// they do not mind missing messages, and would fill up unnoticed.
+    /// For how long a group without members still gets messages, if this rule decides that. A rule
+    /// for a prefix does not apply to groups that were joined without a credit. Such groups do not
+    /// mind missing messages, and would fill up unnoticed.
     pub(crate) fn absence_for(&self, has_credit: bool) -> Option<Duration> {
         let is_own = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
         self.absence.filter(|_| has_credit || is_own)

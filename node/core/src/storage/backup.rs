@@ -35,7 +35,7 @@ pub struct BackupPage {
 pub struct Added {
     /// The outcomes of the tasks and topics that this node owns.
     pub restored: Restored,
-    /// The positions of the part's queues that this node owns.
+    /// The queues that this node owns, as indices into the queues of the backup's part.
     pub queues: Vec<usize>,
     changes: Vec<(Bytes, u64)>,
     partitions: PartitionSet,

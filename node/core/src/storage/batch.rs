@@ -16,9 +16,11 @@ const RUN: u64 = 256;
 pub struct Batch {
     /// The rows to write or erase.
     pub rows: Rows,
-    /// Stale rows. The driver must save them in another file, and call [`Batch::erase_stale`].
+    /// Stored rows that are too old to be merged. The driver must save them in another file, and
+    /// then call [`Batch::erase_stale`].
     pub stale: Option<Rows>,
-    /// Whether other disks may have replicas of the whole disk. `None` says: as before.
+    /// Whether other members' disks may have replicas of all data on this disk. `None` leaves the
+    /// previous answer in force.
     pub is_replicated: Option<bool>,
     pub(super) replaced: Replaced,
 }
@@ -78,8 +80,8 @@ impl Batch {
             }
         }
         self.rows.queues.retain(|_, it| !it.tasks.is_empty());
-        // A partition's changes are not split, or its numbers could name entries that the disk
-        // lacks.
+        // Move a partition's changes only as a whole. Otherwise, its stored sequence numbers could
+        // cover messages that the disk lacks.
         for (partition, rows) in std::mem::take(&mut self.rows.partitions) {
             match needs_room(&rows) {
                 true => self.rows.partitions.insert(partition, rows),
@@ -90,7 +92,8 @@ impl Batch {
     }
 }
 
-/// Whether changes add a value, or only the deletions of topics that the disk never had.
+/// Whether a partition's changes take more disk space: they add a value, or all their topics are
+/// new to the disk.
 fn needs_room(rows: &PartitionRows) -> bool {
     let entries = rows.topics.values().flat_map(|it| &it.entries);
     let mut messages = entries.filter_map(|it| it.1.message.as_ref());

@@ -12,7 +12,7 @@ use crate::mesh::{Instance, Mesh, PAUSE, Time};
 /// How many running peers a disk's header names. They can later tell how long this node was down.
 const MAX_WITNESSES: usize = 16;
 
-/// A reading of the running time of the mesh.
+/// A reading of the mesh's running time: a shared clock that advances while any member runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MeshTime {
     pub(super) ms: u64,
@@ -78,9 +78,11 @@ impl Clock {
         self.paused += length;
     }
 
-    /// Whether this node's wall clock is behind its disk, so that nobody should believe it.
+    /// Whether this node's wall clock is earlier than the time stored on its disk. Such a clock is
+    /// not sent to peers.
     pub(super) fn is_behind(&self, wall: Time, now: Time) -> bool {
-        // A pause can be a jump of the monotonic clock, which a correct wall clock does not follow.
+        // Add the node's pauses before comparing. A seeming pause can be a jump of the monotonic
+        // clock, which would make a correct wall clock look late.
         let wall = self.at_opening(millis(wall + self.paused), now);
         wall.saturating_add(WALL_TOLERANCE_MS) < self.stored_wall.min(self.opened.wall)
     }
@@ -119,7 +121,8 @@ impl Clock {
             _ => since(own.min(others)),
         };
         let ran = self.counted(MeshTime::of(stored), mesh, agreed_ms, now);
-        // The running time jumps when an older mesh joins, so some wall clock must support it.
+        // Cap the downtime by what the wall clocks show, because the mesh's running time jumps when
+        // it meets an older mesh.
         let ran = ran.min(since(own.max(others)));
         let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
         let down = match heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
@@ -127,20 +130,21 @@ impl Clock {
             false => ran.max(agreed_ms),
         };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
-        // An unconfirmed stored wall clock advances, too, or the next start would add this downtime
-        // again.
+        // If no peer has confirmed this node's wall clock, add the downtime to the stored wall
+        // clock. Otherwise, the next start would count the same downtime again.
         if self.opened.wall == self.stored_wall {
             self.opened.wall = self.stored_wall.saturating_add(down);
         }
     }
 
-    /// The running time since the last write. A member cannot tell its pause from a jump of its
-    /// clocks, so pauses count only as far as the wall clocks agree.
+    /// How many milliseconds the mesh has run between this disk's last write and its opening. A
+    /// member cannot tell a pause from a jump of its clocks. So pauses count only within
+    /// `agreed_ms`, the downtime that the wall clocks show.
     fn counted(&self, stored: MeshTime, mesh: MeshTime, agreed_ms: u64, now: Time) -> u64 {
         let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
         let awake = self.at_opening(mesh.awake_ms(), now);
         let awake = awake.saturating_sub(stored.awake_ms());
-        // Members do not notice a pause shorter than `PAUSE`, so that much is uncertain.
+        // Subtract `PAUSE`, because members may have had a shorter pause without noticing it.
         let certain = awake.saturating_sub(millis(PAUSE));
         ran.min(certain.max(agreed_ms))
     }

@@ -7,10 +7,12 @@ use crate::mesh::Time;
 use crate::names::Prefixes;
 use crate::pubsub::Router;
 
-/// In the row, this precedes the entry of an edge. No topic or group begins with it.
+/// Begins an entry that describes an edge, in the disk's list of group names. No topic or group
+/// begins with these bytes.
 const EDGE: &[u8] = b"$zmesh.announced edge ";
 
-/// In the row, this precedes a prefix of the messages that the node has acked while cut off.
+/// Begins an entry with a topic prefix, in the disk's list of group names. The node has acked
+/// messages with that prefix while it was cut off.
 const CUT_OFF: &[u8] = b"$zmesh.announced cut-off ";
 
 /// This entry of the row says that a group has begun at this node while the node was cut off.
@@ -50,7 +52,8 @@ impl Groups {
         }
     }
 
-    /// The whole mesh has restarted, so only the disks know its groups and edges.
+    /// Gives the stored groups to the router, and lets the hub read the stored edges. Call it after
+    /// the whole mesh has restarted, when only the disks know them.
     pub(super) fn restore(&mut self, router: &mut Router, now: Time) {
         router.keep_groups(self.names.clone(), now);
         self.has_unread_edges = true;
@@ -99,7 +102,8 @@ impl Groups {
         self.names = names;
     }
 
-    /// The names for a batch, if the disk does not have them.
+    /// The list of groups, edges and prefixes to write to the disk, if it has changed since the
+    /// last batch.
     pub(super) fn take_changed(&mut self) -> Option<Vec<Vec<u8>>> {
         let edges = self.edges.iter().map(|it| [EDGE, it].concat());
         let acked = self

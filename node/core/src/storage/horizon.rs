@@ -12,7 +12,8 @@ use super::timers::{DISK_NEWS_EVERY, NEVER_STALE_WITHIN};
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Pause, Time};
 
-/// How many scopes have a horizon of their own: all partitions, and three times as many queues.
+/// For how many queues and partitions the time of forgotten ids is tracked separately. This
+/// suffices for all partitions, and three times as many queues.
 const MAX_SCOPES: usize = 1 << 16;
 
 /// The running time of the mesh, and for each queue or partition (*scope*) the time up to which its
@@ -29,13 +30,14 @@ pub(super) struct Horizon {
     scopes: BTreeMap<Scope, Forgotten>,
     floor_ms: u64,
     latest_ms: u64,
-    /// The rows for the next batch, if this node has a disk.
+    /// The changed entries of `scopes` that the disk lacks; `None` if this node has no disk.
     unwritten: Option<BTreeMap<Scope, Option<u64>>>,
-    /// Rises whenever this node itself advances a horizon, so that peers get only the changes.
+    /// Rises whenever this node itself forgets further finished ids. Peers get only the changes
+    /// since the version that they know.
     version: u64,
-    /// The last version of the horizons that was announced to the members.
+    /// The value of `version` at the last announcement to the members.
     announced: u64,
-    /// The earliest time for the next announcement of changed horizons.
+    /// The earliest time at which the members are told about further forgotten ids.
     announce_at: Time,
     clock_told_at: Time,
 }
@@ -43,12 +45,13 @@ pub(super) struct Horizon {
 #[derive(Clone, Copy, Debug, Default)]
 struct Forgotten {
     ms: u64,
-    /// The `Horizon::version` at which this node last advanced this horizon.
+    /// The `Horizon::version` at which this node itself last raised `ms`.
     version: u64,
 }
 
 impl Horizon {
-    /// Takes over the times of this node's disk.
+    /// Loads from this node's disk the mesh's running time, and the times up to which finished ids
+    /// are forgotten.
     pub(super) fn open(&mut self, rows: &mut Rows, now: Time) {
         let (header, stored) = (&rows.header, std::mem::take(&mut rows.horizons));
         let floor = header.extension.as_ref().map(|it| it.floor_ms);
@@ -58,7 +61,8 @@ impl Horizon {
         self.unwritten = Some(BTreeMap::new());
     }
 
-    /// The running time of the mesh and the latest horizon of any scope, in milliseconds.
+    /// The mesh's running time, and the latest time up to which any queue or partition has
+    /// forgotten finished ids. Both are in milliseconds.
     pub(super) fn times(&self, now: Time) -> (u64, u64) {
         let (reading, at) = self.clock.unwrap_or((0, now));
         let clock = reading.saturating_add(millis(now.saturating_sub(at)));
@@ -76,7 +80,8 @@ impl Horizon {
         }
     }
 
-    /// Adopts the higher reading, both with and without the pauses.
+    /// Advances the mesh's running time to a peer's or a disk's reading, if that is higher. The
+    /// running time without pauses is raised in the same way.
     pub(super) fn adopt_clock(&mut self, other: MeshTime, now: Time) {
         let own = self.clock(now);
         if self.clock.is_none() || other.ms > own.ms {
@@ -89,7 +94,8 @@ impl Horizon {
         self.paused_ms = self.paused_ms.saturating_add(millis(length));
     }
 
-    /// Takes over the horizons of a member, as far as they are later.
+    /// Adopts a peer's or a disk's times up to which finished ids are forgotten, where they are
+    /// later. `floor_ms` applies to all queues and partitions, and each entry of `scopes` to one.
     pub(super) fn adopt(&mut self, floor_ms: u64, scopes: impl IntoIterator<Item = (u64, u64)>) {
         self.floor_ms = self.floor_ms.max(floor_ms);
         self.latest_ms = self.latest_ms.max(floor_ms);
@@ -98,8 +104,7 @@ impl Horizon {
         }
     }
 
-    /// Advances the horizon of a queue or partition, in which this node has forgotten ids of this
-    /// age.
+    /// Notes that this node has forgotten ids of a queue or partition that were finished `age` ago.
     pub(super) fn note_forgotten(&mut self, scope: Scope, age: Time, now: Time) {
         let finished_at = self.times(now).0.saturating_sub(millis(age));
         self.advance(scope, finished_at, self.version + 1);
@@ -120,7 +125,8 @@ impl Horizon {
         }
     }
 
-    /// Saves memory by replacing the oldest quarter of the horizons with one common lower bound.
+    /// Saves memory by dropping the oldest quarter of `scopes`. Raises `floor_ms`, which applies to
+    /// all queues and partitions, to cover the dropped times.
     fn raise_floor(&mut self) {
         let mut times = Vec::from_iter(self.scopes.values().map(|it| it.ms));
         self.floor_ms = self
@@ -145,7 +151,7 @@ impl Horizon {
             .unwrap_or_default()
     }
 
-    /// Whether the members must get a new status now.
+    /// Whether it is time to tell the members that this node has forgotten further finished ids.
     pub(super) fn take_news(&mut self, now: Time) -> bool {
         let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
@@ -165,7 +171,8 @@ impl Horizon {
         is_due
     }
 
-    /// The horizons that have changed since the version that a member knows. Updates `known`.
+    /// The queues and partitions that have forgotten ids since the version `known` to a peer, each
+    /// with the time up to which they are forgotten. Updates `known`.
     pub(super) fn tell(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
         let known = known.replace(self.version);
         let new = self.scopes.iter().filter(|it| Some(it.1.version) > known);

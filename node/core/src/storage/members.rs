@@ -11,10 +11,10 @@ use crate::mesh::{Absences, Evidence, Instance, Mesh, Topology};
 /// The maximum number of members that a disk remembers.
 const MAX_MEMBERS: usize = 1024;
 
-/// Other members, by name.
+/// The other members that the disk remembers, by name, so that the next start can wait for them.
 ///
-/// Invariant: no live member is missing unless it is retired, and none is added to [`MAX_MEMBERS`]
-/// remembered ones.
+/// Invariant: each live member is remembered, unless it has drained or the list has reached
+/// [`MAX_MEMBERS`].
 #[derive(Debug)]
 pub(super) struct Members {
     /// The name of each member, with the running time at which it was last alive.
@@ -105,7 +105,8 @@ impl Members {
         true
     }
 
-    /// Forgets the members that no start must wait for. Returns whether the header has changed.
+    /// Takes over what `absences` knows about the members' data, and forgets the members that the
+    /// next start need not wait for. Returns whether the disk's header must be rewritten.
     pub(super) fn note_evidence(&mut self, absences: &mut Absences) -> bool {
         absences.retain_vouched(|it| self.contains(it) || self.is_live(it));
         let (count, is_new) = (self.remembered.len(), self.evidence != *absences.evidence());
@@ -127,8 +128,9 @@ impl Members {
         }
     }
 
-    /// The evidence for a batch. Only a batch that `is_whole` vouches for further members, because
-    /// their replicas may not be on the disk before then.
+    /// The facts about the members' data to store in a batch. A further member is stated to have
+    /// all its acked data on other disks only if the batch has all pending changes (`is_whole`).
+    /// Until then, this disk may lack that member's replicas.
     pub(super) fn take_evidence(&mut self, is_whole: bool) -> Evidence {
         let mut evidence = self.evidence.clone();
         evidence

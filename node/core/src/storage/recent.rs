@@ -14,7 +14,8 @@ const MAX_RECENT_IDS: usize = 2_000_000;
 /// Invariant: `rows` lists them oldest first, and `ids` is the sum of their sizes.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
-    /// The number, elapsed time and size of each row.
+    /// For each row: its number, when it was written (`Clocks::elapsed`), and how many idempotency
+    /// keys it has.
     rows: VecDeque<(u64, u64, usize)>,
     ids: usize,
 }
@@ -27,7 +28,8 @@ impl Recent {
         Self { rows, ids }
     }
 
-    /// Adds the row of new ids to a batch, and erases the rows of old ones, unless they `are_held`.
+    /// Adds a row with new idempotency keys to a batch, and erases the rows of expired keys. With
+    /// `are_held`, expired keys stay as far as [`MAX_RECENT_IDS`] allows.
     pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, are_held: bool) {
         ids.written_at = batch.header.clocks.elapsed;
         let is_old = |at: u64| at.saturating_add(millis(KEY_LIFETIME)) < ids.written_at;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use super::timers::SHORTAGE_CONFIRMED_AFTER;
 use crate::mesh::{Instance, Mesh, Time};
 
-/// A full disk must gain at least this much room. A single pusher would fill less at once.
+/// A full disk must gain at least this much space to count as grown. A single pusher would fill a
+/// smaller gain at once.
 const MIN_GROWTH_BYTES: u64 = 4 << 20;
 
 /// The state of a node from when its disk is full until it can own data again.
@@ -48,7 +49,8 @@ impl Shortage {
         self.refusals.1 = now;
     }
 
-    /// Whether retries of the batch have failed, too. An early retry may succeed by compacting.
+    /// Whether the disk has refused its batch for long enough to count as staying full. An early
+    /// retry may still succeed by compacting the database.
     pub(super) fn is_confirmed(&self) -> bool {
         self.refusals.1 >= self.refusals.0 + SHORTAGE_CONFIRMED_AFTER
     }

@@ -141,7 +141,8 @@ impl Start {
         self.heard.keys().copied()
     }
 
-    /// Takes the rows that must not be merged.
+    /// Removes and returns the stored rows that are too old to merge, because they could bring back
+    /// finished tasks or deleted values.
     pub(super) fn take_stale(&mut self, horizon: &Horizon, now: Time) -> Option<Rows> {
         invariant(
             "stale rows are chosen only after the wait for the members",
@@ -150,8 +151,8 @@ impl Start {
         horizon.take_stale(&mut self.rows, now)
     }
 
-    /// Assigns recent ids to their queues and partitions. Returns the work, which is a whole step
-    /// unless all are assigned.
+    /// Sorts some stored idempotency keys by queue and partition. Returns the work done, which is
+    /// at least [`STEP`] if unsorted keys remain.
     fn sort_some_ids(&mut self) -> usize {
         let mut work = 0;
         while work < STEP

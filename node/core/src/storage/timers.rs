@@ -38,14 +38,14 @@ pub const START_WAIT: Time = Time::from_secs(10);
 /// starts do not wait for that member.
 pub(super) const MEMBER_REMEMBERED_FOR: Time = Time::from_secs(3600);
 
-/// A disk that returns within this time is never stale. A mesh at its limit of finished ids forgets
-/// them early, but so short an absence brings few finished tasks back.
+/// A disk that returns within this time is always merged. A mesh at its limit of finished ids may
+/// have forgotten some already, but so short an absence brings few finished tasks back.
 pub(super) const NEVER_STALE_WITHIN: Time = Time::from_secs(120);
 
 // Clocks
 
-/// A node sends its peers changed horizons at most this often, and the running time of the mesh at
-/// least this often.
+/// A node tells its peers about forgotten finished ids at most this often, and sends them the
+/// mesh's running time at least this often.
 pub(super) const DISK_NEWS_EVERY: Time = Time::from_secs(10);
 
 /// Two wall clocks confirm each other if they differ by less than this.

@@ -39,7 +39,7 @@ pub(super) struct Storage {
     rules: Vec<u8>,
     /// The value of [`MeshRules::changes`] when `rules` was encoded.
     rules_version: u64,
-    /// When `rules` is encoded again, to renew the ages in it.
+    /// When `rules` is encoded again, to update for how long each member has been absent.
     rules_at: Time,
     /// The stale rows, which the first batch moves from the disk to a separate file.
     stale: Option<Rows>,
@@ -347,7 +347,8 @@ impl Storage {
         self.clock.note_pause(length);
     }
 
-    /// Takes the next step of the start, or looks for changed groups.
+    /// Continues to merge the disk of a starting node. Afterwards, checks whether the stored header
+    /// or group names must be rewritten.
     pub(super) fn handle_timeout(
         &mut self,
         context: &mut Context,
@@ -363,8 +364,8 @@ impl Storage {
             .read(patterns.values.wall(context.now), context.now);
         if let Phase::Starting(start) = &mut self.phase {
             if self.is_leaving && start.is_waiting() {
-                // This node leaves without merging its disk, so no claim must wait for those
-                // copies.
+                // This node leaves without merging its disk. Answer new owners' claims now, so that
+                // they do not wait for the stored copies.
                 patterns.values.note_restored();
             }
             if !start.merge_some(patterns, clocks, context.now) {
@@ -379,7 +380,8 @@ impl Storage {
         self.groups.update(&mut patterns.router, self.is_leaving);
     }
 
-    /// Ends the wait for the members if it is over, and decides what time it is and what is stale.
+    /// Ends a starting node's wait for the members, if it is over. Then estimates the node's
+    /// downtime, and sets aside the rows that are too old to merge.
     fn end_wait(
         &mut self,
         context: &mut Context,
@@ -397,7 +399,8 @@ impl Storage {
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
-        // A node with stale rows vouches for no member: they may be that member's second copies.
+        // If rows are set aside, stop stating that other members' data has second copies. Those
+        // rows may be the second copies.
         absences.retain_vouched(|_| self.stale.is_none());
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
@@ -408,7 +411,8 @@ impl Storage {
             absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
             self.groups.restore(&mut patterns.router, now);
         }
-        // A running member may have started empty, so it does not prove that groups are abandoned.
+        // Let groups without members retain their stored messages. Do so even if a peer is running,
+        // because it may have started empty and not know the groups.
         if is_reboot || rows.has_group_messages() {
             patterns.queues.keep_groups(Time::MAX, now);
         }

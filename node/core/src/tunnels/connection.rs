@@ -96,8 +96,8 @@ impl Connection {
         self.is_dialed = is_connected;
     }
 
-    /// Whether this connection shows that the server program runs. Without credit, the node does
-    /// not read, and would not notice the program's exit.
+    /// Whether this connection shows that the server program still runs. A connection without
+    /// credit does not: the node stops reading from it, and would not notice the program's exit.
     pub(super) fn proves_server(&self) -> bool {
         self.is_dialed && !self.is_closed() && self.own_credit > 0
     }
@@ -110,8 +110,8 @@ impl Connection {
         }
         TunnelStatus {
             room: match self.phase {
-                // Reading goes on, because a program that blocks in a write would never read its
-                // last bytes.
+                // Keep reading from the program after the close. If it blocked in a write, it would
+                // never read the last bytes that wait for it.
                 Phase::Closed(_) => MAX_CREDIT_BYTES,
                 _ if is_waiting => 0,
                 _ => self.own_credit,

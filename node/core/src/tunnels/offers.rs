@@ -21,8 +21,8 @@ pub(super) struct Offers(BTreeMap<String, Offer>);
 struct Offer {
     tunnels: usize,
     rank: i64,
-    /// The lowest rank seen at another node, and at most 0. This node goes below it to stay the
-    /// server.
+    /// The lowest rank that another node has announced for these tunnels, and at most 0. The node
+    /// with the lowest rank serves them, so this node goes below this rank to keep serving.
     front: i64,
 }
 
@@ -71,7 +71,8 @@ impl Offers {
         others.chain(own).min().map(|(_, node)| node)
     }
 
-    /// Remembers the ranks of other nodes, whose announcements end with their sessions.
+    /// Remembers the lowest rank that other nodes announce for each tunnel, because an announcement
+    /// disappears when its node's session ends.
     pub(super) fn observe(&mut self, router: &Router) {
         for (group, offer) in &mut self.0 {
             offer.observe(router, group);
@@ -110,7 +111,8 @@ fn back(router: &Router, group: &str) -> i64 {
     ranks(router, group).fold(0, |back, it| back.max(it.0.saturating_add(1)))
 }
 
-/// The ranks with which other nodes, alive or dead, offer a group of tunnels.
+/// The other nodes, alive or dead, that offer a group of tunnels, each with its rank. The live node
+/// with the lowest rank serves the group.
 fn ranks(router: &Router, group: &str) -> impl Iterator<Item = (i64, Instance)> {
     let all = router.announcements_of_peers(&format!("tunnel {group} "));
     all.into_iter()

@@ -13,8 +13,8 @@ use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
-/// The smallest window takes 33 ms at 1 Mbit/s. The largest has room for four connections with the
-/// largest credit.
+/// The bounds of the congestion window. The minimum takes 33 ms to send at 1 Mbit/s. The maximum
+/// has room for four connections with the largest credit.
 const MIN_BYTES: usize = 4 << 10;
 const MAX_BYTES: usize = 8 << 20;
 
@@ -73,13 +73,15 @@ impl Window {
             }
         }
         self.share_bytes = (other_bytes / SHARE_DIVISOR).min(MAX_BYTES);
-        // A window that is hardly used says nothing about the link.
+        // Grow the window only if half of it is in use. With less traffic, fast acks do not show
+        // that the link can carry more.
         let is_used = 2 * self.unacked_bytes >= self.bytes;
         let acked = self.unacked.len().saturating_sub(left);
         for (bytes, sent_at) in self.unacked.drain(..acked) {
             self.unacked_bytes -= bytes;
             let delay = now.saturating_sub(sent_at);
-            // With the smallest window, the delay has another cause, such as a longer route.
+            // Track the lowest ack delay. At the smallest window, adopt a higher delay, too: its
+            // cause is then not the tunnels but, for example, a longer route.
             if delay < self.base_delay || self.bytes == MIN_BYTES {
                 self.base_delay = delay;
             }

@@ -19,7 +19,8 @@ use crate::wire::{PartitionId, PartitionSet, Term};
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     open: BTreeMap<Instance, Answer>,
-    /// The last claim of each other node, while this node is still merging its disk.
+    /// Each new owner's latest request for copies (term and partitions). It is answered once this
+    /// node has merged its disk.
     deferred: BTreeMap<Instance, (Term, PartitionSet)>,
 }
 
@@ -49,7 +50,8 @@ impl Answers {
         (self.open.get(&node)).is_some_and(|it| it.hurried.contains(partition))
     }
 
-    /// Keeps the claim of another node for [`Answers::take_deferred`].
+    /// Stores a new owner's request for copies until this node has merged its disk. See
+    /// [`Answers::take_deferred`].
     pub(super) fn defer(
         &mut self,
         context: &Context,
@@ -66,7 +68,8 @@ impl Answers {
         std::mem::take(&mut self.deferred)
     }
 
-    /// Another node claims partitions.
+    /// A new owner claims partitions. Gives them up and queues their copies for that node. Refuses
+    /// those that this node has, and whose owner in its ring is not the sender.
     pub(super) fn handle_claim(
         &mut self,
         context: &mut Context,
@@ -146,7 +149,8 @@ impl Answers {
         let (found, _) = copies.values().partitions_with(&prefix, &answer.pending);
         let mut blank = answer.pending.without(&found).without(&context.mine);
         blank.subtract(copies.ownership().lacking());
-        // A copy that was handed off meanwhile is not empty: its values are at another node.
+        // Do not report a copy as empty if it was handed off meanwhile, because its values are at
+        // another node.
         let blank = blank.iter().filter(|it| copies.log(*it).is_some());
         context.send(from, Message::Searched(term, prefix, blank.collect()));
         if found.len() <= MOST_HURRIED {
@@ -154,7 +158,8 @@ impl Answers {
         }
     }
 
-    /// Sends the grants that are due, and the final answer to each claim without pending copies.
+    /// Tells each new owner which further partitions it may take over. Sends the final answer once
+    /// all copies for that owner are sent.
     pub(super) fn send(&mut self, context: &mut Context) {
         if self.open.is_empty() {
             return;
@@ -175,15 +180,17 @@ impl Answers {
         });
     }
 
-    /// Drops the open answers to all nodes except those that stay. A node repeats an open claim.
+    /// Drops the unfinished answers to the nodes for which `stays` is false. A node that still
+    /// needs an answer repeats its claim.
     pub(super) fn retain(&mut self, stays: impl Fn(Instance) -> bool) {
         self.open.retain(|node, _| stays(*node));
     }
 }
 
 impl Answer {
-    /// Handles a repeated claim: shows the new owner that this node is not cut off, and queues the
-    /// pending copies again, because the replies to their digests may be lost.
+    /// Handles a new owner's repeated claim. Schedules a reply, to show that this node is not cut
+    /// off. Also queues the undelivered copies again, because the owner's replies to their digests
+    /// may be lost.
     fn repeat(&mut self, context: &mut Context, to: Instance) {
         if context.is_sending_copies(to) {
             return;

@@ -20,7 +20,8 @@ pub(super) struct Additions {
     pub(super) changed: BTreeMap<PartitionId, Vec<Bytes>>,
 }
 
-/// Adds the topics after a name to a page, as far as their partitions are owned.
+/// Adds the owned topics after the name `after` to a page of a backup, up to about `bytes`. Returns
+/// the last visited name if the page is full.
 pub(super) fn read(
     values: &Store,
     owned: &PartitionSet,
@@ -48,7 +49,7 @@ pub(super) fn read(
     None
 }
 
-/// Adds the topics of a backup, as far as their partitions are readable.
+/// Adds a backup's topics to the store, but only those in the `readable` partitions.
 pub(super) fn add(
     values: &mut Store,
     readable: &PartitionSet,

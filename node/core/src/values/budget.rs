@@ -6,8 +6,9 @@ use crate::mesh::Time;
 /// One step visits about this many topics, which takes a few milliseconds.
 pub(super) const STEP_TOPICS: usize = 2048;
 
-/// The work of the current step. All inputs with the same time belong to one step. A full step
-/// lasts until its deadline, because a local reader asks for the next page without any pause.
+/// Limits the work in one step, so that the node can serve clients in between. All inputs with the
+/// same time share a step. A used-up budget is renewed only at its deadline, because a local reader
+/// would otherwise fetch page after page without a pause.
 ///
 /// Invariant: a budget that has refused work has a deadline, at which the work continues.
 #[derive(Debug, Default)]
@@ -37,7 +38,7 @@ impl Budget {
         self.resume_at
     }
 
-    /// Whether refused work must continue now.
+    /// Whether the pause after a used-up budget is over, so that the caller must resume its work.
     pub(super) fn take_due(&mut self, now: Time) -> bool {
         let is_due = self.resume_at.take_if(|at| *at <= now).is_some();
         if is_due && now != self.step {

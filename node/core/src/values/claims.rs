@@ -14,13 +14,15 @@ use crate::mesh::{Awake, Instance, Time};
 use crate::wire::values::Message;
 use crate::wire::{PartitionId, PartitionSet, Term};
 
-/// How many prefixes of readers are remembered for each node that has not answered.
+/// A new owner asks peers whether their copies have topics with a reader's prefix. It remembers
+/// this many such prefixes for each peer.
 const MOST_SEARCHES: usize = 1024;
 
-/// The partitions that this node is about to own.
+/// The partitions that this node is about to own. A *claim* asks all peers to give them up and to
+/// send their copies.
 ///
-/// Invariant: at most one claim is open, and its term is above all that were known when it began.
-/// A partition is taken over only when each node has granted it, has gone or is cut off.
+/// Invariant: at most one claim is open, and its term is above all that were known when it began. A
+/// partition is taken over only when each node has granted it, has gone or is cut off.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     /// The highest known term. Each claim takes a higher term, so that the newer owner prevails.
@@ -31,7 +33,7 @@ pub(super) struct Claims {
     partitions: PartitionSet,
     /// Nodes that have not answered completely.
     waiting: BTreeMap<Instance, Awaited>,
-    /// The partitions for which operations wait.
+    /// The partitions whose copies peers should send first, because reads or writes wait for them.
     hurried: PartitionSet,
     asked_at: Time,
     /// When the last piece of an answer arrived.
@@ -59,7 +61,8 @@ struct Awaited {
 }
 
 impl LastValues {
-    /// The live nodes that have not answered a claim in time, and may still have its values.
+    /// The live peers that did not answer in time when this node took partitions over. They may
+    /// still have values of those partitions.
     pub(crate) fn overdue(&self) -> BTreeSet<Instance> {
         self.claims.unanswered.keys().map(|it| it.0).collect()
     }
@@ -150,8 +153,9 @@ impl Claims {
         }
     }
 
-    /// Stops waiting for nodes that do not answer the claim, but keeps asking them. Only a later
-    /// input takes the partitions over, so that readers are first told that data may be missing.
+    /// Stops waiting for peers that have not answered this node's claim in time, but keeps asking
+    /// them for their copies. The partitions are taken over on a later input, so that readers first
+    /// learn that data may be missing.
     pub(super) fn check_overdue(&mut self, context: &mut Context, owned: &PartitionSet) {
         self.unanswered.retain(|(node, _), partitions| {
             *partitions = partitions.and(owned);
@@ -182,8 +186,8 @@ impl Claims {
         self.unanswered.remove(&(from, term));
     }
 
-    /// A node has sent a piece of a copy, which extends the wait for its answer. Pieces for a
-    /// replica count, too, because the answer is queued behind them.
+    /// Extends the wait for a peer's answer to the claim, because that peer has sent a piece of a
+    /// copy. Pieces for a replica count, too, because the answer is queued behind them.
     pub(super) fn note_piece(&mut self, context: &Context, from: Instance, is_offer: bool) {
         if self.waiting.contains_key(&from) {
             self.heard_at = context.awake_time();
@@ -193,7 +197,8 @@ impl Claims {
         }
     }
 
-    /// A node has sent its copies of some partitions, or has none.
+    /// A peer lets this node take over the `granted` partitions: it has sent its copies of them, or
+    /// has none.
     pub(super) fn handle_granted(
         &mut self,
         context: &mut Context,
@@ -211,7 +216,8 @@ impl Claims {
         }
     }
 
-    /// Asks for these partitions first, because operations wait for them.
+    /// Asks the peers to send their copies of these partitions first, because reads or writes wait
+    /// for them.
     pub(super) fn hurry(
         &mut self,
         context: &mut Context,
@@ -248,7 +254,8 @@ impl Claims {
             }
             blank.subtract(&unknown);
         }
-        // An overdue node may have matching topics, and the mesh may not report missing data yet.
+        // Exclude the partitions for which a peer's answer is overdue. That peer may have matching
+        // topics, and readers may not be warned of missing data yet.
         self.unanswered.values().for_each(|it| blank.subtract(it));
         blank
     }

@@ -22,7 +22,8 @@ pub(super) struct StampClock {
     seen: Stamp,
     /// The offset that the wall clock and the stored values suggest.
     estimate: Stamp,
-    /// Whether this node has sent or received a reading. From then on, estimates are ignored.
+    /// Whether this node has exchanged the clock's time with a peer, in either direction. From then
+    /// on, the wall clock and the ages of values no longer adjust the clock.
     is_set: bool,
 }
 
@@ -36,7 +37,8 @@ impl StampClock {
         self.start().after(now)
     }
 
-    /// The wall clock, or the age of a stored value, suggests that this stamp has passed.
+    /// Advances the clock to `stamp`, which is derived from the wall clock or from a stored value's
+    /// age. Does nothing once this node has exchanged the time with a peer.
     pub(super) fn estimate(&mut self, stamp: Stamp, now: Time) {
         if !self.is_set {
             self.estimate = self.estimate.max(start_of(stamp, now));
@@ -71,8 +73,8 @@ pub(super) struct Readings {
 }
 
 impl Readings {
-    /// Sends all peers a reading, if that is due. Call it only once this node has joined, or has
-    /// working links from all peers.
+    /// Sends all peers the time of the stamp clock, if that is due. Call it only once this node has
+    /// joined, or has working links from all peers.
     pub(super) fn check(&mut self, context: &mut Context, clock: &mut StampClock) {
         let next_at = *self
             .next_at
@@ -95,7 +97,8 @@ impl Readings {
         }
     }
 
-    /// The due reading for a peer. It is taken only when the link has room, so that it is recent.
+    /// The message with the stamp clock's time for a peer, if one is due. The clock is read only
+    /// when the link has room, so that the time is recent.
     pub(super) fn take(&mut self, clock: &StampClock, to: Instance, now: Time) -> Option<Message> {
         self.due
             .remove(&to)
@@ -103,7 +106,8 @@ impl Readings {
     }
 }
 
-/// Whether there are other members, and a reading of any of them would arrive.
+/// Whether this node has live peers and hears from all of them, so that their clock readings would
+/// reach it.
 pub(super) fn hears_all(context: &Context) -> bool {
     let mesh = &context.mesh;
     let is_heard = |it: &Instance| mesh.is_answering(*it);

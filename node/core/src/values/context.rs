@@ -28,11 +28,12 @@ pub(super) struct Context {
     /// The partitions whose owner has gone. The next ring will have new owners for them.
     orphaned: PartitionSet,
     messages: BTreeMap<Instance, VecDeque<Message>>,
-    /// For each node, how many queued messages must be sent before the answer to its barrier.
+    /// For each peer that has sent a barrier: how many of the messages that were queued at that
+    /// time are still unsent. The barrier is answered after them.
     ahead: BTreeMap<Instance, usize>,
     /// Short messages, which overtake the others.
     urgent: BTreeMap<Instance, VecDeque<Message>>,
-    /// Bytes of the records in the last message for each node.
+    /// For each peer, the bytes in its last queued `Append`, to which further records can be added.
     open: BTreeMap<Instance, usize>,
     pub(super) transfers: Transfers,
     outputs: VecDeque<Output>,
@@ -62,7 +63,7 @@ impl Context {
 
     /// Whether a node knows [`Message::Delta`] and the messages after it.
     pub(super) fn knows_deltas(&self, node: Instance) -> bool {
-        // The version of a node that counts as dead is unknown.
+        // Require a live peer, because the link version of a dead peer is unknown.
         self.mesh.live().contains(&node) && self.mesh.supports(node, DELTA_PROTOCOL)
     }
 
@@ -172,7 +173,7 @@ impl Context {
         }
     }
 
-    /// Sends a message to a node that has sent one, even if it is considered dead.
+    /// Queues a reply to a peer, even if this node considers that peer dead.
     pub(super) fn reply(&mut self, to: Instance, message: Message) {
         let all = match message.is_urgent() {
             true => &mut self.urgent,

@@ -43,8 +43,8 @@ pub(super) struct Copies {
     values: Store,
     logs: PartitionMap<PartitionId, Log>,
     ownership: Ownership,
-    /// Partitions with unfinished records, or whose replica does not know yet that they are
-    /// finished.
+    /// The partitions with records that are not yet delivered to all subscribers, or whose delivery
+    /// is not yet reported to the replica.
     busy: PartitionSet,
     /// The slice of the partitions that the last tick has chosen for the search for expired topics.
     slice: u16,
@@ -56,7 +56,8 @@ impl Copies {
         &self.values
     }
 
-    /// The store, for rules, reads and disks. Records must reach it only through their log.
+    /// The store, to apply rules, to read values and to exchange rows with the disk. Do not store
+    /// records through it: they must pass through their partition's log.
     pub(super) fn values_mut(&mut self) -> &mut Store {
         &mut self.values
     }
@@ -118,8 +119,8 @@ impl Copies {
         if !log.unfinished.is_empty() {
             self.ownership.withhold(partition);
         }
-        // Subscribers must compare their values. Their node may not notice the change of owners if
-        // it was alone, and two owners may each have published to different subscribers.
+        // Make the subscribers' nodes read this partition again. A node that was alone may not
+        // notice the change of owners, and two owners may have published to different nodes.
         self.ownership.note_merged(partition);
         self.busy.insert(partition);
         term
@@ -141,7 +142,8 @@ impl Copies {
         }
     }
 
-    /// Gives up the partitions that the ring assigns to other nodes, whose claims cannot arrive.
+    /// Gives up the partitions that the ring assigns to other nodes. Call it when this node is
+    /// unreachable, so that the new owners cannot ask for them.
     pub(super) fn yield_unassigned(&mut self, context: &Context) {
         for partition in self.ownership.owned().clone().iter() {
             let owner = context.owner_of(partition).filter(|it| *it != context.me);
@@ -151,7 +153,8 @@ impl Copies {
         }
     }
 
-    /// A session to a node begins, so the last reminder to claim its partitions may be lost.
+    /// A new session to a peer begins. The next reminder to take over its partitions will list them
+    /// all, because the last reminder may be lost.
     pub(super) fn handle_session(&mut self, node: Instance) {
         self.ownership.forget_reminder(node);
     }
@@ -199,16 +202,16 @@ impl Copies {
         log.last
     }
 
-    /// A replica has acked a change. Unless the ack is outdated, returns whether it completes the
-    /// replica.
+    /// Notes a replica's ack of a change. Returns whether the replica has just become complete, or
+    /// `None` if the ack is outdated, as after a newer copy was queued.
     pub(super) fn note_acked(&mut self, change: Change) -> Option<bool> {
         let replica = self.logs.get_mut(&change.partition)?.replica.as_mut()?;
         (replica.copy == change.copy).then(|| !std::mem::replace(&mut replica.is_complete, true))
     }
 
-    /// The replica has a partition up to a number. Publishes these records, and stores their last
-    /// messages. Returns whether subscribers must compare their values with the current ones: after
-    /// a merge, or because a published message has lost against a later one.
+    /// Publishes and stores a partition's records up to `number`, which the replica has acked.
+    /// Returns whether the subscribers' nodes must read the partition again: after a merge, or
+    /// because the store already had a later value than a published message.
     pub(super) fn publish(
         &mut self,
         context: &mut Context,
@@ -233,8 +236,8 @@ impl Copies {
             }
             let (mut header, mut stamp) = (record.header, entry.stamp);
             match self.values.first_attempt(record) {
-                // This resend is outdated. A subscriber that has missed the first attempt would end
-                // with an old value.
+                // Skip a resend whose topic has a newer value. A subscriber that has missed the
+                // first attempt would otherwise end with the old value.
                 Some(FirstAttempt::Outdated) => {
                     entry.skip();
                     continue;
@@ -256,7 +259,8 @@ impl Copies {
         is_behind
     }
 
-    /// Marks a record as delivered. Returns whether it is known to contain no acked message.
+    /// Marks a record as delivered. Returns `true` if the log had it, and its publisher wants no
+    /// ack.
     pub(super) fn finish(
         &mut self,
         partition: PartitionId,
@@ -267,7 +271,8 @@ impl Copies {
         log.is_some_and(|log| mark(log, record.origin, record.number, record.receivers))
     }
 
-    /// Takes the records of a partition that were not published, and whose origins can be answered.
+    /// Takes the records that were skipped instead of published, such as outdated resends, once
+    /// their origins can be answered.
     pub(super) fn take_skipped(&mut self, partition: PartitionId) -> Vec<LastRecord> {
         let log = self.logs.get_mut(&partition);
         log.map_or_else(Vec::new, |log| std::mem::take(&mut log.done))
@@ -321,7 +326,8 @@ impl Copies {
         }
     }
 
-    /// This node no longer has an owner's replicas of these partitions. Returns those with a copy.
+    /// Stops being `owner`'s replica for these partitions. The copies stay. Returns their
+    /// partitions.
     pub(super) fn end_replicas(
         &mut self,
         owner: Instance,
@@ -337,7 +343,8 @@ impl Copies {
         ended
     }
 
-    /// This node's copy of a partition: for an offer with this number, or else for the replica.
+    /// Captures a partition's copy for sending. With an `offer` number it is for the owner, and
+    /// otherwise for the replica.
     pub(super) fn snapshot(
         &self,
         partition: PartitionId,
@@ -395,7 +402,8 @@ impl Copies {
     pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
         let (partition, now) = (whole.partition, context.now);
         let is_changed = self.values.merge(partition, whole.contents, now);
-        // Origins resend unpublished records, so those of a discarded log need not be stored.
+        // If an offered copy's log is not adopted, ignore its unpublished records. Their origins
+        // will resend them.
         if !takes_log && !whole.is_replica {
             return is_changed;
         }
@@ -447,8 +455,8 @@ impl Copies {
     /// Keeps idempotency keys and overwritten entries for a later merge, while other nodes may have
     /// acked messages that this node does not know.
     pub(super) fn check_split(&mut self, context: &Context) {
-        // A peer that has withdrawn as unreachable is no split: it owns nothing, and still sends
-        // its copies.
+        // Check whether nodes are apart. A peer that has withdrawn as unreachable does not count:
+        // it owns nothing, and still sends its copies.
         if context.mesh.may_hide_clients() || context.mesh.coverage() != Coverage::Complete {
             self.values.note_split(context.now);
         }
@@ -457,13 +465,14 @@ impl Copies {
     /// Forgets old deletions and topics, as far as the budget allows.
     pub(super) fn sweep(&mut self, context: &mut Context, budget: &mut Budget) {
         let expired = self.values.sweep(budget, context.now);
-        // The subscribers' nodes then compare their values, as after a merge.
+        // Report expiry like a merge, so that the subscribers' nodes read the partition again.
         for partition in expired.and(self.ownership.owned()).iter() {
             context.output(Inner::Merged(partition));
         }
     }
 
-    /// Chooses the next slice of the partitions for [`Copies::sweep`], and forgets its old origins.
+    /// Chooses the next partitions for [`Copies::sweep`] to search for expired topics. In those,
+    /// forgets the sequence numbers of origins that have long gone.
     pub(super) fn plan_sweep(&mut self, context: &mut Context) {
         let now = context.now;
         self.check_split(context);

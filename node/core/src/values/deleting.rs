@@ -76,6 +76,6 @@ impl Deletions {
     }
 }
 
-/// The deletion of some last values.
+/// A handle to ask for the progress of an operator's deletion of last values.
 #[derive(Clone, Copy, Debug)]
 pub struct Deletion(u64);

@@ -79,7 +79,8 @@ impl LastValues {
 
     fn handle_begin(&mut self, from: Instance, stream: ReplicationSeq) {
         self.replicas.handle_begin(from, stream);
-        // The owner probably sends these replicas again in its new stream, so the offers can wait.
+        // End the replicas of this owner's previous stream. Wait before offering these copies back,
+        // because the owner will probably replicate them here again.
         let ended = self.copies.end_replicas(from, &PartitionSet::all());
         self.offers
             .check_all_at(ended.iter(), self.context.now + OFFER_DELAY);
@@ -94,7 +95,7 @@ impl LastValues {
 
     pub(super) fn handle_claim(&mut self, from: Instance, term: Term, claimed: PartitionSet) {
         let (context, copies, offers) = (&mut self.context, &mut self.copies, &mut self.offers);
-        // The answer must include the copies on the disk.
+        // Answer only after the disk is merged, because the new owner also needs the stored copies.
         if self.is_restoring {
             return self.answers.defer(context, from, term, claimed);
         }

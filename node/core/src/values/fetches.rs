@@ -17,11 +17,12 @@ use crate::wire::values::{Fetch, FetchKind, Page};
 /// How many requests can wait until this node owns the partitions. Others get an empty page.
 const MOST_WAITING: usize = 1000;
 
-/// How many requests can wait for a later step. With more, the oldest is answered at once.
+/// How many requests can wait because the current step's work budget is used up. Beyond that, the
+/// oldest is answered at once.
 const MOST_READY: usize = 10_000;
 
-/// A fetch moves at most this many partitions to the front of a transfer. A larger fetch waits for
-/// their turn, or it would delay small operations.
+/// If a reader waits for at most this many moving partitions, their copies are sent first. A larger
+/// read gets no priority, because it would delay small operations.
 pub(super) const MOST_HURRIED: usize = 256;
 
 /// The requests for last values that this node has not answered yet.
@@ -113,12 +114,14 @@ impl Fetches {
             true => context.mesh.expects_copies(),
             false => context.mesh.was_away(),
         };
-        // An empty page would make the reader ask again and again.
+        // Hold the request back while its values may still arrive here. After an empty page, the
+        // reader would ask again and again.
         let waits = wanted.is_empty() && may_get_others || is_unsure;
         if waits && self.waiting.len() < MOST_WAITING {
             return self.waiting.push((from, fetch));
         }
-        // A get must be complete or fail. A subscriber gets the missing values later.
+        // Warn a get or a watcher's snapshot if values may be missing. An ordinary subscriber needs
+        // no warning, because it gets the missing values later.
         let is_snapshot = fetch.id.kind() == FetchKind::Snapshot;
         let coverage = context.mesh.coverage();
         if is_get && coverage == Coverage::Partial || is_snapshot && coverage != Coverage::Complete
@@ -136,9 +139,11 @@ impl Fetches {
     }
 }
 
-/// The partitions of a request that can be read now. They include moving partitions in which no
-/// copy has a topic with the prefix. `found` has the partitions in which this node's copy may have
-/// one. The moving partitions that the request needs are transferred first.
+/// The requested partitions that can be read now. A partition that is still moving to this node
+/// counts if no copy of it has a topic with the prefix. Also asks for the needed copies to be sent
+/// first.
+///
+/// `found` has the partitions in which this node's own copy may have a matching topic.
 fn readable(
     context: &mut Context,
     copies: &Copies,
@@ -150,7 +155,8 @@ fn readable(
     let owned = fetch.partitions.and(ownership.owned());
     let mut readable = owned.without(ownership.withheld());
     let moving = fetch.partitions.and(&context.mine).without(&readable);
-    // A refresh also needs the origins' numbers of partitions without a matching topic.
+    // A refresh (a read of values that subscribers may have missed) waits for all moving
+    // partitions. It needs their origins' sequence numbers even if no topic matches.
     if moving.is_empty() || fetch.id.kind() == FetchKind::Refresh {
         return readable;
     }

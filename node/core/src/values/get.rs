@@ -24,7 +24,7 @@ pub(crate) struct Reading {
     pub(crate) is_exact: bool,
 }
 
-/// The partitions of each owner in this node's view, once a get has needed them.
+/// The partitions of each owner in this node's ring. Computed when a get first needs them.
 #[derive(Debug, Default)]
 pub(crate) struct Owners(BTreeMap<Instance, PartitionSet>);
 
@@ -57,8 +57,8 @@ impl Reading {
 }
 
 impl Owners {
-    /// The partitions of a page that have another owner in this node's view. A node that has only
-    /// just met the mesh answers for all partitions, without having their values.
+    /// The partitions of a page that its sender does not own in this node's ring. A sender that has
+    /// only just met the mesh answers for all partitions, without having their values.
     pub(crate) fn foreign(&mut self, mesh: &Mesh, from: Instance, page: &Page) -> PartitionSet {
         if self.0.is_empty() {
             for partition in Partition::all() {

@@ -23,11 +23,12 @@ pub(super) type Mark = fn(&mut Log, Instance, MessageSeq, u32) -> bool;
 pub(super) struct Log {
     /// The number of the last message.
     pub(super) last: LogSeq,
-    /// The values include the records up to this number.
+    /// The log's records up to this number are applied to the store.
     pub(super) stored: LogSeq,
     /// Records that some subscribers may not have yet, in order.
     pub(super) unfinished: VecDeque<Entry>,
-    /// How many of `unfinished`, from the front, are published, or only stored in a replica.
+    /// How many records at the front of `unfinished` are published. In a replica, it counts the
+    /// stored records instead.
     published: usize,
     /// How many of `unfinished`, from the front, are acked.
     acked: usize,
@@ -38,7 +39,7 @@ pub(super) struct Log {
     last_records: SmallVec<[LastRecord; 2]>,
     /// How many nodes received the last finished record.
     receivers: u32,
-    /// Records that are done without being published, until their origins are notified.
+    /// Records that were skipped instead of published, and whose origins still need an answer.
     pub(super) done: Vec<LastRecord>,
     /// The replica, if this node is the owner and another node stays.
     pub(super) replica: Option<Replica>,
@@ -51,8 +52,8 @@ pub(super) struct Log {
     /// The term in which the records were written. It is lower than `term` after another node has
     /// claimed the partition.
     pub(super) written: Term,
-    /// Whether this is the state of the last owner, not of a replica. It takes precedence when the
-    /// partition gets its next owner.
+    /// Whether this log comes from the partition's last owner. The next owner prefers it to a
+    /// replica's log of the same term.
     pub(super) is_of_owner: bool,
 }
 
@@ -72,7 +73,8 @@ enum Progress {
     /// Only dead nodes lack the record.
     Reached,
     Finished,
-    /// The record is not published. It is done when all earlier records are.
+    /// The record will not be published, because it was refused or is an outdated resend. Its
+    /// origin is answered once all earlier records are done.
     Skipped,
 }
 
@@ -115,7 +117,8 @@ impl Entry {
 
     /// Keeps the record from being published.
     pub(super) fn skip(&mut self) {
-        // A delivery that began before a change of owners may have finished the record already.
+        // Leave a delivered record as it is. A delivery that began before a change of owners may
+        // have completed meanwhile.
         if self.progress == Progress::Unfinished {
             self.progress = Progress::Skipped;
         }
@@ -129,8 +132,8 @@ impl Entry {
                 origin: self.logged.record.origin,
                 number: self.logged.record.header.last(),
                 receivers: match self.logged.record.is_empty() {
-                    // An edge's write that has lost against a later value is acked, or the edge
-                    // would resend it.
+                    // Report success for an edge's write that a later value has superseded. After a
+                    // failure, the edge would resend it.
                     true if is_of_edge(&self.logged.record) => 0,
                     true => MISSED,
                     false => receivers,
@@ -220,7 +223,7 @@ impl Log {
         log
     }
 
-    /// A new owner publishes all unfinished records again.
+    /// Marks all records in the log as unpublished, so that a new owner publishes them again.
     pub(super) fn rewind(&mut self) {
         (self.published, self.acked) = (0, 0);
         for entry in &mut self.unfinished {
@@ -256,7 +259,7 @@ impl Log {
         self.last_records.get(self.find_origin(origin).ok()?)
     }
 
-    /// The next number of an origin, if it is known.
+    /// The sequence number that the log expects next from an origin, if it knows that origin.
     pub(super) fn next_of(&self, origin: Instance) -> Option<MessageSeq> {
         self.last_of(origin).map(|latest| latest.number + 1)
     }
@@ -283,7 +286,7 @@ impl Log {
     }
 
     /// Notes that all subscribers have the origin's record that ends with this number. Returns
-    /// whether the record is known to contain no acked message.
+    /// `true` if the log had the record, and its publisher wants no ack.
     pub(super) fn finish(&mut self, origin: Instance, number: MessageSeq, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Finished)
     }
@@ -314,7 +317,8 @@ impl Log {
         is_plain
     }
 
-    /// Acks the skipped records that are done, and removes the finished ones from the front.
+    /// Removes delivered records from the front of the log. A record that was skipped instead of
+    /// published is added to `done` once all earlier records are acked.
     pub(super) fn drop_finished(&mut self) {
         while let Some(entry) = self.unfinished.get_mut(self.acked)
             && entry.progress != Progress::Unfinished

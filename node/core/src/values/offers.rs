@@ -21,8 +21,8 @@ use crate::mesh::{Instance, Time};
 use crate::wire::values::{Message, Receipt};
 use crate::wire::{OfferSeq, PartitionId, PartitionSet};
 
-/// The assumed speed of a disk. Even the first receipt can take as long as the whole move, so a
-/// delivered offer waits one second longer for each multiple of this in the node's store.
+/// The assumed speed of a disk. An owner may confirm no copy until it has written them all. So the
+/// wait before an offer is repeated grows by the time to write this node's whole store.
 const BYTES_PER_SECOND: usize = 4 << 20;
 
 /// The copies that this node offers to their owners, and the state of each offer.
@@ -35,15 +35,17 @@ pub(super) struct Offers {
     last: OfferSeq,
     /// Partitions whose copy may have to be offered, and when.
     due: BTreeMap<PartitionId, Time>,
-    /// The node that has everything in this node's copy of a partition, or is about to.
+    /// For each partition, the owner that has all data of this node's copy, or is being offered
+    /// that copy.
     covered: HashMap<PartitionId, Cover, FixedState>,
-    /// When each owner last sent a piece for a replica. Offers wait while more pieces may follow.
+    /// When each owner last sent this node a piece of a replica. Copies that this owner already has
+    /// are not offered to it while more pieces may follow.
     pieces_at: BTreeMap<Instance, Time>,
-    /// Partitions whose open offer is not delivered yet, or may have ended with its session.
+    /// The partitions whose offered copy is not completely sent, or may be lost with a session.
     undelivered: PartitionSet,
-    /// When the offers to each owner may be repeated, and the wait after that.
+    /// For each owner: the earliest time to repeat unconfirmed offers, and the next backoff.
     retries: BTreeMap<Instance, (Time, Time)>,
-    /// Copies with a receipt that are about to be forgotten.
+    /// The partitions whose copies the owner has confirmed, and which this node is about to forget.
     spare: BTreeSet<PartitionId>,
     parked: Parked,
 }
@@ -65,13 +67,14 @@ impl Offers {
         self.parked.contains(partition) || self.spare.contains(&partition)
     }
 
-    /// Whether an offer awaits its receipt, and no other node has added to the copy since.
+    /// Whether `node` has yet to confirm the copy offered under this number, and no other node has
+    /// added to that copy since.
     pub(super) fn is_open(&self, partition: PartitionId, node: Instance, offer: OfferSeq) -> bool {
         let offer = Some(offer);
         self.covered.get(&partition) == Some(&Cover { node, offer })
     }
 
-    /// Whether a node has everything in a copy, and no offer is open.
+    /// Whether `node` is known to have all data of this node's copy of a partition.
     pub(super) fn is_confirmed(&self, partition: PartitionId, node: Instance) -> bool {
         self.covered.get(&partition) == Some(&Cover { node, offer: None })
     }
@@ -106,7 +109,8 @@ impl Offers {
         self.pieces_at.insert(from, now);
     }
 
-    /// A node has added to the copy of a partition, so other nodes' receipts no longer cover it.
+    /// Notes that `node` has added data to this node's copy. If a different node has confirmed the
+    /// copy, that confirmation no longer counts.
     pub(super) fn note_source(&mut self, partition: PartitionId, node: Instance) {
         self.spare.remove(&partition);
         if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
@@ -139,7 +143,8 @@ impl Offers {
         self.parked.remove(partition);
     }
 
-    /// The ring or the live nodes have changed, so a handed-off copy may be needed again.
+    /// Cancels the forgetting of handed-off copies, because they may be needed again after a change
+    /// of the ring or the live nodes. Also resets the backoff of offers.
     pub(super) fn handle_members(&mut self, context: &Context) {
         self.spare.clear();
         self.retries.clear();
@@ -157,8 +162,8 @@ impl Offers {
         self.retries.remove(&node);
     }
 
-    /// Whether a node has this node's copies of these partitions, or gets them before the next
-    /// message. Schedules offers of the copies that it lacks.
+    /// Whether this node's copies of these partitions are all sent to `to`, or queued on its link.
+    /// Schedules offers of the other copies.
     pub(super) fn are_sent(
         &mut self,
         context: &Context,
@@ -173,7 +178,8 @@ impl Offers {
         unsent.is_empty()
     }
 
-    /// Opens an offer, and returns its number. A repeat keeps the number, so a late receipt counts.
+    /// Notes that a copy is offered to `node`, and returns the offer's number. A repeated offer has
+    /// the same number, so that a late confirmation still counts.
     pub(super) fn open(&mut self, partition: PartitionId, node: Instance) -> OfferSeq {
         self.parked.remove(partition);
         self.spare.remove(&partition);
@@ -205,7 +211,8 @@ impl Offers {
         context.transfers.add(to, Purpose::Offer(partition));
     }
 
-    /// The owner has the values of an offer, or gets them before the next message.
+    /// Starts the wait for the owner's confirmation. Call it when an offered copy is completely
+    /// queued on the link, or the owner has reported equal data.
     pub(super) fn note_delivered(
         &mut self,
         context: &Context,
@@ -243,7 +250,8 @@ impl Offers {
         for partition in due {
             let log = copies.log(partition);
             let log = log.filter(|_| !copies.owns(partition));
-            // Without a live owner, the next change of the mesh checks the partition again.
+            // Drop the offer if there is no copy to hand off, or no live owner. The next change of
+            // the mesh checks the partition again.
             let Some((log, node)) = log.zip(context.heir_of(partition)) else {
                 self.due.remove(&partition);
                 continue;
@@ -270,7 +278,8 @@ impl Offers {
         }
     }
 
-    /// Offers the parked copies if they may be erased by now, and the others that are due.
+    /// Sends the offers that are due. Copies that need no longer be parked are offered again, so
+    /// that the owner's confirmation lets this node erase them.
     pub(super) fn check(&mut self, context: &mut Context, copies: &Copies) {
         let released = self.parked.take_needless(context);
         self.check_all_at(released.iter(), context.now);
@@ -308,7 +317,7 @@ impl Offers {
         }
     }
 
-    /// Parks a copy that has its receipt. Returns `false` if the copy may be erased instead.
+    /// Parks a copy that its owner has confirmed. Returns `false` if it may be erased instead.
     fn try_park(&mut self, context: &Context, copies: &mut Copies, partition: PartitionId) -> bool {
         let is_parked = self.parked.try_park(context, partition);
         if is_parked {
@@ -319,7 +328,7 @@ impl Offers {
         is_parked
     }
 
-    /// Forgets or parks the copies that have their receipts, as far as the budget allows.
+    /// Forgets or parks the copies that their owners have confirmed, as far as the budget allows.
     pub(super) fn forget_spare(
         &mut self,
         context: &Context,

@@ -34,7 +34,8 @@ pub(super) struct Owner {
     held: BTreeMap<(Instance, PartitionId, MessageSeq), Arrival>,
     refusals: Refusals,
     replication: Replication,
-    /// Merged offers that wait for the replica's ack: their numbers, by partition and sender.
+    /// The offered copies that are merged here, but not yet acked by the replica. Maps the
+    /// partition and the sender to the offer's number.
     merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     syncs: Syncs,
 }
@@ -94,7 +95,8 @@ impl Owner {
         }
     }
 
-    /// Routes the held records again whose partitions are no longer claimed.
+    /// Routes the records again that have waited for this node to take over their partitions,
+    /// unless that take-over is still in progress.
     pub(super) fn route_held(
         &mut self,
         context: &mut Context,
@@ -105,7 +107,8 @@ impl Owner {
         let free = self.held.keys().filter(|key| !claims.contains(key.1));
         let free = Vec::from_iter(free.copied());
         let mut held = stamping::sorted(free.iter().filter_map(|it| self.held.remove(it)));
-        // Records of origins that have gone come first: another owner may have acked them long ago.
+        // Put records of departed origins first, so that they overwrite no newer value. Another
+        // owner may have acked them long ago.
         held.sort_by_key(|it| context.mesh.is_live(it.record.origin));
         for arrival in held {
             self.route(context, copies, replicas, arrival);
@@ -131,7 +134,7 @@ impl Owner {
             // The copy for the replica is still queued, so the record is sent with it or after it.
             (Added::New, log) if hurry_replica(context, Some(log), partition) => {}
             (Added::New, log) => {
-                // A new log has no replica yet. It gets the record with the copy.
+                // If the log has no replica yet, set one up. Its first copy includes this record.
                 let Some((replica, entry)) = log.replica.zip(log.unfinished.back()) else {
                     return self.replicate(context, copies, replicas, partition);
                 };
@@ -185,7 +188,8 @@ impl Owner {
         }
     }
 
-    /// Marks a record that all interested nodes have, or all live ones, and schedules its ack.
+    /// Marks a record as delivered to all interested nodes, or to all live ones, depending on
+    /// `mark`. Schedules the ack to its origin.
     pub(super) fn handle_finished(
         &mut self,
         context: &mut Context,
@@ -202,7 +206,7 @@ impl Owner {
             receivers,
         };
         let is_plain = copies.finish(partition, finished, mark);
-        // If acks need not wait for disks or a replica, the router has notified the origin already.
+        // Ack here only if acks wait for disks or a replica. Otherwise, the router has acked.
         if context.mesh.defers_acks() {
             let ack = Ack::Done(origin, number, receivers);
             match is_plain {
@@ -293,7 +297,7 @@ impl Owner {
         }
     }
 
-    /// Sends a node all partitions whose replica it has, in a new stream.
+    /// Restarts replication to a peer, and resends all partitions whose replica is there.
     pub(super) fn replicate_all(
         &mut self,
         context: &mut Context,
@@ -369,8 +373,8 @@ impl Owner {
         }
     }
 
-    /// Merges a copy that a node has offered, or sent for a claim. The sender gets a receipt only
-    /// if `offer` has a number.
+    /// Merges a copy that a peer has sent to this node as the partition's owner. The sender gets a
+    /// confirmation only if `offer` has a number.
     pub(super) fn handle_offer(
         &mut self,
         context: &mut Context,
@@ -385,7 +389,8 @@ impl Owner {
         if !is_owned && !context.mine.contains(partition) {
             return;
         }
-        // A dead node gets no receipt, so its repeated offers need not cost a copy each.
+        // Do not track the offer of a dead peer. It gets no confirmation and keeps repeating the
+        // offer, and each repeat would send the replica another copy.
         let needs_receipt = context.mesh.is_awaited(from);
         let is_new = needs_receipt && offer.is_some_and(|it| self.note_offer(partition, from, it));
         let is_first = copies.log(partition).is_none();
@@ -400,15 +405,17 @@ impl Owner {
             copies.note_merged(partition, is_changed);
             self.replicate(context, copies, replicas, partition);
         } else if is_new && replica.is_some_and(|it| it.node != from) {
-            // If this node was considered dead, its replica may have been handed off and forgotten.
+            // Replicate again before confirming, although nothing has changed. If this node was
+            // considered dead, the replica's node may have handed its copy off and forgotten it.
             self.replicate(context, copies, replicas, partition);
         } else if replica.is_none_or(|it| it.is_complete) {
             self.confirm_offers(context, copies, partition);
         }
     }
 
-    /// Notes an offer, and returns `false` if its receipt is already pending. Replicating each
-    /// repeat would restart the wait for the replica's disk, which can be slower than the repeats.
+    /// Notes that a peer awaits the confirmation of an offered copy. Returns `false` for a repeat,
+    /// which must not be replicated again. That would restart the wait for the replica's disk,
+    /// which can be slower than the repeats.
     fn note_offer(&mut self, partition: PartitionId, from: Instance, offer: OfferSeq) -> bool {
         let awaits_replica = self.merged.insert((partition, from), offer) == Some(offer);
         !awaits_replica && !self.syncs.is_waiting(partition, Ack::Receipt(from, offer))
@@ -429,14 +436,15 @@ impl Owner {
         }
     }
 
-    /// Sends the dismissals, requests to sync and receipts of one input, combined for each node.
+    /// Sends the messages that one input has caused, combined for each peer: notices to former
+    /// replicas, requests to sync, and confirmations of offered copies.
     pub(super) fn flush(&mut self, context: &mut Context, copies: &Copies) {
         self.replication.send_dismissals(context, copies);
         self.syncs.send_requests(context, false);
         self.syncs.send_receipts(context);
     }
 
-    /// The link to a node has taken a message.
+    /// Restarts the timeout for a replica's ack, because the link to it has taken a message.
     pub(super) fn note_taken(&mut self, to: Instance, now: Time) {
         self.replication.note_taken(to, now);
     }
@@ -451,7 +459,8 @@ impl Owner {
     }
 }
 
-/// Lets the copy for the replica of a log go first. Returns whether that copy is still queued.
+/// Gives priority to the copy that is queued for a partition's replica. Returns `false` if no such
+/// copy is queued.
 pub(super) fn hurry_replica(
     context: &mut Context,
     log: Option<&Log>,

@@ -11,12 +11,14 @@ use crate::mesh::Instance;
 use crate::wire::values::Message;
 use crate::wire::{PartitionId, PartitionSet, Term};
 
-/// A repeated reminder to claim partitions names only about this many, to spare a slow link.
+/// When a peer is reminded again to take over its partitions, the message lists at most this many,
+/// to spare a slow link.
 const SAMPLE: usize = 64;
 
 /// The partitions that this node owns, their terms, and whether readers may see them.
 ///
-/// Invariant: each owned partition has a term, and only owned ones are withheld or unannounced.
+/// Invariant: each owned partition has a term. The sets `withheld` and `unannounced` contain only
+/// owned partitions.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     /// The partitions that this node owns.
@@ -51,8 +53,8 @@ impl Ownership {
         self.terms.get(&partition).copied()
     }
 
-    /// The partitions whose current values this node has. After a pause or a cut, other nodes may
-    /// have newer ones, or the only ones.
+    /// The owned partitions whose current values this node has. The set is empty while this node
+    /// expects copies after a pause or a cut, because peers may have newer values.
     pub(super) fn readable(&self, context: &Context) -> PartitionSet {
         if context.mesh.expects_copies() {
             return PartitionSet::default();
@@ -90,7 +92,8 @@ impl Ownership {
         self.terms.insert(partition, term);
     }
 
-    /// Hides a partition from readers until it is published again.
+    /// Makes a partition's readers wait until [`Ownership::note_published`], which follows the
+    /// replica's ack.
     pub(super) fn withhold(&mut self, partition: PartitionId) {
         assert!(self.owned.contains(partition), "only an owner has readers");
         self.withheld.insert(partition);
@@ -107,7 +110,8 @@ impl Ownership {
         }
     }
 
-    /// A partition has values that its subscribers may not have.
+    /// Notes that a partition has values that its subscribers may lack. They are told to catch up
+    /// after the replica's ack.
     pub(super) fn note_merged(&mut self, partition: PartitionId) {
         assert!(self.owned.contains(partition), "only an owner announces");
         self.unannounced.insert(partition);
@@ -122,7 +126,8 @@ impl Ownership {
         self.unannounced.remove(partition)
     }
 
-    /// Makes the next reminder for a node name all its partitions, because the last may be lost.
+    /// Makes the next [`Ownership::remind_owners`] list all partitions for this peer, because the
+    /// last reminder may be lost.
     pub(super) fn forget_reminder(&mut self, node: Instance) {
         self.reminders.remove(&node);
     }

@@ -39,7 +39,7 @@ const MOST_STAMPS: usize = 1 << 20;
 struct Builder {
     headers: Vec<Header>,
     heard: Vec<LastHeard>,
-    /// The origins that `heard` names as [`RETIRED`].
+    /// The origins that have long gone, and that the page already lists once as [`RETIRED`].
     retired: BTreeSet<Instance>,
     pruned: Vec<PartitionId>,
     stamps: Vec<Stamp>,
@@ -58,8 +58,9 @@ struct Body {
     length: usize,
 }
 
-/// Tells a node at the start of a session how far each origin's records have come. The next owner
-/// may publish some again, and the node must not deliver those after later records.
+/// Sends a peer the last stored sequence number of each origin, when a session to it begins. The
+/// next owner may publish those records again, and the peer must not deliver them after later
+/// records.
 pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instance) {
     let mut heard = Vec::new();
     for partition in copies.unreported().iter() {
@@ -162,12 +163,14 @@ pub(super) fn read_page(
     );
     let mut builder = Builder {
         most_stamps: if is_get { 0 } else { MOST_STAMPS },
-        // A new subscriber gets no deletions, but its node needs them to skip older messages.
+        // Include deletions for existing subscribers. If data may be missing, include them for a
+        // new subscriber, too: its node needs them to skip older messages.
         has_deletions: fetch.id.kind() == FetchKind::Refresh || !is_get && !is_complete,
         ..Builder::default()
     };
     let mut unread = match fetch.id.kind() == FetchKind::Refresh {
-        // A refresh also needs the origins' numbers of partitions without a matching topic.
+        // To find missed values, the reader needs the origins' sequence numbers of all partitions.
+        // So also visit those without a matching topic.
         true => wanted.clone(),
         false => wanted.and(found),
     };
@@ -236,7 +239,8 @@ fn read_partition(
             length: (builder.body.len() - start) as u32,
         });
     }
-    // The next owner may publish the messages of a deleted or expired topic again, too.
+    // List the origins' sequence numbers even if all matching topics are deleted or expired. The
+    // next owner may publish their messages again, and the reader must skip those.
     if is_refresh || !names.is_empty() {
         let heard = heard_in(context, copies, partition).into_iter();
         let heard = heard.filter(|it| it.1 != RETIRED || builder.retired.insert(it.0));
@@ -249,8 +253,9 @@ fn read_partition(
     }
 }
 
-/// The last number of each origin that the values of a partition include. The next owner must not
-/// report a lower number, because readers would wait for it to catch up.
+/// The highest sequence number of each origin that is stored in a partition, or [`RETIRED`] if the
+/// origin has long gone. The next owner must not report a lower number, because readers would wait
+/// for that owner to catch up.
 fn heard_in(
     context: &mut Context,
     copies: &Copies,

@@ -59,7 +59,8 @@ impl Parked {
         }
     }
 
-    /// Asks the owners which topics have ended, if that is due.
+    /// Asks the owners of parked copies which topics are deleted, evicted or expired, if that is
+    /// due.
     pub(super) fn ask_owners(&mut self, context: &mut Context) {
         if self.partitions.is_empty()
             || !self
@@ -80,7 +81,8 @@ impl Parked {
     }
 }
 
-/// The partitions about which nodes with parked copies have asked.
+/// For each peer with parked copies, the partitions whose deleted, evicted and expired topics it
+/// has asked for.
 #[derive(Debug, Default)]
 pub(super) struct Endings(BTreeMap<Instance, Vec<PartitionId>>);
 
@@ -89,7 +91,8 @@ impl Endings {
         self.0.insert(from, asked.iter().collect());
     }
 
-    /// Tells nodes with parked copies which topics have ended, as far as budget and links allow.
+    /// Sends peers with parked copies the deleted, evicted and expired topics, as far as the budget
+    /// and the links allow.
     pub(super) fn tell(&mut self, context: &mut Context, copies: &Copies, budget: &mut Budget) {
         self.0.retain(|to, partitions| {
             let is_busy = context.is_sending_copies(*to);

@@ -14,7 +14,8 @@ use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet, Term};
 /// The approximate size of one piece of a copy, measured as the memory of its values.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
-/// The size that a piece counts for a key, an entry in a digest, or a record without its messages.
+/// The bytes that each of these adds to a piece's estimated size: an idempotency key, an entry
+/// covered by a digest, and a record without its messages.
 const ITEM_BYTES: usize = 128;
 
 /// The size that an empty piece counts as.
@@ -53,9 +54,10 @@ pub(super) struct Snapshot {
     compared: usize,
     partition: PartitionId,
     index: u32,
-    /// The origins' numbers and the partition's stamps, which travel in the first piece.
+    /// The data for the first piece: each origin's highest sequence number, and the highest stamp
+    /// of the forgotten topics.
     head: Contents,
-    /// The rest of a topic that has begun in the last piece.
+    /// The remaining entries of a topic that did not fit into the previous piece.
     begun: Option<TopicEntries>,
     topics: IntoIter<TopicEntries>,
     keys: IntoIter<Key>,
@@ -141,8 +143,8 @@ fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntrie
     })
 }
 
-/// Copies whose last piece has not arrived. Each piece could be merged alone, but readers would
-/// then see a resend as the current value, until its key arrives.
+/// Copies whose last piece has not arrived. Pieces are not merged one by one, because readers could
+/// then see a resent old message as the current value until its idempotency key arrives.
 ///
 /// Invariant: each arriving copy has all its pieces so far, without a gap.
 #[derive(Debug, Default)]
@@ -178,7 +180,8 @@ impl Incoming {
         }
     }
 
-    /// Ends a copy. Returns it if it is complete and sound.
+    /// Takes a copy out after its last piece. Returns `None` if a piece is missing, or the copy's
+    /// numbers are invalid.
     pub(super) fn finish(
         &mut self,
         from: Instance,
@@ -208,7 +211,8 @@ impl Incoming {
         })
     }
 
-    /// Drops the copies that their senders have given up, because they no longer belong here.
+    /// Drops the partly received copies that no longer belong at this node, because their senders
+    /// will not finish them.
     pub(super) fn forget_abandoned(&mut self, context: &Context, copies: &Copies) {
         self.0.retain(|(_, partition), it| match it.all.offer {
             Some(_) => context.mine.contains(*partition) || copies.owns(*partition),

@@ -18,7 +18,7 @@ impl LastValues {
                 true => log.replica.is_some_and(|it| !it.is_complete),
                 false => is_mine && context.replica_of(partition).is_some(),
             };
-            // A copy counts only when it is on the disk.
+            // Count merged topics as unreplicated until they are on this node's disk.
             let mut lacking = values.backlog_in(partition).min(items);
             if is_mine {
                 lacking = if lacks_replica { items } else { lacking };
@@ -60,7 +60,8 @@ impl LastValues {
             return self.stats().topics;
         }
         if self.context.mesh.live().is_empty() || !self.context.mesh.has_successor() {
-            // Without a successor, topics count only if absent members might still take them.
+            // No live node can take the topics. Report them as left only if absent members might
+            // still return and take them.
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
             return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
         }

@@ -85,7 +85,8 @@ impl Protection {
 
     /// Whether an acked message is refused. `rest` are its encoded frames after the topic.
     pub(crate) fn refuses(&mut self, router: &Router, topic: &[u8], rest: &[u8]) -> bool {
-        // An empty frame has two bytes, the second of which is its length.
+        // Let deletions pass: one frame with nothing after the topic, or only empty frames after
+        // it. An empty frame is a byte of flags and the length 0.
         self.refuses_unless(router, topic, || match rest.is_empty() {
             true => topic.len() <= stem(topic).len() + 1,
             false => rest.chunks(2).all(|it| matches!(it, [0 | 1, 0])),

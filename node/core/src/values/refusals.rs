@@ -33,8 +33,9 @@ impl Refusals {
         self.last.remove(&(record.origin, record.partition()));
     }
 
-    /// Whether earlier records of the origin can be missing, because this node has refused them. If
-    /// the origin's resend starts with this record, the earlier records are done at another owner.
+    /// Whether earlier records of the same origin may be missing before this record. There is no
+    /// gap if the origin begins its resend with this record, because another owner has then
+    /// finished the earlier ones.
     pub(super) fn follows_a_gap(&self, record: &Record, known: Option<&Log>) -> bool {
         let next = known.and_then(|log| log.next_of(record.origin));
         let is_first = || !self.last.contains_key(&(record.origin, record.partition()));

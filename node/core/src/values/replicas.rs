@@ -11,10 +11,10 @@ use crate::mesh::Instance;
 use crate::wire::values::{Message, Stamped};
 use crate::wire::{PartitionId, PartitionSet, ReplicationSeq, SyncSeq};
 
-/// The streams of changes from owners.
+/// This node's state as a replica: the stream of changes from each owner.
 ///
-/// Invariant: an ack counts every change of its stream, even refused ones, and follows their
-/// refusals. A request to sync is answered only after a batch that was taken later.
+/// Invariant: an ack counts all received changes, even refused ones, so the refusals are sent
+/// first. A request to sync is answered only after a disk batch that was taken after the request.
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
     receiving: BTreeMap<Instance, Receiving>,
@@ -28,7 +28,8 @@ pub(super) struct Replicas {
 struct Receiving {
     stream: ReplicationSeq,
     count: u64,
-    /// Partitions with refused changes, and without a copy since.
+    /// The partitions in which this node has refused a change, and has not accepted a new copy
+    /// since.
     refused: BTreeSet<PartitionId>,
 }
 
@@ -42,7 +43,8 @@ impl Replicas {
         self.receiving.insert(from, receiving);
     }
 
-    /// An owner has sent its copy. `is_claimed` says whether this node claims the partition.
+    /// Merges or refuses a copy that an owner has sent to this node as its replica. `is_claimed`
+    /// says whether this node is itself taking the partition over.
     pub(super) fn handle_copy(
         &mut self,
         context: &mut Context,
@@ -52,7 +54,8 @@ impl Replicas {
         is_claimed: bool,
     ) {
         let (from, partition) = (whole.from, whole.partition);
-        // The sender of a claimed partition answers the claim next, and stops publishing.
+        // Refuse a copy with an old term, unless this node is taking the partition over. In that
+        // case, the sender is about to stop publishing anyway.
         let is_outdated = !is_claimed && copies.term(partition) > Some(whole.end.term);
         if copies.owns(partition) || is_outdated {
             self.refuse(context, from, partition, superseded(copies, partition));
@@ -76,7 +79,8 @@ impl Replicas {
             && stream.is_some_and(|it| !it.refused.contains(&whole.partition))
     }
 
-    /// An owner has sent a copy that is incomplete or unsound, or whose basis this node lacks.
+    /// Refuses an owner's copy, and asks for a whole one. The copy was incomplete or invalid, or
+    /// has omitted data that this node lacks.
     pub(super) fn handle_broken_copy(
         &mut self,
         context: &mut Context,
@@ -131,7 +135,7 @@ impl Replicas {
         self.receiving.entry(owner).or_default()
     }
 
-    /// Changes from an owner are stored, or refused.
+    /// Counts an owner's changes as received, whether stored or refused, and schedules the ack.
     fn note_stored(&mut self, context: &mut Context, from: Instance, count: usize) {
         self.stream(from).count += count as u64;
         self.schedule_ack(context, from);
@@ -152,7 +156,8 @@ impl Replicas {
         Some(Message::Replicated { stream, count })
     }
 
-    /// Sends an owner the refusals and the ack again.
+    /// Tells an owner again which partitions' changes this replica has refused, and repeats its
+    /// ack.
     pub(super) fn repeat_answers(&mut self, context: &mut Context, to: Instance) {
         if let Some(receiving) = self.receiving.get(&to) {
             receiving.repeat_refusals(context, to);
@@ -160,8 +165,8 @@ impl Replicas {
         }
     }
 
-    /// Forgets nodes that have gone. An owner may consider this node alive although this node does
-    /// not, so its stream can continue.
+    /// Forgets the owners that have long gone. An owner that has only recently been declared dead
+    /// stays, because it may still be replicating to this node.
     pub(super) fn retain_live(&mut self, context: &mut Context) {
         self.unacked.retain(|node| !context.is_long_gone(*node));
         self.receiving
@@ -203,7 +208,7 @@ impl Replicas {
         for (owner, request) in self.asked.take_synced() {
             let answer = match lagging.is_empty() {
                 true => Message::Synced(request),
-                // An older owner cannot read a partial answer. It repeats its request instead.
+                // Do not answer an owner whose version lacks `SyncedExcept`. It will ask again.
                 false if !context.knows_deltas(owner) => continue,
                 false => Message::SyncedExcept(request, lagging.clone()),
             };

@@ -17,7 +17,7 @@ pub(super) struct Change {
     pub(super) partition: PartitionId,
     /// The last number of the log after the change.
     pub(super) last: LogSeq,
-    /// The number of the copy that this change is, or follows. See [`Replica::copy`].
+    /// The value of [`Replica::copy`] when this change was sent, to recognise outdated acks.
     pub(super) copy: ReplicationSeq,
 }
 
@@ -25,8 +25,8 @@ pub(super) struct Change {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replica {
     pub(super) node: Instance,
-    /// The number of the last queued copy. An ack also counts refused changes, but each
-    /// refusal arrives first and leads to a new copy. So only the acks since that copy are valid.
+    /// The number of the last copy that was queued for the replica. Acks of changes before that
+    /// copy are ignored. They may cover refused changes, because each refusal leads to a new copy.
     pub(super) copy: ReplicationSeq,
     /// Whether the replica has acked the last queued copy.
     pub(super) is_complete: bool,
@@ -41,7 +41,7 @@ pub(super) struct Replication {
     /// The number of the last stream or copy.
     last: ReplicationSeq,
     sending: BTreeMap<Instance, Sending>,
-    /// Replicas that have moved away from each node, until it is notified.
+    /// For each peer, the partitions whose replica it no longer has, until it is told so.
     dismissed: BTreeMap<Instance, PartitionSet>,
 }
 
@@ -51,13 +51,14 @@ struct Sending {
     /// How many changes were acked.
     acked: u64,
     unacked: VecDeque<Change>,
-    /// When the replica last acked something or had everything, or the link took a message.
+    /// The start of the ack timeout. It restarts with each ack, with the first unacked change, and
+    /// whenever the link takes a message.
     progress_at: Time,
 }
 
 impl Replication {
-    /// Begins a new stream to a node, because earlier messages may be lost. For the same reason,
-    /// repeats the answers that this node has sent as that node's replica.
+    /// Begins a new stream of changes to a peer, because earlier messages may be lost. For the same
+    /// reason, repeats the ack and the refusals that this node has sent as that peer's replica.
     pub(super) fn begin(&mut self, context: &mut Context, replicas: &mut Replicas, to: Instance) {
         self.last += 1;
         let stream = self.last;
@@ -106,7 +107,7 @@ impl Replication {
         stalled.map(|(node, _)| *node).collect()
     }
 
-    /// The link to a replica has taken a message.
+    /// Restarts the timeout for a replica's ack, because the link to it has taken a message.
     pub(super) fn note_taken(&mut self, to: Instance, now: Time) {
         if let Some(sending) = self.sending.get_mut(&to) {
             sending.progress_at = now;
@@ -146,7 +147,8 @@ impl Replication {
         self.dismissed.entry(node).or_default().insert(partition);
     }
 
-    /// Notifies nodes of the replicas that have moved away and have not returned.
+    /// Tells former replicas which partitions are replicated elsewhere now. Leaves out those whose
+    /// replica has moved back meanwhile.
     pub(super) fn send_dismissals(&mut self, context: &mut Context, copies: &Copies) {
         while let Some((node, mut partitions)) = self.dismissed.pop_first() {
             let is_back = |it: &PartitionId| copies.replica(*it).is_some_and(|it| it.node == node);

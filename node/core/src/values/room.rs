@@ -25,7 +25,8 @@ pub(super) struct Room {
     /// The memory limit of the process, if it has one.
     memory: Option<usize>,
     skipped: BTreeMap<PartitionId, Skipped>,
-    /// The last merged offer by partition and sender. The map is cleared at `merged_until`.
+    /// The number of the last offered copy that did fit, by partition and sender, to recognise
+    /// repeats. The map is cleared at `merged_until`.
     merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     merged_until: Awake,
     has_evicted: bool,
@@ -49,7 +50,7 @@ impl Skipped {
         self.has_fitted && self.holders.is_empty()
     }
 
-    /// The node with the values, unless several have offered them.
+    /// The peer that has the skipped values, or `None` if several peers have offered them.
     fn only_source(&self) -> Option<Instance> {
         self.holders
             .first()
@@ -58,7 +59,8 @@ impl Skipped {
             .filter(|_| self.holders.len() <= 1)
     }
 
-    /// Stops waiting for a sender that has gone. Live holders are still awaited.
+    /// Stops waiting for the skipped values of the last sender, if it has gone. The values of live
+    /// peers in `holders` are still awaited.
     fn give_up(&mut self, context: &Context) {
         self.has_fitted |= self
             .from
@@ -73,7 +75,8 @@ impl LastValues {
         sources.filter(|it| self.context.mesh.live().contains(it))
     }
 
-    /// Counts the values as lost that were left at nodes which have gone.
+    /// Stops waiting for values that this node had no memory for, if the peer that had them has
+    /// gone.
     pub(crate) fn accept_loss(&mut self) {
         self.room
             .skipped
@@ -87,7 +90,7 @@ impl Room {
         self.memory = memory;
     }
 
-    /// The size of the copies that were left elsewhere.
+    /// The size of the copies that this node has left at other nodes for lack of memory.
     pub(super) fn skipped_bytes(&self) -> usize {
         self.skipped.values().map(|it| it.bytes).sum()
     }
@@ -105,8 +108,8 @@ impl Room {
         !self.skipped.contains_key(&whole.partition) && bytes <= self.free(copies, true)
     }
 
-    /// Removes the values from a copy if they do not fit. Returns whether it has done so. `offer`
-    /// is the number of an offer that this node merges if it fits.
+    /// Removes the values from a received copy if they do not fit into memory, and returns whether
+    /// it has done so. `offer` is the offer's number, if the copy is for this node as the owner.
     pub(super) fn skip(
         &mut self,
         copies: &mut Copies,
@@ -130,8 +133,8 @@ impl Room {
         }
         if !fits {
             whole.contents = Contents::default();
-            // This offer was merged before, and its values have since been overwritten or evicted.
-            // Its receipt will end the repeats, so readers must not wait for another offer.
+            // Do not make readers wait for a repeat of an offer that was already merged. Its values
+            // have since been overwritten or evicted, and the sender will stop repeating it.
             if offer.is_some() && self.merged.get(&source) == offer.as_ref() {
                 return true;
             }
@@ -140,7 +143,8 @@ impl Room {
             it.from = Some(whole.from);
             it.holders.extend((!whole.is_replica).then_some(whole.from));
         } else if let Some(it) = self.skipped.get_mut(&partition) {
-            // A smaller offer proves nothing, because its sender may have skipped the values, too.
+            // Check whether this copy has the values that were skipped earlier. A smaller offer
+            // from another peer does not count, because that peer may have skipped them, too.
             it.has_fitted |= whole.is_replica || bytes >= it.bytes || it.from == Some(whole.from);
             it.holders.remove(&whole.from);
             if it.is_merged() {
@@ -169,16 +173,18 @@ impl Room {
             self.merged.clear();
         }
         self.skipped.retain(|partition, it| {
-            // Only the owner in the ring gets offers.
+            // Wait only for live peers, and only while the ring assigns the partition to this node.
+            // Otherwise, they will not offer their copies here again.
             let is_mine = context.mine.contains(*partition);
             it.holders
                 .retain(|node| is_mine && context.mesh.live().contains(node));
-            // While data may be missing anyway, readers get the available values and an error.
+            // If data may be missing anyway, stop waiting for a sender that has gone. Readers then
+            // get the available values and an error.
             if context.mesh.coverage() == Coverage::Partial {
                 it.give_up(context);
             }
             let is_gone = copies.owns(*partition) && now >= it.at + SKIPPED_VALUES_TIMEOUT;
-            // A parked copy is handed off, so nobody sends its values here.
+            // Stop waiting for the values of a parked copy. It is handed off, so nobody sends them.
             let is_needless = !is_mine && parked.contains(*partition);
             let Some(log) = copies
                 .log(*partition)

@@ -11,7 +11,8 @@ use crate::wire::{OfferSeq, PartitionId, PartitionSet, SyncSeq};
 const LEAST_COMPARED_BYTES: usize = 1 << 10;
 
 impl LastValues {
-    /// Fills the windows, and answers claims as far as their copies are sent.
+    /// Sends pieces of the queued copies while each peer's window has room. Then tells new owners
+    /// which partitions are completely sent.
     pub(super) fn send_copies(&mut self) {
         if !self.context.transfers.is_empty() {
             for to in self.context.transfers.receivers() {
@@ -25,8 +26,9 @@ impl LastValues {
         self.answers.send(&mut self.context);
     }
 
-    /// Whether a node has this node's copies of its partitions, or gets them with the queued
-    /// messages. Copies that its claim awaits may follow, because it serves nobody without them.
+    /// Whether this node has given up the partitions that the ring assigns to `to`, and has sent
+    /// their copies or queued them on the link. Copies that `to` has claimed may still be unsent,
+    /// because it does not serve those partitions without them.
     pub fn has_handed_off(&mut self, to: Instance) -> bool {
         self.send_copies();
         let is_theirs = |it: &PartitionId| self.context.owner_of(*it) == Some(to);
@@ -91,7 +93,8 @@ impl LastValues {
         let partition = purpose.partition();
         let (offer, least) = match purpose {
             Purpose::Offer(_) => (Some(self.offers.open(partition, to)), LEAST_COMPARED_BYTES),
-            // After a wrong digest, the replica would also refuse each record that follows.
+            // If operations wait, try a digest only for a large copy. After a mismatch, the replica
+            // would also refuse all records that follow the digest.
             Purpose::Replica(_) if transfer.is_hurried => (None, PIECE_BYTES),
             Purpose::Replica(_) => (None, LEAST_COMPARED_BYTES),
         };
@@ -104,7 +107,8 @@ impl LastValues {
         (self.copies).snapshot(partition, offer, scope, self.context.now)
     }
 
-    /// A node has the values of an offer, or gets them before the next message.
+    /// Lets the new owner take a partition over, and starts the wait for its confirmation. Call it
+    /// when the copy is completely queued on the link, or the owner has equal data.
     fn note_delivered(&mut self, to: Instance, partition: PartitionId) {
         self.offers
             .note_delivered(&self.context, &self.copies, partition);
@@ -122,7 +126,8 @@ impl LastValues {
         let (context, purpose) = (&mut self.context, Purpose::Offer(partition));
         let is_open = self.offers.is_open(partition, from, offer);
         if self.answers.is_hurried(from, partition) {
-            // A repetition may have queued the copy again while its digest was on the way.
+            // Operations wait for this copy. Give it priority, in case a repeated offer has queued
+            // it again while its digest was on the way.
             context.transfers.hurry(from, purpose);
         }
         if context.transfers.contains(from, purpose) || !context.mesh.live().contains(&from) {
@@ -153,7 +158,8 @@ impl LastValues {
         syncs.handle_replica_synced(context, &self.copies, from, request, lagging);
     }
 
-    /// Opens the windows that get no answer, unless their links are slow.
+    /// Lets more copies go to peers whose answers to requests to sync are overdue. Skips peers for
+    /// which pieces still wait on the link.
     pub(super) fn check_windows(&mut self) {
         let context = &self.context;
         for (node, window) in &mut self.windows {

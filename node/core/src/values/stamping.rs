@@ -20,8 +20,8 @@ use crate::pubsub::for_each_message;
 use crate::wire::Stamp;
 use crate::wire::values::{Id, Record};
 
-/// At most this many unpublished messages are searched for a topic. Beyond that, a late message
-/// fails, which is always safe.
+/// To check whether a delayed write would replace a newer value, at most this many unpublished
+/// messages are searched. If there are more, the write fails, which is always safe.
 const MOST_SEARCHED: u32 = 1024;
 
 /// A record that has reached its owner.
@@ -45,8 +45,9 @@ impl Arrival {
         }
     }
 
-    /// Whether this record repeats one that has failed: the log has seen it, but its acked message
-    /// is not stored. The origin has missed the failure, and must not get an ack instead.
+    /// Whether this record is a resend of a write that this partition has refused: the log knows
+    /// its sequence number, but the store lacks its idempotency key. The origin has missed the
+    /// failure, and must not get an ack instead.
     pub(super) fn has_failed(&self, values: &mut Store, log: &Log) -> bool {
         let record = &self.record;
         log.next_of(record.origin) > Some(record.header.last())
@@ -55,7 +56,8 @@ impl Arrival {
             && values.lacks_acked(record)
     }
 
-    /// Chooses the record's stamp in the log. A record that comes too late is returned empty.
+    /// Chooses the record's stamp in the log. A delayed write that must not replace a newer value
+    /// is returned without its message, so that it fails.
     pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, Stamp) {
         let (record, now) = (self.record, context.now);
         let present = values.clock().read(now);
@@ -83,7 +85,8 @@ impl Arrival {
             return (record, stamp);
         };
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
-        // An earlier message of the same origin is older, even if its raised stamp is higher.
+        // Fail the write if the topic has a newer value. An earlier message of the same origin is
+        // never newer, even if an owner has raised its stamp.
         let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
         if last > entered && !is_earlier {
             return (record.emptied(), entered);
@@ -124,15 +127,16 @@ fn has_topic(record: &Record, name: &[u8]) -> bool {
         return topic == name;
     }
     let (body, mut is_found) = (&record.body, false);
-    // If another node has sent broken bytes, only the messages before them count.
+    // Ignore a framing error in a peer's record: only the messages before it count.
     let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
         is_found |= name_of(&span, body) == name;
     });
     is_found
 }
 
-/// Sorts records by their origins' stamps, so that none fails as late because of another. The
-/// records of one origin and partition must be adjacent in the input, and keep their order.
+/// Sorts records by the stamps from their origins, so that none is refused because a newer one was
+/// added first. The records of one origin and partition must be adjacent in the input, and keep
+/// their order.
 pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
     let mut last = None;
     let mut all = Vec::from_iter(arrivals.map(|it| {

@@ -65,8 +65,8 @@ pub(super) struct Store {
     run: Vec<Span>,
     /// Topics that lost their messages to stay within the limit.
     evicted: u64,
-    /// For each partition, when the newest entry arrived that has since been forgotten completely.
-    /// Disks from before that time are stale.
+    /// For each partition, the latest write to any topic that was since removed without a trace. A
+    /// disk from before that time could bring an older value back.
     forgotten_at: BTreeMap<PartitionId, Time>,
     /// When the messages beyond a lowered `keep` are forgotten.
     trim_at: Option<Time>,
@@ -78,7 +78,7 @@ pub(super) struct Store {
     searched: PartitionId,
     /// The previous rules, and the partitions that may have topics which only those rules covered.
     former: Option<(Orders, Vec<PartitionId>)>,
-    /// The partitions that have lost a value with `notify-expiry`.
+    /// The partitions in which a `notify-expiry` value has gone, until subscribers are told.
     unannounced: PartitionSet,
     /// The topics whose value a merge has restored after a resend had overwritten it, until the
     /// router is told.
@@ -89,8 +89,8 @@ pub(super) struct Store {
 #[derive(Debug, Default)]
 struct PartitionCopy {
     topics: Topics,
-    /// The sequence numbers of each origin, up to the highest stored one. Merges go by stamps
-    /// instead.
+    /// The sequence numbers of each origin, up to the highest stored one. They identify records
+    /// that were seen before, but do not decide a merge.
     numbers: Ids,
     /// The highest stamp that was seen or given out.
     latest: Stamp,
@@ -132,7 +132,8 @@ fn keep_in(rule: Option<&TopicRule>) -> usize {
     keep.filter(|keep| *keep > 0).unwrap_or(MAX_KEEP) as usize
 }
 
-/// The key and the topic of a record with an acked message. Such a record has no other message.
+/// The idempotency key and the topic of a record whose publisher wants an ack. Such a record has
+/// only one message.
 pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
     if record.header.count != 1 {
         return None;
@@ -147,8 +148,9 @@ pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
     }
 }
 
-/// The id of the entry for an acked message. An edge's write gets a made-up id, so that only its
-/// stamp orders it: it can be older than the messages that its origin has numbered before.
+/// The id under which a message with an idempotency key is stored. An edge's write gets a made-up
+/// id, so that only its stamp orders it. It can be older than messages to which its origin has
+/// given lower sequence numbers.
 fn id_of(record: &Record) -> Id {
     match is_of_edge(record) {
         true => stand_in(record.origin.0 ^ mix(record.header.first.get())),
@@ -156,7 +158,7 @@ fn id_of(record: &Record) -> Id {
     }
 }
 
-/// Whether a record has an acked message.
+/// Whether the record's publisher has asked for an ack.
 pub(super) fn is_acked(record: &Record) -> bool {
     key_of(record).is_some()
 }
@@ -194,7 +196,7 @@ impl Store {
         self.stamps.read(now).max(latest.next())
     }
 
-    /// Notes that a record has this stamp, and returns it.
+    /// Advances the clock and the partition's highest stamp for a record. Returns `stamp`.
     pub(super) fn give_stamp(&mut self, record: &Record, stamp: Stamp, now: Time) -> Stamp {
         let copy = self.copies.get_or_default(record.partition());
         copy.latest = copy
@@ -244,7 +246,7 @@ impl Store {
             is_last &= copy.store(&run, &mut self.rules, &mut self.index, &mut self.keys);
             index += spans.len() as u64;
         };
-        // If another node has sent broken bytes, the messages before them are stored.
+        // Ignore a framing error in a peer's record: the messages before it are still stored.
         let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
             let name = names::name_of(&span, body);
             if (spans.last()).is_some_and(|last| names::name_of(last, body) != name) {
@@ -269,7 +271,7 @@ impl Store {
         is_last
     }
 
-    /// What has become of the first attempt, if a stored record repeats an acked message.
+    /// If a record is a publisher's resend, tells whether the first attempt is still the value.
     pub(super) fn first_attempt(&self, record: &Record) -> Option<FirstAttempt> {
         let (key, name) = key_of(record)?;
         let first = self.keys.get(record.partition(), key).map(|it| it.id);
@@ -279,7 +281,7 @@ impl Store {
         Some(current.map_or(FirstAttempt::Outdated, |it| FirstAttempt::Current(it.stamp)))
     }
 
-    /// Whether a record has an acked message of which no attempt is known.
+    /// Whether a record has an idempotency key that the store does not know.
     pub(super) fn lacks_acked(&self, record: &Record) -> bool {
         key_of(record).is_some_and(|(key, _)| self.keys.get(record.partition(), key).is_none())
     }
@@ -298,8 +300,8 @@ impl Store {
         copy.topics.get(name)
     }
 
-    /// The messages of a topic that match a prefix, unless it has been silent for too long.
-    /// They are oldest first, and the first one can be a deletion.
+    /// A topic's messages that match a prefix, or none if the topic has expired. They are oldest
+    /// first, and the first one can be a deletion.
     pub(super) fn entries<'a>(
         &'a mut self,
         name: &[u8],
@@ -322,7 +324,7 @@ impl Store {
         last.is_some_and(|it| !it.is_deletion())
     }
 
-    /// Whether the rule of a topic was removed, so that its messages are only stored.
+    /// Whether a topic's rule was removed, so that readers no longer get its stored messages.
     pub(super) fn is_hidden(&mut self, name: &[u8]) -> bool {
         self.rules.rule_of(name).is_some_and(|it| it.is_removed) || self.has_lost_rule(name)
     }
@@ -361,7 +363,7 @@ impl Store {
     }
 }
 
-/// The messages of a record as they are stored.
+/// A record's messages as they are stored: without an idempotency key.
 pub(super) fn unmarked_body(record: &Record) -> Bytes {
     match is_acked(record) {
         true => plain(&record.body),
@@ -369,7 +371,7 @@ pub(super) fn unmarked_body(record: &Record) -> Bytes {
     }
 }
 
-/// Whether a topic with messages has been silent for its `keep-for`. Deletions never expire by it.
+/// Whether a topic's value has expired: it is older than `keep-for`, and is no deletion.
 fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
     let silence = clock(now).saturating_sub(topic.touched);
     topic.messages() > 0 && keep_for.is_some_and(|most| silence >= most)
@@ -446,11 +448,11 @@ impl PartitionCopy {
         let (hidden, last) = (run.hidden, run.number + (run.spans.len() as u64 - 1));
         let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
         index.change(run.record.partition(), &mut self.topics, name, |topic| {
-            // Another node has chosen the partition, so it can be wrong.
+            // Ignore a topic that a peer has sent under the wrong partition.
             if topic.is_void() && PartitionId::of_topic(name) != run.record.partition() {
                 return true;
             }
-            // Expired messages stay until the next sweep. A new message must not revive them.
+            // Drop expired messages first, or the new message would make them visible again.
             let silence = run.clock.saturating_sub(topic.touched);
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
                 topic.forget();

@@ -25,7 +25,8 @@ impl LastValues {
         entries.map(|it| it.message.0).collect()
     }
 
-    /// Begins to note changes for a disk. No claim gets an answer until that disk is merged.
+    /// Begins to note changes for a disk. New owners get no copies from this node until that disk
+    /// is merged.
     pub(crate) fn open_disk(&mut self) {
         self.copies.values_mut().note_changes();
         self.is_restoring = true;
@@ -40,12 +41,13 @@ impl LastValues {
         }
     }
 
-    /// The least age of the deletions that were forgotten since the last call, by partition.
+    /// For each partition, the age of the youngest deletion that was forgotten since the last call.
     pub(crate) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
         self.copies.values_mut().take_forgotten(now)
     }
 
-    /// The disk is full, so a lowered `keep` and all erasures must make room now.
+    /// Frees space on a full disk: applies a lowered `keep` at once, and lets the next batch take
+    /// all changes, so that it has all erasures.
     pub(crate) fn handle_full(&mut self) {
         self.copies.values_mut().trim(Time::MAX);
         self.copies.values_mut().lift_batch_limit();
@@ -148,7 +150,8 @@ impl LastValues {
         self.has_joined
     }
 
-    /// Whether no claim of this node lacks an answer.
+    /// Whether this node has taken over all partitions that the ring assigns to it, or last values
+    /// are not in use.
     pub(crate) fn has_claimed(&self) -> bool {
         !self.is_active() || self.context.mine.is_subset(self.owned())
     }

@@ -29,11 +29,11 @@ pub(super) enum Ack {
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    /// The ack's number among those that wait for this node's disk, or 0 if it does not wait for
-    /// it.
+    /// The ack's serial number, which `Syncs::synced` must reach before it is sent. It is 0 if the
+    /// ack does not wait for this node's disk.
     number: u64,
-    /// The number of the replica's copy, and of the request to sync that the replica must answer.
-    /// The request is 0 once it is answered.
+    /// The wait for the replica's disk: the current `Replica::copy`, and the number of the request
+    /// to sync that the replica must answer. The second number is 0 after the answer.
     request: Option<(ReplicationSeq, SyncSeq)>,
 }
 
@@ -61,12 +61,14 @@ pub(super) struct Syncs {
     batches: SyncWaiters<Option<u64>>,
     last_ack: u64,
     synced: u64,
-    /// The partitions with awaited changes that the last synced batch has left out.
+    /// The partitions whose changes did not fit into this node's last synced batch, although acks
+    /// wait for them.
     lagging: PartitionSet,
     replicas: BTreeMap<Instance, Requests>,
     last_request: SyncSeq,
-    /// The unsent receipts for each node, and whether that node must park its copies. Both are sent
-    /// together, so that a new session cannot drop only the order to park.
+    /// For each peer, the unsent confirmations of its offered copies, and whether it must park
+    /// those copies. Both are sent together, so that a new session cannot drop only the order to
+    /// park.
     receipts: BTreeMap<Instance, (Vec<Receipt>, bool)>,
 }
 
@@ -133,7 +135,7 @@ impl Syncs {
             number: self.last_ack,
             request: None,
         };
-        // A repeated ack must not wait longer than the first.
+        // If the same ack already waits, do not restart its wait.
         let is_repeated = ack != Ack::Restored && self.is_waiting(partition, ack);
         if !is_repeated && !self.try_ack(context, copies, partition, ack, &mut wait) {
             *self.batches.next_mut() = has_disk.then_some(wait.number);
@@ -141,7 +143,8 @@ impl Syncs {
         }
     }
 
-    /// Acks the skipped records that are done.
+    /// Answers the origins of records that were skipped instead of published, such as outdated
+    /// resends. These answers wait for the disks like other acks.
     pub(super) fn ack_skipped(
         &mut self,
         context: &mut Context,
@@ -192,8 +195,8 @@ impl Syncs {
     ) -> bool {
         let log = copies.log(partition);
         let Some(log) = log.filter(|_| copies.owns(partition)) else {
-            // This node is no longer the owner, so the origin must resend. Offers repeat by
-            // themselves.
+            // Drop the ack, because this node is no longer the owner. Tell an origin to resend its
+            // record. A peer that has offered a copy repeats the offer unasked.
             if let Ack::Done(origin, ..) = ack {
                 context.send_elsewhere(origin, partition);
             }
@@ -207,7 +210,8 @@ impl Syncs {
                 mesh.is_stopping(origin)
             }
             (None, _) => true,
-            // Only after the replica's ack is it certain that it has said whether it has a disk.
+            // Wait until the replica has acked its copy. Only then is it known whether that node
+            // has a disk.
             (Some(replica), _) if !replica.is_complete => false,
             (Some(replica), _) if !mesh.has_disk(replica.node) => true,
             (Some(replica), _) => {
@@ -280,7 +284,8 @@ impl Syncs {
         self.last_request
     }
 
-    /// Asks replicas to sync. Each has one open request, unless that may be lost (`again`).
+    /// Sends the needed requests to sync. A replica gets no new request while one is unanswered,
+    /// except with `again`, which repeats requests that may be lost.
     pub(super) fn send_requests(&mut self, context: &mut Context, again: bool) {
         if again {
             self.replicas
@@ -300,8 +305,8 @@ impl Syncs {
         }
     }
 
-    /// Sends the receipts. Nodes that are considered dead get none: one of them may stay, and have
-    /// the only second copy.
+    /// Confirms the copies that peers have offered, so that they can forget them. A peer that is
+    /// considered dead gets no confirmation, because it may stay and have the only second copy.
     pub(super) fn send_receipts(&mut self, context: &mut Context) {
         while let Some((to, (receipts, must_park))) = self.receipts.pop_first() {
             if must_park {
@@ -331,8 +336,9 @@ impl Syncs {
         }
     }
 
-    /// A disk has synced a batch, but has more to write. Receipts may come only at the end, so the
-    /// waiting nodes get an empty list as a sign of progress.
+    /// Sends an empty list of receipts, as a sign of progress, to the peers whose offered copies
+    /// did not fit into the last synced batch. Their real receipts may come only when all is
+    /// written.
     fn report_progress(&mut self, lagging: &PartitionSet) {
         if lagging.is_empty() {
             return;

@@ -67,12 +67,12 @@ pub(super) const RULE_GRACE: Time = RULES_REMEMBERED_FOR;
 /// in the logs are forgotten. Until then, it may only be cut off, and resend its records.
 pub(super) const NODE_FORGOTTEN_AFTER: Time = Time::from_secs(600);
 
-/// Pages list an origin that has gone for this long after its last message, because the nodes of
-/// subscribers may still compare that origin's numbers.
+/// Answers to readers list a departed origin for this long after its last message, because the
+/// subscribers' nodes may still compare its sequence numbers.
 pub(super) const ORIGIN_LISTED_FOR: Time = Time::from_secs(3600);
 
-/// How often a node with parked copies asks their owners which topics have ended. This must be far
-/// below [`DELETION_LIFETIME`].
+/// How often a node with parked copies asks their owners for deleted, evicted and expired topics.
+/// This must be far below [`DELETION_LIFETIME`].
 pub(super) const ASK_ENDED_TOPICS_EVERY: Time = Time::from_secs(600);
 
 // Claims of a new owner
@@ -81,8 +81,9 @@ pub(super) const ASK_ENDED_TOPICS_EVERY: Time = Time::from_secs(600);
 /// claim can be lost with a session.
 pub(super) const CLAIM_RETRY_AFTER: Time = Time::from_secs(1);
 
-/// While copies keep arriving, a claim is repeated only after this time, which then doubles. The
-/// answer may be queued behind the copies, but they can also be repeated offers.
+/// While copies keep arriving, a new owner repeats its claim only after this time, which then
+/// doubles. The answer may just be queued behind the copies. But the claim may also be lost,
+/// because peers offer copies unasked, too.
 pub(super) const BUSY_CLAIM_RETRY_AFTER: Time = Time::from_secs(5);
 
 /// Refused partitions are claimed again after this time, because the refusing node usually learns
@@ -106,16 +107,16 @@ pub(super) const OFFER_RETRY_AFTER: Time = Time::from_secs(2);
 /// The limit up to which the wait between repeated offers doubles.
 pub(super) const MAX_OFFER_BACKOFF: Time = Time::from_secs(16);
 
-/// A node that nobody can link to gets no receipts, so it repeats its offers only after this time.
-/// An offer still helps if it has the only copy.
+/// If no peer can connect to this node, no confirmations reach it, so it offers its copies again
+/// only after this time. The offers still help if this node has the only copy.
 pub(super) const UNREACHABLE_OFFER_RETRY_AFTER: Time = Time::from_secs(60);
 
 /// If a replica acks nothing for this long after all changes were sent, the owner begins a new
 /// stream, and sends its copies again.
 pub(super) const REPLICA_ACK_TIMEOUT: Time = Time::from_secs(5);
 
-/// If the receiver of copies answers no request to sync for this long, its window opens anyway. A
-/// node whose disk is stuck or full can still serve from memory.
+/// If the receiver of copies answers no request to sync for this long, the sender continues anyway.
+/// A receiver whose disk is stuck or full can still serve from memory.
 pub(super) const WINDOW_TIMEOUT: Time = Time::from_secs(3);
 
 // Lack of memory
@@ -129,11 +130,13 @@ pub(super) const ASK_SKIPPED_VALUES_EVERY: Time = Time::from_secs(5);
 
 // The stamp clock
 
-/// A new node waits this long for a reading of the clock before it sends its own. Nodes that start
-/// together take longer to join, so they agree on the clock before their first value.
+/// A new node waits this long for a peer's time of the stamp clock before it sends its own. Nodes
+/// that start together need longer than this to join, so they agree on the clock before their first
+/// value.
 pub(super) const FIRST_READING_AFTER: Time = Time::from_secs(1);
 
-/// How often a node sends its peers a reading. Clocks drift by about a millisecond in this time.
+/// How often a node sends its peers the time of its stamp clock. Clocks drift by about a
+/// millisecond in this time.
 pub(super) const READING_EVERY: Time = Time::from_secs(10);
 
 /// If the clock jumps forward by more than this, the peers get a reading at the next tick.
@@ -149,12 +152,14 @@ pub(super) const READING_TOLERANCE: Time = Time::from_secs(1);
 /// appended even after a later value. An older write loses against that value.
 pub(super) const CONCURRENT_EDGE_WRITE: Time = Time::from_secs(2);
 
-/// At an edge, a stored value that is newer than a record from the hub by more than this counts as
-/// a new write, even if it equals the value that the record's guard expects.
+/// A value from the hub names the value that it expects to replace at the edge. If the edge's value
+/// is newer than the hub's record by more than this, it counts as a new write and stays, even if it
+/// has the expected bytes.
 pub(super) const GUARD_CLOCK_ERROR: Time = Time::from_millis(10);
 
-/// At an edge, a record from the hub replaces a value of this age even if its guard expects another
-/// value. The publishing node has seen the value by then, and may have forgotten it.
+/// A value from the hub replaces an edge's value of this age, even if it expects a different one.
+/// By then, the node that publishes the hub's values has seen the edge's value, and may have
+/// forgotten it.
 pub(super) const GUARD_WAIVED_AFTER: Time = Time::from_secs(5);
 
 // The measurement of ages

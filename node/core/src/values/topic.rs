@@ -20,7 +20,8 @@ pub(super) const TOPIC_BYTES: usize = 256;
 /// How many overwritten entries a topic retains, and so how many successive resends can be undone.
 pub(super) const MOST_HIDDEN: usize = 16;
 
-/// Longer messages of another copy are copied on arrival, so that its merge takes little time.
+/// Longer messages are copied out of the read buffer when their piece arrives, so that the later
+/// merge of the whole copy takes little time.
 const DETACHED_BYTES: usize = 512;
 
 /// A message of a topic, or its deletion.
@@ -35,8 +36,8 @@ pub(crate) struct Entry {
     pub(crate) message: Bytes,
 }
 
-/// A made-up id for a message that only its stamp may order. The number is even, because version
-/// 0.2.0 gives odd numbers another meaning.
+/// A made-up id for a message that must be ordered by its stamp alone, not by its origin's sequence
+/// numbers. The id's number is even, because version 0.2.0 gives odd numbers another meaning.
 pub(super) fn stand_in(seed: u64) -> Id {
     (STAND_IN, MessageSeq::new(mix(seed) & !1))
 }
@@ -94,9 +95,10 @@ pub(super) struct Topic {
     pub(super) forgotten: Stamp,
     /// When the last entry arrived, or was forgotten.
     pub(super) touched: Time,
-    /// The topic's key in the order of eviction. It follows `touched` in coarse steps.
+    /// The time under which the topic is sorted for eviction. It follows `touched` in coarse steps.
     pub(super) listed: Time,
-    /// Counts the changes of the entries, except additions at the end and removals at the start.
+    /// Counts the changes after which the topic's rows on the disk must be rewritten. Additions at
+    /// the end and removals at the start do not count.
     edits: u32,
 }
 
@@ -164,7 +166,7 @@ impl Topic {
         last.map_or(Stamp::ZERO, |it| it.stamp).max(self.forgotten)
     }
 
-    /// Whether the topic has neither an entry nor a forgotten stamp, so that it can be removed.
+    /// Whether the topic can be removed: it has no entry, and remembers no evicted or expired one.
     pub(super) fn is_void(&self) -> bool {
         self.entries.is_empty() && self.forgotten == Stamp::ZERO
     }
@@ -216,8 +218,8 @@ impl Topic {
     /// Replaces the topic's entries with the latest of `entries`. None before a deletion is
     /// visible.
     pub(super) fn set(&mut self, mut entries: Vec<Entry>, mut length: Length) {
-        // If a stamp was lowered, the replica may still have the higher one. So the entry is
-        // retained even if overwritten, and reaches the replica with the next copy.
+        // If sorting lowers a stamp, retain overwritten entries. The replica may still have the
+        // higher stamp, and must get the corrected entry with the next copy.
         if rank(&mut entries) {
             length.hidden = MOST_HIDDEN;
         }
@@ -247,7 +249,7 @@ impl Topic {
         known < entries.len() && ranks.eq(self.all().rev().take(known).map(Entry::rank))
     }
 
-    /// The last entry has arrived later than this copy has assumed. The disk must learn that, too.
+    /// Corrects the time of the topic's last write, and makes the disk rewrite the topic.
     pub(super) fn correct_age(&mut self, touched: Time) {
         (self.touched, self.edits) = (touched, self.edits.wrapping_add(1));
     }
@@ -280,9 +282,9 @@ impl Topic {
     }
 }
 
-/// Sorts entries by rank. Of two entries with one id, the lower stamp counts. An entry also moves
-/// below later entries of its origin, whose owner may have raised their stamps less. Returns
-/// whether any stamp was lowered.
+/// Sorts entries by stamp and id. Of two entries with one id, the one with the lower stamp stays.
+/// Also lowers stamps so that each origin's entries are in the order of their sequence numbers,
+/// because owners may have raised them unequally. Returns whether any stamp was lowered.
 fn rank(entries: &mut Vec<Entry>) -> bool {
     entries.sort_by(|a, b| (b.id(), a.stamp, &a.message).cmp(&(a.id(), b.stamp, &b.message)));
     let mut pairs = entries.windows(2);
@@ -296,7 +298,8 @@ fn rank(entries: &mut Vec<Entry>) -> bool {
         later = (entry.origin, entry.stamp);
     }
     entries.sort_by_key(Entry::rank);
-    // Version 0.2.0 can have given a message another id.
+    // Also drop entries with equal stamps and bytes, because version 0.2.0 can have stored one
+    // message under two ids.
     entries.dedup_by(|one, other| one.stamp == other.stamp && one.message == other.message);
     is_lowered
 }

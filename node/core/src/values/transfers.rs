@@ -7,7 +7,8 @@ use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::PartitionId;
 
-/// Why a copy is sent. Offers go first, because their owner may lack values.
+/// Why a partition's copy is sent: as an offer to its owner, or to its replica. Offers go first,
+/// because the owner may lack values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
     Offer(PartitionId),
@@ -25,9 +26,10 @@ pub(super) struct Transfer {
     pub(super) rest: Option<Box<Snapshot>>,
 }
 
-/// The queued copies, in one lane for each receiving node.
+/// The copies that wait to be sent, in one queue (`Lane`) for each receiving node.
 ///
-/// Invariant: no lane is empty, and each hurried transfer is in the `hurried` of its lane.
+/// Invariant: no lane is empty, and each transfer with `is_hurried` is listed in its
+/// `Lane::hurried`.
 #[derive(Debug, Default)]
 pub(super) struct Transfers(BTreeMap<Instance, Lane>);
 

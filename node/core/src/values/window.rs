@@ -9,7 +9,8 @@ use crate::wire::SyncSeq;
 /// which an operation waits may use as much again.
 const WINDOW_BYTES: usize = 2 << 20;
 
-/// The receiver is asked to sync after this many bytes, so that its link and its disk overlap.
+/// The receiver is asked to sync after this many bytes, so that its disk writes while further
+/// pieces arrive.
 const SPAN_BYTES: usize = WINDOW_BYTES / 4;
 
 /// The flow control for copies to one node. It only sets the pace: safety rests on receipts and
@@ -35,7 +36,8 @@ impl Window {
         invariant("a piece is sent only into an open window", || {
             self.has_room(true)
         });
-        // One large message must not take the room of the hurried copies.
+        // Count a piece as half a window at most, so that one large message leaves room for the
+        // copies that operations wait for.
         self.open += bytes.min(WINDOW_BYTES / 2);
         if self.open >= SPAN_BYTES {
             self.closed.push((sync(), std::mem::take(&mut self.open)));
@@ -43,13 +45,15 @@ impl Window {
         }
     }
 
-    /// The receiver has merged what was sent before a request, and synced a batch since.
+    /// Frees the room of the pieces sent before this request to sync, which the receiver has
+    /// answered.
     pub(super) fn handle_synced(&mut self, request: SyncSeq, now: Time) {
         self.active_at = now;
         self.closed.retain(|it| it.0 > request);
     }
 
-    /// Opens the window if its answers are overdue, or cannot arrive.
+    /// Stops waiting for the answers to requests to sync, so that more pieces can go. Does so if
+    /// they are overdue, or if no peer can reach this node (`is_unreachable`).
     pub(super) fn check(&mut self, is_unreachable: bool, now: Time) {
         if is_unreachable || now >= self.active_at + WINDOW_TIMEOUT {
             self.closed.clear();

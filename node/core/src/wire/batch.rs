@@ -22,7 +22,7 @@ const BATCH_RECORDS: usize = 4096;
 /// The bit of [`Header::publisher`] that marks a resent record. No client's number has this bit.
 const RESENT: u32 = 1 << 31;
 
-/// Describes a record: neighbouring messages of one publisher and one stream.
+/// Describes a record: consecutive messages of one publisher, with the same `partition`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Header {
     /// The stream in which the origin has numbered the messages.
@@ -45,14 +45,14 @@ impl Header {
         self.first + u64::from(self.count) - 1
     }
 
-    /// The publisher's connection, without the mark of [`Header::is_resent`].
+    /// The number of the publisher's connection, without the bit that marks a resend.
     pub(crate) fn connection(&self) -> u32 {
         self.publisher & !RESENT
     }
 
-    /// Whether the record is marked as resent. From an owner, it then repeats an acked message that
-    /// is its topic's last value. From an origin, it is an acked value that has waited for its
-    /// owner.
+    /// Whether the record has the resend flag, whose meaning depends on the sender. An owner sets
+    /// it if a publisher has resent the message that is its topic's current value. An origin sets
+    /// it if a write that needs an ack has had to wait for an owner.
     pub(crate) fn is_resent(&self) -> bool {
         self.publisher & RESENT != 0
     }

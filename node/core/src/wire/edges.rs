@@ -27,14 +27,17 @@ use crate::wire::{MessageSeq, StreamId};
 /// The newest version of the protocol between an edge and its hub.
 pub const UPLINK_PROTOCOL: u16 = 3;
 
-/// As the count in [`Frame::Delivered`], tells the hub that a group's member has asked for notices.
-/// Older hubs ignore this count, but would end the session at an unknown frame.
+/// A special byte count in [`Frame::Delivered`], which tells the hub that a group's member has
+/// asked for notices. Older hubs ignore this count, whereas a new kind of frame would end their
+/// uplink session.
 pub(crate) const HAS_NOTICES: u64 = 0;
 
-/// The longest list in a frame. An item can take far more memory than it takes on the line.
+/// The most items in a decoded list. The limit is needed because an item can take far more memory
+/// than its encoding.
 pub(crate) const MAX_ITEMS: usize = 8192;
 
-/// The code of a write that has failed with `timeout` while the hub's data may be missing.
+/// The error code that replaces `timeout` for an edge's write while the hub's data may be missing.
+/// The edge resends the write later.
 pub(crate) const DEFERRED: &str = "deferred";
 
 /// The messages that reach a hub's node in the order of their sequence numbers.
@@ -60,7 +63,8 @@ pub(crate) fn cost_of(message: &[u8]) -> usize {
     message.len() + 256
 }
 
-/// The origin and the number of a task in an outbox.
+/// The id (origin and number) of an item in an outbox, which is a queue at an edge with data for
+/// the hub.
 pub(crate) type OutboxId = (u64, u64);
 
 /// One ZMTP message of an uplink.
@@ -79,9 +83,10 @@ pub(crate) enum Packet {
     /// Hub → edge: the clock from the ping, the hub's clock, and the milliseconds since the hub's
     /// clock last jumped.
     Pong(u64, u64, u64),
-    /// Edge → hub: the edge's node with this instance has gone, so its sessions end.
+    /// Edge → hub: the edge's node with this instance has gone, so its uplink sessions end.
     Gone(u64),
-    /// A step of a session, after the instance of the edge's node and the session's number.
+    /// Opens, continues or closes an uplink session. The fields are the instance of the edge's
+    /// node, the session's number there, and the action.
     Session(u64, u64, Step),
     /// Edge → hub: the names under which the edge's other nodes would connect.
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
@@ -89,13 +94,13 @@ pub(crate) enum Packet {
     Pings(Time),
     /// The hub's node drains, and the edge should connect to another one.
     Leaving,
-    /// Edge → hub: answers `Leaving` with whether another node has accepted the edge. Open work
-    /// stays on this connection.
+    /// Edge → hub: answers `Leaving` with whether another hub node has accepted the edge. Work in
+    /// progress is finished on this connection.
     Moved(bool),
-    /// The items that wait for the uplink at the sender. Sent when they change.
+    /// Statistics on the data that waits for the uplink at the sender. Sent when they change.
     Waits(#[serde(deserialize_with = "list")] Vec<Wait>),
-    /// Edge → hub: whether the edge may have data that the hub lacks. Sent before the first session
-    /// and after each change, from version 3 on.
+    /// Edge → hub: whether the edge may have data that the hub lacks. Sent before the first uplink
+    /// session and after each change, from version 3 on.
     Custody(Custody),
 }
 
@@ -121,10 +126,10 @@ impl Packet {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Step {
-    /// Opens a session. The edge never repeats this step, so that no data reaches two nodes of the
-    /// hub.
+    /// Opens an uplink session. The edge never repeats this step, so that the session's data cannot
+    /// reach two nodes of the hub.
     Open(Kind),
-    /// Continues a session on a new connection. The hub answers with `Resume` or `Close`.
+    /// Continues an uplink session on a new connection. The hub answers with `Resume` or `Close`.
     Resume,
     Close,
     /// Bytes of the session's stream. If `unpacked` is set, they are an LZ4 block that expands to
@@ -135,11 +140,11 @@ pub(crate) enum Step {
         bytes: Bytes,
     },
     Ack(u64),
-    /// The session has left this connection, which the edge seems to have given up. If that is
-    /// wrong, the edge resumes it again.
+    /// Hub → edge: the hub has detached the uplink session from this connection, which the edge
+    /// seems to have given up. If the edge still uses the connection, it sends `Resume`.
     Moved,
-    /// Closes a range of the node's sessions: from this number up to the session number in the
-    /// packet.
+    /// Closes several uplink sessions of an edge's node: from this number up to the session number
+    /// in the packet.
     CloseFrom(u64),
 }
 
@@ -154,12 +159,14 @@ pub(crate) enum Kind {
     Dealer,
     Req,
     Puller(Bytes),
-    /// Takes over the topics session with this epoch from a hub node that is leaving.
+    /// Continues the published messages of the `Topics` session with this epoch, whose hub node is
+    /// leaving.
     NextTopics(Epoch),
     Messages,
 }
 
-/// Orders the sessions that carry the topics of one edge, whichever nodes they join.
+/// Orders the successive uplink sessions that carry one edge's published messages, even if they
+/// connect different nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Epoch {
     /// A random id, which the nodes of the edge share.
@@ -167,7 +174,7 @@ pub(crate) struct Epoch {
     pub(crate) number: u64,
 }
 
-/// The internal client that publishes the topics of a session.
+/// The internal client that publishes the messages which arrive in an uplink session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Carrier {
     /// At a hub: the name of the edge's client rule, so that an edge cannot displace the session of
@@ -178,7 +185,7 @@ pub(crate) struct Carrier {
     pub(crate) client: u32,
 }
 
-/// One unit of a session's byte stream, in which each frame follows its length.
+/// One length-prefixed unit in the byte stream of an uplink session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Frame {
     /// Whole messages of clients, or for them.
@@ -194,19 +201,21 @@ pub(crate) enum Frame {
     /// Confirms a `Subscribe`, after the last values of the new prefixes. The flag says whether
     /// those values are complete.
     Subscribed(bool),
-    /// Messages are missing at this point of the stream. Before a get, it means that the hub lacks
-    /// earlier writes of the edge.
+    /// Published messages were dropped at this point of the uplink session. Before a client's get,
+    /// the frame instead says that the hub still lacks earlier writes of the edge.
     Gap,
-    /// Edge → hub: a value from the outbox, with its stamp in the hub's time.
+    /// Edge → hub: a value that was written at the edge, with its id and its stamp in the hub's
+    /// time.
     Write(OutboxId, WriteStamp, Bytes),
-    /// Hub → edge: marks the position of the edge's own write among the values, without repeating
-    /// the message.
+    /// Hub → edge: stands for the edge's own write with this id in the sequence of values, so that
+    /// the message need not be sent back.
     Echo(OutboxId),
     Written(OutboxId, Result<(), Failure>),
-    /// The hub's clock. It is an upper bound for the stamps of the next values, or the time at
-    /// which new groups were sent.
+    /// Hub → edge: the time of the hub's clock. Before values, it is an upper bound for their
+    /// stamps. Before a change of the hub's groups, it lets the edge see whether that news was
+    /// delayed.
     Clock(u64),
-    /// All services of the node, with their credits.
+    /// Edge → hub: all services that the sending node offers, each with its credit.
     Serve(#[serde(deserialize_with = "list")] Vec<(Bytes, u32)>),
     Request {
         id: Bytes,
@@ -225,8 +234,8 @@ pub(crate) enum Frame {
     /// The milliseconds since the hub's clock last jumped. The edge must not stamp writes with an
     /// older measurement of that clock.
     Steady(u64),
-    /// The protocol version of the edge's node, whose peers may differ. It begins each session from
-    /// version 2 on.
+    /// The uplink version of the sending edge node, because the nodes of one edge may run different
+    /// versions. It is the first frame of each uplink session from version 2 on.
     Version(u16),
     /// The next bytes of a long frame. Frames of other lanes (queues or services) can come in
     /// between.
@@ -236,17 +245,18 @@ pub(crate) enum Frame {
         bytes: Bytes,
     },
     Compare(Compare),
-    /// Edge → hub: a value that counts only if the hub has lost its topic, with the time of the
+    /// Edge → hub: a value that the hub stores only if it has lost the topic, with the time of the
     /// original write.
     Offer(OutboxId, WriteStamp, Bytes),
-    /// Edge → hub: another hub node gets the new work. This session ends when its open work is
-    /// done.
+    /// Edge → hub: another hub node gets the new work. This uplink session ends when its work in
+    /// progress is done.
     Move,
     /// Answers `Move` in a worker's session: the tasks that the worker has, with their queues. No
     /// further tasks follow.
     Holding(#[serde(deserialize_with = "list")] Vec<((u64, u64), Bytes)>),
-    /// Answers `Move` in a topics session: how far each stream was sent, and whether the list is
-    /// complete. The edge forwards the list to the next hub node.
+    /// Answers `Move` in a session for published messages: the last forwarded sequence number of
+    /// each publisher, and whether this frame ends the list. The edge passes the list to the next
+    /// hub node.
     Passed(#[serde(deserialize_with = "list")] Vec<Passed>, bool),
     /// The id, the service, the deadline and the body of a request that has a deadline.
     TimedRequest(Bytes, Bytes, Deadline, Bytes),
@@ -256,8 +266,8 @@ pub(crate) enum Frame {
         Option<u64>,
         #[serde(deserialize_with = "list")] Vec<(OutboxTask, u64)>,
     ),
-    /// Edge → hub: an acked message from the outbox, with the [previous](OutboxTask::previous)
-    /// number in that outbox.
+    /// Edge → hub: a message that the edge has stored and acked. The fields are its id, the number
+    /// of the [previous](OutboxTask::previous) stored message of its origin, and the message.
     Publish(OutboxId, u64, Bytes),
 }
 
@@ -309,8 +319,8 @@ pub(crate) struct Terms {
     pub(crate) topics: Vec<HubRule>,
 }
 
-/// A topic rule of the hub. A rule with `notify-expiry` is listed twice, because a new field would
-/// break stored lists and older edges.
+/// A topic rule of the hub. The option `notify-expiry` is encoded by listing the rule twice,
+/// because a new field would break stored lists and older edges.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HubRule {
     pub(crate) prefix: String,

@@ -15,14 +15,16 @@ pub enum Message {
     Disk(DiskStatus),
     /// Further facts about the sender's data, sent before a [`Message::Disk`].
     DiskNews(Box<DiskNews>),
-    /// Replaces [`Message::Disk`] if the running time includes pauses.
+    /// Sent instead of [`Message::Disk`] if the mesh's running time includes periods in which no
+    /// member is known to have run.
     DiskWithPauses {
         /// The state of the sender's disk, as in [`Message::Disk`].
         status: DiskStatus,
         /// The part of the running time in which no member is known to have run.
         paused_ms: u64,
     },
-    /// A barrier for all patterns, which asks for [`Message::CaughtUp`].
+    /// A barrier: asks the receiver to answer [`Message::CaughtUp`] after all messages that it has
+    /// queued for the sender, in all patterns.
     CatchUp {
         /// Rises with each barrier of the sender.
         number: u64,
@@ -33,12 +35,13 @@ pub enum Message {
     CaughtUp {
         /// The number of the barrier that this message answers.
         number: u64,
-        /// The sender has the same ring, and has sent its copies and registrations for the
-        /// receiver. Otherwise, it answers again when it has.
+        /// Whether the sender has the same ring, and has sent the copies and worker registrations
+        /// that belong at the receiver. If not, it answers again once that is so.
         agrees: bool,
     },
-    /// States which nodes hold copies of whose data: for the sender, and for absent processes with
-    /// the milliseconds since they went. Older nodes send no attestation, and ignore it.
+    /// States which nodes have copies of the sender's data, and of absent processes' data. Each
+    /// statement comes with the milliseconds since its process went. Older nodes neither send nor
+    /// read the [`Attestation`], which has further facts about the sender.
     Partners(Vec<(Record, u64)>, Trailing<Attestation>),
 }
 
@@ -51,7 +54,8 @@ pub struct DiskNews {
     pub held_bytes: u64,
     /// The sender's disk is or was full, so it asks for the receiver's `held_bytes`.
     pub lacks_room: bool,
-    /// Up to which running time any queue or partition may have forgotten finished ids.
+    /// In any queue or partition, ids that were finished up to this running time of the mesh may be
+    /// forgotten.
     pub floor_ms: u64,
     /// The partitions and queues (by hash) that have forgotten finished ids beyond `floor_ms`, each
     /// with its time. A session carries each entry once.

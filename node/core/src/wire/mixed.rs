@@ -14,7 +14,8 @@ use super::{mesh, pubsub, sessions};
 /// The variant numbers that are taken. A new message gets the next number.
 const VARIANTS: AllowedEnumVariants = AllowedEnumVariants::Range { min: 0, max: 30 };
 
-/// A link message of kind 2.
+/// A link message about sessions, the mesh or publish/subscribe. These share the kind 2 on the
+/// wire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mixed {
     /// Numbers or acks other messages.

@@ -28,9 +28,10 @@ pub enum Message {
         version: u64,
         /// Whether the sender knows the receiver's subscriptions.
         knows: bool,
-        /// The subscriptions. The greetings of all peers share one list.
+        /// The sender's subscribed prefixes. The list is shared by the greetings to all peers.
         prefixes: Rc<Vec<Vec<u8>>>,
-        /// The digest of the sender's members, so that the answer need not list them.
+        /// A hash of the members that the sender knows. If the receiver knows the same members, its
+        /// answer need not list them.
         digest: Trailing<u64>,
     },
     /// The answer to a greeting.
@@ -42,7 +43,7 @@ pub enum Message {
         /// Other members that the sender knows.
         members: Vec<KnownMember>,
     },
-    /// Changes of the subscriptions since the last greeting or interest.
+    /// Changes of the sender's subscriptions since its last `Greeting` or `Interest`.
     Interest {
         /// The version after the changes.
         version: u64,
@@ -74,8 +75,8 @@ pub enum Message {
     Clients(Vec<ClientState>),
     /// Last values for a new subscriber.
     Page(Box<Page>),
-    /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
-    /// them.
+    /// A merge has changed the values in these partitions, which the sender owns. The receiver's
+    /// subscribers may lack the new values.
     Merged(PartitionSet),
     /// The sender's load and queue policies, which peers need to handle slow links.
     Pace {
@@ -91,9 +92,10 @@ pub enum Message {
         /// The ack of each record.
         records: Vec<RecordAck>,
     },
-    /// Subscriptions of the sender became ready before the receiver had them.
+    /// The sender has confirmed subscriptions to its clients before the receiver knew them. So
+    /// those clients may have missed messages from the receiver.
     Missed {
-        /// How long ago the first of the missed subscriptions became ready.
+        /// How long ago the sender confirmed the first subscription that the receiver did not know.
         ago_ms: u64,
     },
     /// The sender is about to stop, and asks for [`Message::Flushed`].
@@ -101,9 +103,10 @@ pub enum Message {
         /// The version of the sender's subscriptions.
         version: u64,
     },
-    /// Answers a flush, behind all messages that the sender had matched when the flush arrived.
+    /// Answers [`Message::Barrier`], after all published messages that the sender had queued for
+    /// the receiver when the barrier arrived.
     Flushed {
-        /// The version in the flush that this message answers.
+        /// The `version` of the [`Message::Barrier`] that is answered.
         version: u64,
     },
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
@@ -126,7 +129,8 @@ pub enum Message {
     Restored(Restored),
 }
 
-/// A resend had counted as a new value, and the value that it had replaced is current again.
+/// Reports that a merge has undone a publisher's resend, which had been taken for a new value. The
+/// value that the resend had replaced is current again.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Restored {
     /// The name of the topic.
@@ -189,7 +193,7 @@ pub struct RecordAck {
     pub receivers: u32,
 }
 
-/// A position in a stream, as one client sees it.
+/// How far a client has received the messages of one origin and partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Position {
     /// The last sequence number of a record.
@@ -198,11 +202,11 @@ pub struct Position {
     pub messages: u32,
 }
 
-/// A node's right to deliver to a named subscriber that is connected to several nodes. The highest
-/// tenure wins.
+/// A node's right to deliver to a named subscriber that is connected to several nodes. Of two such
+/// rights, the one with the higher term wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Tenure {
-    /// Each tenure has a higher term than the tenure that it replaces.
+    /// Rises each time that the right to deliver to the client is assigned anew.
     pub term: u64,
     /// The node that delivers to the client, or `None` if that node has given up.
     pub node: Option<Instance>,
@@ -221,15 +225,17 @@ pub struct ClientState {
     pub asks: bool,
     /// Whether this state answers a state in which the receiver has set `asks`.
     pub answers: bool,
-    /// Up to which position the client has received each stream, as far as this has changed.
+    /// How far the client has received the messages of each origin and partition. Only changed
+    /// entries are listed.
     pub received: Vec<(OriginStream, Position)>,
 }
 
 /// Messages that a node has dropped instead of sending them here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Gap {
-    /// The number of dropped messages by prefix. A message counts under the receiver's longest
-    /// matching subscription or queue rule, which matches the same clients as its topic.
+    /// The number of dropped messages by prefix. Each message counts under the longest matching
+    /// prefix among the receiver's subscriptions and queue rules. That suffices to tell which
+    /// clients have missed it.
     pub counts: BTreeMap<Vec<u8>, u64>,
     /// The partitions in which last values were dropped.
     pub values_in: BTreeSet<PartitionId>,

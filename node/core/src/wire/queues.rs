@@ -42,8 +42,8 @@ pub struct Registration {
     pub credit: u32,
     /// Whether all messages of a topic go to the same member. Only for groups.
     pub sticky: bool,
-    /// Whether the worker does not report outcomes. Then a task is done when its node has written
-    /// it.
+    /// Whether the worker sends no outcomes. A task then counts as done once it is written to the
+    /// worker's connection.
     pub silent: bool,
     /// The worker takes no tasks at the moment, because its node is about to stop or it has too
     /// much to read.
@@ -76,10 +76,10 @@ impl Registration {
 pub enum FailureKind {
     /// The worker had gone before it got the task. So the task was not delivered.
     Unseen,
-    /// The task waited behind others, or a node died. It is marked as redelivered, but has not
-    /// failed.
+    /// The task is not to blame: it waited behind other tasks at the worker, or a node died. It is
+    /// marked as redelivered, but no failure is counted.
     Unlucky,
-    /// The worker took too long, and this was its oldest task, so it may be the cause.
+    /// The worker has timed out. This was its oldest task, and so may have blocked it.
     Stuck,
     /// The worker has failed the task.
     Failed,
@@ -118,7 +118,7 @@ pub enum Change {
     },
     /// The replica is to be removed.
     Forget,
-    /// New tasks, finished ids or message ids.
+    /// Adds new tasks, finished ids or idempotency keys to the replica.
     Merge(Piece),
     /// Tasks that are finished.
     Done(Vec<TaskId>),
@@ -151,7 +151,7 @@ pub enum Message {
         /// Has one entry if the queue is a group that has no room for the next tasks.
         full: Trailing<bool>,
     },
-    /// Owner → replica.
+    /// Owner → replica: the next change of a queue.
     Replicate {
         /// The name of the queue.
         #[bincode(with_serde)]
@@ -240,7 +240,7 @@ pub enum Message {
         after: u64,
         /// The new tasks, in order.
         tasks: Vec<NewEntry>,
-        /// The keys and delays of the tasks that come from acked pushes, in order.
+        /// The idempotency keys and delays of the tasks whose pushers want an ack, in order.
         acked: Trailing<AckedTask>,
     },
     /// Former owner → new owner: a piece of the hand-off of a queue.
@@ -318,13 +318,15 @@ pub enum Message {
         /// Tasks that the node has, or knows to be finished.
         ids: Vec<IdRange>,
     },
-    /// New owner → former owner: asks for some pieces beyond the window. Since version 15.
+    /// New owner → former owner: asks for some more pieces of a hand-off, even if the limit of
+    /// unacked pieces is reached. Since version 15.
     AskPieces {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
-    /// Draining node → owner: its tasks up to this number cannot wait for room. Since version 15.
+    /// Draining node → owner: the sender is about to stop, so its pushed tasks up to this number
+    /// cannot wait for room in the queue. Since version 15.
     LastTasks {
         /// The name of the queue.
         #[bincode(with_serde)]
@@ -354,7 +356,8 @@ impl Message {
         pushed.map(|it| &it.body).chain(carried.map(|it| &it.body))
     }
 
-    /// Copies tasks that will wait here out of their buffer.
+    /// Copies the bodies of tasks that will wait at this node, so that they do not keep the link's
+    /// read buffer in memory.
     pub(crate) fn compact(&mut self) {
         let compact = |body: &mut Body| *body = compact(body).into();
         match self {

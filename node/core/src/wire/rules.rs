@@ -72,7 +72,8 @@ impl Encode for RuleNotes {
     }
 }
 
-/// An earlier merge of all topic rules, with `keep` for topics that no longer have it.
+/// An earlier version of the mesh's merged topic rules, in which some topics still had a `keep`
+/// that they have lost since.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FormerRules {
     /// The topic rules of the earlier merge.
@@ -81,7 +82,8 @@ pub struct FormerRules {
     pub age_ms: u32,
 }
 
-/// The version of a member's rules. Processes have the same precedence as in gossip.
+/// The version of a member's rules. Versions from different processes of that member are ordered as
+/// gossip orders the processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Version {
     /// The epoch of the process.
@@ -132,7 +134,7 @@ pub struct Queue {
 }
 
 impl MemberRules {
-    /// A process without rules, which does not know its membership record yet.
+    /// Empty rules for a process that does not know its member id and name yet.
     pub(crate) fn unnamed(instance: Instance) -> Self {
         Self {
             id: u128::from(instance.0).to_le_bytes(),

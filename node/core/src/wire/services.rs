@@ -64,7 +64,8 @@ impl RequestId {
 pub struct Caller {
     /// The requester's connection at its node.
     pub client: ClientId,
-    /// A hash of the request's envelope, because the connection may be a proxy's.
+    /// A hash of the request's routing envelope. It tells apart the requesters behind a proxy,
+    /// which share one connection.
     pub envelope: u64,
 }
 
@@ -230,7 +231,8 @@ pub enum Message {
         /// The frames of this part.
         body: Body,
     },
-    /// Node → node: a worker's message that concerns another of its connections.
+    /// Node → node: a message that a worker has sent to one node, but that concerns its connection
+    /// to the other.
     Relayed(Relayed),
     /// Like [`Message::Answer`] or [`Message::Part`], from a restricted client whose node does not
     /// know the service of the request.
@@ -282,8 +284,8 @@ pub enum Message {
         /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Worker's node → owner: requests wait for a worker, because local or direct requests have
-    /// used its credit.
+    /// Worker's node → owner: requests from the owner wait for this worker, because requests that
+    /// skipped the owner have used up its credit.
     Overbooked {
         /// The name of the service.
         #[bincode(with_serde)]
@@ -291,13 +293,13 @@ pub enum Message {
         /// The worker's connection at its node.
         worker: ClientId,
     },
-    /// Owner → worker's node: asks for the requests that wait for an overbooked worker, because
-    /// another worker is free.
+    /// Owner → worker's node: asks to return the requests that wait for a worker without free
+    /// credit, because another worker is free.
     Recall {
         /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// The overbooked worker.
+        /// The worker for which the requests wait.
         worker: ClientId,
     },
     /// Like [`Message::Ask`], but names the requesting socket. Only the requester's node sends this
@@ -420,7 +422,7 @@ impl Message {
         self
     }
 
-    /// The second frame, if there is one.
+    /// The client's request or reply in this message, if any. It travels as the second frame.
     pub(crate) fn body(&self) -> Option<&Body> {
         match self {
             Self::Ask { body, .. }

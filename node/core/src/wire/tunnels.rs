@@ -11,7 +11,8 @@ use super::{Body, Frame};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// A program has connected to the tunnel of this name, with this fingerprint of its connection.
+    /// A program has connected to a tunnel. The fields are the connection's number, the tunnel's
+    /// name, and a text that identifies the TCP connection, so that the receiver can detect a loop.
     Open(TunnelEnd, String, String),
     /// The next bytes of the sender's program.
     Data(TunnelEnd, Body),

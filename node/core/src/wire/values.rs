@@ -56,7 +56,7 @@ pub struct LastRecord {
     pub origin: Instance,
     /// The sequence number of the record's last message.
     pub number: MessageSeq,
-    /// How many nodes received the last finished record.
+    /// How many nodes received the origin's last completely delivered record.
     pub receivers: u32,
 }
 
@@ -93,7 +93,7 @@ pub struct Part {
     pub partition: PartitionId,
     /// The position of this piece in the copy, from 0.
     pub index: u32,
-    /// If the copy is offered to the owner: the number that the owner repeats in its receipt.
+    /// If the copy is offered to the owner: the number that the owner repeats in its [`Receipt`].
     /// `None` if the owner sends the copy to its replica.
     pub offer: Option<OfferSeq>,
     /// The values and idempotency keys in this piece.
@@ -107,7 +107,8 @@ pub struct Part {
 /// The data that the receiver of a [`Message::Delta`] must already have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Basis {
-    /// The receiver must have topics and keys with this digest, because the piece omits them all.
+    /// The piece omits all topics and idempotency keys. The receiver's own copy must have this
+    /// digest.
     Digest(Digest),
     /// The receiver must have the replica with all earlier changes. The piece has only the topics
     /// that have changed.
@@ -116,7 +117,8 @@ pub enum Basis {
     Piece,
 }
 
-/// Identifies the topics and keys of a copy.
+/// A summary of a copy's topics and idempotency keys, to check whether two nodes have the same
+/// copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Digest {
     /// The hash of the names, ids and stamps in the copy.
@@ -151,14 +153,16 @@ pub enum Message {
     State(Retired),
     /// Owner → replica: all subscribers have the records of these partitions up to these numbers.
     Finished(Vec<(PartitionId, LogSeq)>),
-    /// Replica → owner: how many records and partitions of the stream it has stored.
+    /// Replica → owner: acks the changes received since the owner's [`Message::Begin`].
     Replicated {
         /// The number of the owner's stream of changes.
         stream: ReplicationSeq,
-        /// How many records and partitions of the stream the replica has stored.
+        /// How many records and copies of partitions the replica has received in this stream,
+        /// including those that it has refused.
         count: u64,
     },
-    /// Replica → owner: a record does not follow the last one. Asks for the whole partition.
+    /// Replica → owner: asks for a whole copy of this partition, for example because records are
+    /// missing.
     Incomplete(PartitionId),
     /// Tells a former owner that these partitions have a new owner, with the term of each.
     Superseded(Vec<(PartitionId, Term)>),
@@ -194,7 +198,7 @@ pub enum Message {
     Sync(SyncSeq),
     /// Replica → owner: the [`Message::Sync`] with this number is complete.
     Synced(SyncSeq),
-    /// Node with parked copies → owner: asks for the deleted and overwritten values in these
+    /// Node with parked copies → owner: asks for the deleted, evicted and expired topics in these
     /// partitions.
     AskFinished(PartitionSet),
     /// No longer sent. The variant stays so that later variants keep their numbers.
@@ -212,12 +216,13 @@ pub enum Message {
     Held(Retired),
     /// To all nodes: the current reading of the clock with which the sender stamps values.
     Clock(Stamp),
-    /// Entries for topics that the receiver has in a partition. Answers [`Message::AskFinished`].
+    /// Answers [`Message::AskFinished`] with a partition's deleted, evicted and expired topics. The
+    /// receiver merges only those that it has.
     Overwritten(PartitionId, Vec<TopicEntries>),
-    /// Owner → all nodes: asks whether they have offered their copies of these partitions.
+    /// Owner → a node that has not answered the claim with this term in time: asks whether it has
+    /// sent its copies of these partitions by now.
     AskOffered(Term, PartitionSet),
-    /// Answers the [`Message::AskOffered`] with this number, after the last copy that it asked
-    /// about.
+    /// Answers the [`Message::AskOffered`] with this term: all requested copies are sent.
     Offered(Term),
     /// A [`Message::Merge`] that omits the data that the receiver probably has.
     Delta(Basis, Box<Part>),
@@ -234,7 +239,8 @@ pub enum Message {
     /// A partial answer to the claim with this term: the sender has sent its copies of these
     /// partitions.
     Granted(Term, PartitionSet),
-    /// Owner → other nodes: operations wait for the copies of these partitions, or for their sync.
+    /// Owner → other nodes: asks to send or sync these partitions first, because reads or writes
+    /// wait for them.
     Hurry(PartitionSet),
     /// New owner → other nodes: asks which partitions of the claim with this term have no topic
     /// with this prefix. A reader need not wait for those.
@@ -258,8 +264,8 @@ pub struct Fetch {
 }
 
 impl Message {
-    /// Whether this message overtakes those with values. Otherwise, a node could not publish while
-    /// it sends many values, because acks would come late.
+    /// Whether this message may overtake queued records and copies. Without that, acks would come
+    /// late, and publishing would stall while a node sends many values.
     pub(crate) fn is_urgent(&self) -> bool {
         match self {
             Self::Incomplete(_)

@@ -22,8 +22,8 @@ pub(crate) trait Pattern {
 
     fn mesh(context: &Self::Context) -> &Mesh;
 
-    /// Whether a client with this scope may make a report. `worker` probably has the task or
-    /// request.
+    /// Whether a restricted client's rights (`scope`) allow this report. `worker` is the connection
+    /// that probably has the task or request.
     fn is_within(&self, scope: &Scope, worker: Option<ClientId>, report: &Self::Report) -> bool;
 
     /// The client of this node that has the reported task or request.
@@ -54,7 +54,8 @@ pub(crate) trait Pattern {
     );
 }
 
-/// The connection over which a worker has reported, and the names that it has the right for.
+/// The connection over which a worker has reported, and the queues or services for which it may
+/// report.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Reporter {
     pub(crate) at: WorkerId,
@@ -113,7 +114,8 @@ pub(crate) fn handle_reports<P: Pattern>(
         workers.pair(context, client, by.at);
     }
     if worker.is_some() && !reports.is_empty() {
-        // The remaining reports must belong to a connection of the worker at a third node.
+        // No client here has the remaining work, so it must belong to a third node. Pass the
+        // reports on, and remember them to repeat them in new sessions.
         reports.iter().for_each(|it| workers.remember(by, it));
         send_to_all(workers, context, by, &reports);
     }

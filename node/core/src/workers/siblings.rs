@@ -23,8 +23,8 @@ impl Siblings {
         self.last = Some(node);
     }
 
-    /// The connection that was noted last. The next message on the wrong connection probably
-    /// belongs there, too.
+    /// The socket's most recently discovered other connection. The next report for work that this
+    /// connection does not have probably belongs there.
     pub(crate) fn last(&self) -> Option<WorkerId> {
         let node = self.last?;
         Some((node, *self.connections.get(&node)?))

@@ -94,7 +94,8 @@ impl Edge {
         let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
         spans.retain(|span| match span.topic(chunk) {
             first if is_publish(first) => true,
-            // Note the request at once, because a group join in the same read depends on it.
+            // Note at once that the client wants notices, because that changes the answer to a
+            // group join later in the same read.
             b"$zmesh.notices" => {
                 context.base.clients.note_notices_at_edge(client);
                 true
@@ -203,9 +204,9 @@ impl Edge {
             | Command::Failed { id, .. }
             | Command::Retry { id, .. }
             | Command::Reject { id, .. } => {
-                // After a worker reconnects, only a queue's owner knows its task, so an unknown
-                // report may go to both sides. The report of a restricted client without a proxy
-                // stays here, because the hub cannot check the edge's client rules.
+                // A report on an unknown task may go to both edge and hub: after a reconnect, only
+                // the queue's owner knows the task. It stays here if the client is restricted and
+                // no worker of the hub, which cannot check the edge's client rules.
                 let is_restricted = base.clients.rights_mut().scope_of(client).is_some();
                 let is_known =
                     base.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
@@ -284,7 +285,8 @@ impl Edge {
         };
         let proxy = self.proxies.worker(client, Kind::Dealer);
         if joins {
-            // A hub of the previous release executes only the first command.
+            // Send the join twice, without and with `durable`, because a hub of the previous
+            // release understands only the first form.
             let frames = [b"$zmesh.subscribe", prefix, group, DURABLE];
             let both = [message(&frames[..3]), message(&frames)].concat();
             proxy.register(&mut self.sessions, name.to_vec().into(), both.into(), None);

@@ -1,7 +1,7 @@
 //! The hub's clock at a node of an edge.
 //!
 //! Its base is the *uptime* of a process, which is its monotonic clock. The clock that the edge's
-//! nodes share would be no base, because it steps when they meet.
+//! nodes share would be no base, because it jumps when they meet.
 
 use std::num::Saturating;
 
@@ -39,12 +39,12 @@ pub(super) struct Probe {
     counted_at: Nanos,
     /// This node's uptime when the last ping was sent.
     sent: Nanos,
-    /// The hub's time at the last step of its clock.
+    /// The hub's time at the last jump of its clock.
     since: Nanos,
 }
 
 impl Probe {
-    /// The hub has read its clock between `sent` and `now`, when it had not stepped for `steady`.
+    /// The hub has read its clock between `sent` and `now`, when it had not jumped for `steady`.
     pub(super) fn new(sent: Time, now: Time, reading: u64, steady: Time) -> Self {
         let (reading, sent) = (Saturating(reading.into()), nanos(sent.min(now)));
         let since = reading - nanos(steady);
@@ -100,8 +100,8 @@ impl HubClock {
         Some((self.own(context)?.0.start - start).0 as i64)
     }
 
-    /// The current era of the hub's clock, relative to the uptime of each known process of the
-    /// edge.
+    /// The current era of the hub's clock (the period since its last jump), expressed in the uptime
+    /// of each known process of the edge.
     pub(super) fn eras(&self, context: &Context<'_>) -> Vec<Era> {
         let Some((own, _)) = self.own(context) else {
             return Vec::new();
@@ -153,8 +153,8 @@ impl HubClock {
         self.version += 1;
     }
 
-    /// Whether a probe is precise enough, or confirms the estimate. A single late packet must not
-    /// determine the stamps of writes.
+    /// Whether the pings in `probe` tell the hub's clock precisely enough, or confirm the current
+    /// estimate. A single late packet must not determine the stamps of writes.
     pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
         let holds = |(era, at): (Era, Nanos)| {
             (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
@@ -181,7 +181,8 @@ impl HubClock {
         if let Some((era, at)) = self.own(context)
             && era.start + now < reading
         {
-            // The reading may be old, so it outranks only the measurement that it corrects.
+            // Record the correction as only slightly newer than the measurement that it corrects.
+            // The reading may be old, so newer measurements of other nodes must still win.
             let at = now.min(at + HUB_CLOCK_STEP).max(at + Saturating(1));
             self.set(context, reading - now, era.since, at);
         }
@@ -198,7 +199,7 @@ impl HubClock {
         self.convert(context, self.measured)
     }
 
-    /// Bases a measurement on this node's uptime.
+    /// Converts a measurement of the hub's clock from the measuring node's uptime to this node's.
     fn convert(
         &self,
         context: &Context<'_>,

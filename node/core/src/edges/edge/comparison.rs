@@ -25,12 +25,14 @@ const BUCKET_VALUES: usize = 16;
 pub(super) struct Comparison {
     salt: Salt,
     values: BTreeMap<Key, (Digest, Bytes)>,
-    /// The number of sums that the hub has yet to answer.
+    /// How many checksums the edge has sent to the hub, or 0 once the hub has said which of them
+    /// differ.
     buckets: usize,
 }
 
 impl Comparison {
-    /// Takes the name and the last message of each topic that the edge has within the prefixes.
+    /// Starts a comparison by sending the hub checksums of `values`: the name and last message of
+    /// each topic that the edge has under `prefixes`.
     pub(super) fn begin<'a>(
         salt: Salt,
         prefixes: Vec<Bytes>,
@@ -59,13 +61,14 @@ impl Comparison {
         new
     }
 
-    /// Whether the subscriptions must wait, because the hub does not know the values yet.
+    /// Whether the edge still waits for the hub's answer to its checksums. It must not subscribe
+    /// yet, because the hub does not know which values to leave out.
     pub(super) fn is_asking(&self) -> bool {
         self.buckets > 0
     }
 
-    /// Takes the hub's next step. Returns the edge's copy of a value that the hub reports as
-    /// unchanged.
+    /// Handles a message of the hub in this comparison. If the hub reports a value as unchanged,
+    /// returns the edge's copy of it.
     pub(super) fn handle(
         &mut self,
         step: Compare,

@@ -14,7 +14,8 @@ impl Edge {
         let is_whole = base.mesh().live().is_empty()
             && base.mesh().coverage() == Coverage::Complete
             && !base.disk.is_restoring();
-        // Among several nodes, the stored profile can arrive after the hub's answer.
+        // With several nodes, also require that none has restored a disk. What such a disk
+        // remembers of the hub can reach this node later than the hub's answer.
         !self.knows_hub()
             && Profile::load(base).is_none()
             && (is_whole || !base.absences.has_restored_disk())

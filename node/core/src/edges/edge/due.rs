@@ -23,7 +23,8 @@ pub(super) struct Due {
 }
 
 impl Due {
-    /// Adds messages of one topic. With a guard, they replace only the values that it expects.
+    /// Queues messages of one topic for publishing. With a `guard`, the write is conditional: it
+    /// applies only if the topic still has a value that the guard expects.
     pub(super) fn add(&mut self, messages: &[u8], guard: Option<Guard>) {
         let Some(mut guard) = guard else {
             return self.plain.extend_from_slice(messages);

@@ -10,10 +10,11 @@ use crate::mesh::Instance;
 use crate::names::VALUES_OUTBOX;
 use crate::wire::edges::Notice;
 
-/// Each node numbers its gets. It asks the keeper, which owns the outbox of values, to answer when
-/// the writes before its latest get have reached the hub.
+/// Makes gets wait until the hub has the edge's earlier writes. Each node numbers its gets, and
+/// asks the owner of the outbox of values to answer when the writes before its latest get have
+/// arrived.
 ///
-/// Invariant: the keeper has at most one question of each node, so new writes postpone no answer.
+/// Invariant: that owner has at most one question of each node, so new writes postpone no answer.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
     flushed: Flushed,
@@ -27,8 +28,8 @@ pub(super) struct Flushes {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flushed {
     pub(super) up_to: u64,
-    /// The gets up to this number overtake writes that the hub has deferred, so they must not
-    /// succeed.
+    /// The gets up to this number must fail, because they would miss earlier writes that the hub
+    /// has deferred.
     pub(super) partial_up_to: u64,
 }
 
@@ -50,8 +51,8 @@ impl Flushes {
         self.is_asked = false;
     }
 
-    /// Asks about this node's gets, and returns which of them may go to the hub. The outbox's owner
-    /// passes its `writes`, and also answers the questions of all nodes.
+    /// Asks the outbox's owner whether the hub has the writes before this node's gets, and returns
+    /// which gets may go to the hub. That owner passes its `writes`, and answers all nodes.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! The sessions of a worker at nodes of the hub that leave, with the tasks that it has from them.
+//! A worker's uplink sessions at draining nodes of the hub, and the tasks that it got through them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,17 +11,18 @@ use crate::command::MAX_CREDIT;
 use crate::wire::edges::Frame;
 use crate::wire::queues::TaskId;
 
-/// The most reports that are remembered during a move, because a worker can invent reports. The
-/// tasks of further reports use credit until the old session ends.
+/// The most task reports that are remembered while a worker moves to another node of the hub. A
+/// worker could invent any number. The tasks of further reports use credit until the old uplink
+/// session ends.
 const MAX_REPORTED: usize = MAX_CREDIT as usize;
 
-/// A worker's sessions at draining nodes of the hub.
+/// A worker's uplink sessions at draining nodes of the hub.
 ///
 /// Invariant: a report goes to the session that has brought its task, and such a task uses up the
 /// worker's credit at the next node. Each session stays until the hub ends it.
 #[derive(Debug, Default)]
 pub(super) struct Formers {
-    /// Each session, and the queue of each of its tasks.
+    /// Each uplink session, and the queue of each of its tasks.
     all: Vec<(Slot, BTreeMap<TaskId, Bytes>)>,
     /// The tasks that the worker has finished since the draining node was asked to list the
     /// worker's tasks.
@@ -33,7 +34,8 @@ impl Formers {
         self.all.iter().map(|it| it.0)
     }
 
-    /// Asks for the tasks of the `current` session, if its node leaves.
+    /// If the `current` uplink session is at a draining node of the hub, asks that node which tasks
+    /// the worker has.
     pub(super) fn ask(&mut self, sessions: &mut Sessions, current: Slot) {
         if !sessions.is_former(current) {
             self.reported = None;
@@ -56,14 +58,14 @@ impl Formers {
             .push((slot, tasks.filter(|it| !reported.contains(&it.0)).collect()));
     }
 
-    /// Forgets the sessions that have ended. Returns whether that frees credit.
+    /// Forgets the uplink sessions that have ended. Returns whether that frees credit.
     pub(super) fn forget_ended(&mut self, sessions: &Sessions) -> bool {
         let ended = self.all.extract_if(.., |it| !sessions.is_open(it.0));
         ended.filter(|it| !it.1.is_empty()).count() > 0
     }
 
-    /// The session and the queue of a reported task, if a draining node of the hub has delivered
-    /// the task.
+    /// The uplink session and the queue of a reported task, if a draining node of the hub has
+    /// delivered the task.
     pub(super) fn find(&mut self, id: &[u8], is_final: bool) -> Option<(Slot, Bytes)> {
         if self.all.is_empty() && self.reported.is_none() {
             return None;
@@ -109,7 +111,7 @@ impl Formers {
         Some(message(&parts).into())
     }
 
-    /// The next messages for the worker, and their session.
+    /// The next messages for the worker, and their uplink session.
     pub(super) fn take(&self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         self.slots()
             .find_map(|slot| match sessions.stream(slot)?.take().transpose()? {

@@ -24,17 +24,18 @@ use crate::wire::edges::{Fact, Kind, Profile, Terms};
 /// The exchange of last values with the hub, and the *profile*: the hub's rules, clock and prefixes
 /// that the edge remembers for outages.
 ///
-/// Invariant: only the owner of the outbox has `values`, and stores the profile. Each session has
-/// new `values`, so it begins with a comparison of both sides.
+/// Invariant: only the owner of the outbox has `values`, and stores the profile. Each uplink
+/// session has new `values`, so it begins with a comparison of both sides.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
     profile: Option<Profile>,
     slot: Slot,
     values: Option<EdgeValues>,
     wanted: Rc<Prefixes>,
-    /// The prefixes whose values the hub has sent completely in the current session.
+    /// The prefixes whose values the hub has sent completely in the current uplink session.
     confirmed: Prefixes,
-    /// Whether a newer profile has arrived since `values` was opened. A new session must check it.
+    /// Whether a newer profile of the hub has arrived since the exchange in `values` began. The
+    /// exchange must then restart.
     has_new_profile: bool,
     /// The version of the `HubClock` that was last copied into the profile.
     noted_clock: Option<u64>,
@@ -53,7 +54,8 @@ impl Keeper {
         self.values.as_ref().map(EdgeValues::writes)
     }
 
-    /// The topics of the writes that the hub does not take.
+    /// The topics with writes that stay in the outbox, because the hub lacks a right or a `keep`
+    /// rule for them.
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
         self.writes().into_iter().flat_map(Writes::held)
     }
@@ -83,8 +85,8 @@ impl Keeper {
             .profile
             .iter()
             .flat_map(|it| it.written.iter().cloned());
-        // In a message of one frame, a prefix can reach past the topic into the value. It is cut
-        // back, or it would miss the topic's next value.
+        // Cut each prefix at its first space. In a message of one frame, the value begins there, so
+        // a longer prefix would miss the topic's next value.
         let all = Prefixes::from_iter(
             subscribed
                 .iter()
@@ -95,8 +97,8 @@ impl Keeper {
         self.confirmed = self.confirmed.and(&self.wanted);
     }
 
-    /// Adopts a node's profile if it is newer, or equally new and from the outbox's owner. Returns
-    /// whether it is newer.
+    /// Adopts another copy of what the edge remembers of its hub, if that copy is newer, or equally
+    /// new and from the outbox's owner. Returns whether it is newer.
     pub(super) fn handle_profile(
         &mut self,
         context: &mut Context<'_>,
@@ -125,7 +127,8 @@ impl Keeper {
         self.store(context);
     }
 
-    /// The first profile is stored at once, so that the disk has it before any value is acked.
+    /// Stores the profile: what the edge remembers of its hub. The first profile is stored at once,
+    /// so that the disk has it before any value is acked.
     fn store(&self, context: &mut Context<'_>) {
         let (mesh, queues) = (context.base.mesh(), context.base.queues());
         let may_store = match queues.waiting_in(&profile::QUEUE) {
@@ -172,7 +175,8 @@ impl Keeper {
         has_changed
     }
 
-    /// Returns whether the profile or the confirmed prefixes may have changed.
+    /// Exchanges last values with the hub, if this node owns their outbox. Returns whether the
+    /// profile or the prefixes that the hub has confirmed may have changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -257,7 +261,8 @@ impl Keeper {
             self.handle_profile(context, me, Some(stored), rules);
             has_changed = true;
         }
-        // During a pause, another keeper may have published later values than those that wait here.
+        // Stop the exchange after a pause of this node. Another node may have taken over, and
+        // published later values than those that wait here.
         let may_be_behind = context.base.mesh().was_paused();
         if !rules.knows_hub() || context.base.disk.is_restoring() || may_be_behind {
             return self.stop(context, sessions) || has_changed;

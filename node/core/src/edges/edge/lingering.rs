@@ -1,7 +1,7 @@
 //! Keeps values up to date for a while after their last subscriber has gone.
 //!
 //! A computer stops its programs before the edge, and starts them after it. The edge would
-//! otherwise give their values up in between, and could answer no get if the line is down next.
+//! otherwise give their values up in between, and could answer no get if the uplink is down next.
 
 use std::collections::BTreeMap;
 

@@ -29,15 +29,17 @@ const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
 /// The queue that stores which messages the hub wants. It has the same owner as the outbox.
 const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
 
-/// In the stored demand, this precedes a prefix of messages that the edge has acked and not stored.
+/// The edge's disk lists the prefixes that the hub wants. An entry with this tag instead names a
+/// prefix of messages that the edge has acked without storing them.
 const UNSTORED: &[u8] = b"$zmesh.unstored ";
 
 /// The outbox counts as full from this share of its limit on, until it falls below [`HAS_ROOM`].
-/// The rest is room for the messages in transit, so that their publishers never wait for the line.
+/// The rest is room for the messages in transit, so that their publishers never wait for the
+/// uplink.
 const FULL: f64 = 0.9;
 const HAS_ROOM: f64 = 0.8;
 
-/// The edge's outbox of acked messages, and the session that sends them to the hub.
+/// The edge's outbox of acked messages, and the uplink session that sends them to the hub.
 ///
 /// Invariant: a message stays in the outbox until the hub's subscribers and groups have it. Each
 /// session sends the outbox in order, from its first message on.
@@ -45,7 +47,8 @@ const HAS_ROOM: f64 = 0.8;
 pub(super) struct Messages {
     /// The prefixes that the hub was last known to want, and its groups and subscribers for them.
     demand: Option<BTreeSet<Bytes>>,
-    /// Whether `demand` includes the stored demand, which may reach a new owner of the outbox late.
+    /// Whether `demand` includes the list on the disks, which may reach a new owner of the outbox
+    /// late.
     is_loaded: bool,
     is_stored: bool,
     next_store: Time,
@@ -110,7 +113,8 @@ impl Messages {
         }
         self.is_loaded &= is_owner;
         self.is_stored &= is_owner;
-        // Every node shares the demand, so that a new node has it before it takes clients.
+        // Every node announces which messages the hub wants, so that a new node knows that before
+        // it accepts clients.
         if let Some(demand) = &self.demand {
             facts.share(context, Fact::Demand(demand.clone()));
         }
@@ -127,7 +131,8 @@ impl Messages {
         self.review_unstored(context);
     }
 
-    /// Counts the acked messages that the hub's groups with a credit have missed.
+    /// Counts the messages that this edge has acked without storing them, although a group with a
+    /// credit at the hub wanted them.
     fn review_unstored(&mut self, context: &mut Context<'_>) {
         if !std::mem::replace(&mut self.was_online, self.is_online) || !self.is_online {
             doubt_unstored(context);
@@ -146,7 +151,8 @@ impl Messages {
                 self.reviewed.clone_from(demand);
             }
         }
-        // A period must outlast the time in which all nodes of the edge notice a break.
+        // Remember unstored messages for twice the uplink's timeout, so that all nodes of the edge
+        // notice a break before they forget these messages.
         let unstored = &mut router.storing().unstored;
         unstored.expire(2 * context.common.pings.silence(), context.now);
         let prefixes = unstored.to_stored();
@@ -175,8 +181,8 @@ impl Messages {
         let is_full = self.lacks_room(base);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
         if !self.is_loaded && self.load(context.base) {
-            // The next session tells the hub about the receivers from the disk, which it must
-            // await, too.
+            // The disk has named further receivers that the hub must wait for. Restart the uplink
+            // session, because the hub gets that list when a session begins.
             sessions.close(self.slot);
             has_changed = true;
         }
@@ -193,7 +199,8 @@ impl Messages {
         has_changed
     }
 
-    /// Returns whether the disks have added to the demand.
+    /// Reads from the disks which messages the hub wants. Returns whether that has added anything
+    /// to `demand`.
     fn load(&mut self, base: &mut Base) -> bool {
         self.is_loaded = base.queues().may_deliver(&DEMAND);
         let stored = record::all(base, &DEMAND).last();
@@ -343,7 +350,8 @@ fn prefixes_with_credit<'a>(
     groups.map(|it| Bytes::copy_from_slice(it.1)).collect()
 }
 
-/// A break or stall of the uplink may have hidden groups from the recent messages of this node.
+/// Starts to check whether groups at the hub have missed messages that this node has not stored.
+/// During a break or stall of the uplink, the edge learns of no new groups.
 pub(super) fn doubt_unstored(context: &mut Context<'_>) {
     let storing = context.base.patterns.router.storing();
     storing.unstored.doubt(context.now + DEMAND_PATIENCE);
@@ -354,7 +362,8 @@ pub(super) fn doubt_unstored(context: &mut Context<'_>) {
 fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
     let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
     if staying.len() >= MAX_GROUPS {
-        // The list is full, so a missing group may still exist.
+        // Make no dead letters: the hub's list of groups is at its limit, so an unlisted group may
+        // still exist.
         return;
     }
     let queues = &mut context.base.patterns.queues;

@@ -71,7 +71,8 @@ impl Topic {
         Guard::new([self.expected.as_deref(), known.as_deref()])
     }
 
-    /// The hub's value is on its way to its owner at the edge.
+    /// Notes that the hub's value has been published at the edge. With a guard, the write is
+    /// conditional, so the value does not count as the edge's value yet.
     fn note_published(&mut self, guard: Option<Guard>, now: Time) {
         self.expected = self.there.clone().flatten();
         match guard {
@@ -127,7 +128,8 @@ impl Mirror {
         });
     }
 
-    /// The hub has sent neighbouring messages of one topic.
+    /// Handles consecutive messages of one topic from the hub, and queues those that the edge must
+    /// publish.
     pub(super) fn handle_run(
         &mut self,
         chunk: &[u8],
@@ -138,7 +140,8 @@ impl Mirror {
     ) {
         let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
         let topic = self.topics.get(name);
-        // The hub also sends a deletion for a value that it has lost, so the edge offers its copy.
+        // Answer a deletion by offering the edge's value to the hub, because the hub also sends a
+        // deletion for a value that it has merely lost.
         if run.len() == 1
             && deletes(last, chunk)
             && !is_written
@@ -147,8 +150,8 @@ impl Mirror {
             self.offers.push((Bytes::copy_from_slice(name), value));
         }
         let first = match topic.filter(|it| it.there.is_none()) {
-            // The edge's pending write is probably later than the hub's value. Only `keep` above 1
-            // needs both.
+            // Skip the hub's messages, because the edge's pending write is probably later. Only a
+            // topic with `keep` above 1 needs both.
             _ if is_written && keep == 1 => run.len(),
             Some(_) if is_written => run.len(),
             // The hub first sends the topic's history. Skip the part that the edge has.
@@ -158,7 +161,8 @@ impl Mirror {
                 .map_or(0, |at| at + 1),
             None => 0,
         };
-        // A guard can reject a message, so topics with `keep` above 1 get no guard.
+        // Publish conditionally only with `keep = 1`. A conditional write can be rejected, which
+        // would leave a gap in a longer history.
         let guard = (self.uses_guards && keep == 1)
             .then(|| topic.map_or(Guard::new([None; 2]), |it| it.guard(now)));
         if let Some(first) = run.get(first) {
@@ -184,7 +188,8 @@ impl Mirror {
         if topic.there.as_ref() != Some(&topic.here) {
             self.unsettled.insert(name.clone());
         } else if topic.here.is_some() {
-            // The three equal values share one buffer.
+            // Edge and hub have the same value, so let all three fields share one buffer to save
+            // memory.
             (topic.there, topic.expected) = (Some(topic.here.clone()), topic.here.clone());
         } else {
             return;
@@ -221,7 +226,8 @@ impl Mirror {
             let Some(topic) = self.topics.get_mut(&name) else {
                 continue;
             };
-            // A write that the hub does not take must not hide the hub's values.
+            // If the hub has sent the topic, wait only for writes that are on their way. A write
+            // that the hub does not accept must not block the hub's value.
             let waits = match topic.there {
                 Some(_) => writes.is_moving(&name),
                 None => writes.has(&name),

@@ -39,7 +39,8 @@ impl Moving {
             .any(|it| it.connection() == Some(client))
     }
 
-    /// The connection to a draining node of the hub that carries this session, if there is one.
+    /// The connection to a draining node of the hub that carries this uplink session, if there is
+    /// one.
     pub(super) fn former_of(&mut self, node: Instance, number: u64) -> Option<&mut Uplink> {
         let mut formers = self.formers.iter_mut();
         formers.find(|it| it.nodes().get(&node) >= Some(&number))
@@ -79,7 +80,8 @@ impl Edge {
         self.moving.next.take_if(is_over);
         if self.moving.is_former(client) {
             self.moving.formers.retain_mut(|it| !is_over(it));
-            // All nodes resume their sessions, and so learn which have ended.
+            // Announce the uplink again. All nodes then resume their uplink sessions, and so learn
+            // which sessions have ended with the old connection.
             self.repeat_uplink(context);
         }
         self.uplink.disconnect(client);

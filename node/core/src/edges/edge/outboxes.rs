@@ -21,7 +21,7 @@ use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
 const WINDOW_BYTES: usize = 512 << 10;
 const TASK_BYTES: usize = 128;
 
-/// The session that sends the tasks of this node's queues to the hub.
+/// The uplink session that sends the tasks of this node's queues to the hub.
 ///
 /// Invariant: a task stays in its queue until the hub has committed it. Each session sends a
 /// queue's tasks in order, from the first one on.
@@ -79,8 +79,8 @@ impl Outboxes {
         sessions: &mut Sessions,
         local: &Prefixes,
     ) {
-        // Dropping this list while offline is safe: the owner lists each queue with tasks again at
-        // its next check.
+        // Take the list of queues with tasks to send, even while the edge is offline. Losing the
+        // list is safe, because the next periodic check lists each queue with tasks again.
         let advanced = context.base.patterns.queues.take_advanced();
         if sessions.open(&mut self.slot, &Kind::Outboxes, context.now) {
             *self = Self {

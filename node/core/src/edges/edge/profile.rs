@@ -20,8 +20,8 @@ const MAX_WRITTEN: usize = 256;
 /// get finds these topics even while the edge is offline.
 const MAX_UNCONFIRMED: usize = 32 << 10;
 
-/// The most eras that a profile stores. That covers several steps of the hub's clock for each
-/// process that a node remembers.
+/// The most eras (periods between jumps of the hub's clock) that a profile stores. That covers
+/// several jumps for each process that a node remembers.
 const MAX_ERAS: usize = 256;
 
 impl Profile {
@@ -40,8 +40,9 @@ impl Profile {
         (self.has_contributed, self.mirrored_at)
     }
 
-    /// Takes over the written prefixes and the eras of an older profile, so that its writes are
-    /// still followed and get the right stamps.
+    /// Copies from an older profile which prefixes the edge has written, and the history of the
+    /// hub's clock. So the edge still subscribes to these topics, and its older writes get the
+    /// right stamps.
     pub(super) fn inherit(&mut self, older: &Self) {
         self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
         let missing = older
@@ -53,8 +54,8 @@ impl Profile {
         self.note_eras(Vec::new());
     }
 
-    /// Adds eras of the hub's clock, and returns whether the profile has changed. Small corrections
-    /// are ignored, so that a resent write keeps its stamp.
+    /// Adds eras (periods between jumps of the hub's clock), and returns whether the profile has
+    /// changed. Small corrections are ignored, so that a resent write keeps its stamp.
     pub(super) fn note_eras(&mut self, eras: Vec<Era>) -> bool {
         let mut has_changed = false;
         for era in eras {

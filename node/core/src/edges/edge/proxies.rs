@@ -24,8 +24,8 @@ type Key = (ClientId, u64);
 
 /// The proxies of this node. Each represents a worker or a get at the hub.
 ///
-/// Invariant: `by_session` names the sessions of each proxy, and some that have ended since the
-/// last tick.
+/// Invariant: `by_session` names the uplink sessions of each proxy, and some that have ended since
+/// the last tick.
 #[derive(Debug, Default)]
 pub(crate) struct Proxies {
     all: BTreeMap<Key, Proxy>,
@@ -34,8 +34,8 @@ pub(crate) struct Proxies {
     last_get: u64,
     /// The gets up to this number may go to the hub, because the hub has all earlier writes.
     flushed: u64,
-    /// The bytes of tasks that the driver has yet to write, each with its session unless it is
-    /// local.
+    /// For each client, the sizes of the task segments that the driver has yet to write. Each has
+    /// the uplink session that brought it, or `None` for local tasks.
     writing: BTreeMap<ClientId, VecDeque<(usize, Option<Slot>)>>,
     /// When each worker last got a task of the hub.
     given_at: BTreeMap<ClientId, Time>,
@@ -93,7 +93,8 @@ impl Proxies {
             .or_insert_with(|| Proxy::new(kind, None))
     }
 
-    /// Whether a registration tells the hub nothing, and would only keep an idle line busy.
+    /// Whether a worker's registration only repeats what the hub knows, so that forwarding it would
+    /// needlessly keep the uplink busy.
     pub(super) fn is_repeat(
         &self,
         client: ClientId,
@@ -190,7 +191,8 @@ impl Proxies {
         }
     }
 
-    /// The next messages for a client: the patterns' `own`, or else the hub's.
+    /// The next messages for a client: `own`, which come from this edge itself, or else those from
+    /// the hub.
     pub(super) fn take_segment(
         &mut self,
         sessions: &mut Sessions,

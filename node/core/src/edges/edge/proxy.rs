@@ -1,4 +1,4 @@
-//! The session in which the hub stands in for a worker of this node, or answers one get.
+//! The uplink session in which the hub stands in for a worker of this node, or answers one get.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +22,8 @@ const MAX_UNREAD: u32 = 500;
 /// The most queues that one worker can register for. A client of the hub has the same limit.
 const MAX_QUEUES: usize = 1000;
 
-/// Beyond this many bytes of reports, the oldest are dropped. Their tasks are then done again.
+/// The most bytes of a worker's task reports that wait for the hub. Beyond that, the oldest are
+/// dropped, and their tasks are redelivered.
 const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
 
 pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
@@ -30,8 +31,8 @@ pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack val
 
 /// Represents one worker or one get of this node at the hub.
 ///
-/// Invariant: each session begins with the registrations, and with the reports that the hub may
-/// lack. A get has only one session.
+/// Invariant: each uplink session begins with the registrations, and with the reports that the hub
+/// may lack. A get has only one session.
 #[derive(Debug)]
 pub(super) struct Proxy {
     kind: Kind,
@@ -39,8 +40,8 @@ pub(super) struct Proxy {
     formers: Formers,
     /// The worker's registration command for each queue, and its credit.
     registrations: BTreeMap<Bytes, (Bytes, Option<u32>)>,
-    /// The worker's final reports that the hub may lack, each with the stream offset that must be
-    /// acked.
+    /// The worker's reports of done or failed tasks that the hub may lack. The hub has a report
+    /// once it has acked the uplink session's bytes up to the given offset.
     reports: VecDeque<(Bytes, u64)>,
     report_bytes: usize,
     /// The command of a get, and until when the get waits for earlier writes.
@@ -79,7 +80,7 @@ impl Proxy {
         self.slot
     }
 
-    /// The proxy's current session, and its sessions at draining nodes of the hub.
+    /// The proxy's current uplink session, and its sessions at draining nodes of the hub.
     pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
         self.formers.slots().chain([self.slot])
     }
@@ -104,7 +105,8 @@ impl Proxy {
         }
     }
 
-    /// Whether its client acks tasks, and may still have some. Call it only in a drain.
+    /// Whether this proxy's worker acks its tasks, and may still have unfinished ones. Call it only
+    /// in a drain.
     pub(super) fn has_jobs(&self) -> bool {
         self.is_busy() && self.acks()
     }
@@ -117,7 +119,8 @@ impl Proxy {
         self.phase = Phase::Closed;
     }
 
-    /// Sends a command if a session is open. The command is not repeated in a later session.
+    /// Sends a command if an uplink session is open. The command is not repeated in a later
+    /// session.
     pub(super) fn send(&self, sessions: &mut Sessions, message: Bytes) {
         send(sessions, self.slot, message);
     }
@@ -174,8 +177,8 @@ impl Proxy {
         }
     }
 
-    /// Sends a report to the node that has given its task. A final report is repeated after a
-    /// break.
+    /// Sends a worker's report to the hub's node that gave out the task. A report that ends the
+    /// task is resent after a break of the uplink.
     pub(super) fn pass_report(
         &mut self,
         sessions: &mut Sessions,
@@ -229,8 +232,8 @@ impl Proxy {
             .for_each(|it| it.send(&Frame::Retire(queues.clone())));
     }
 
-    /// Opens, retires or fails the proxy's session as needed. Returns whether the proxy is still
-    /// needed.
+    /// Opens, retires or fails the proxy's uplink session as needed. Returns whether the proxy is
+    /// still needed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -288,8 +291,8 @@ impl Proxy {
         self.phase != Phase::Closed || stream.backlog() > 0 || is_finishing
     }
 
-    /// Serves the sessions at draining nodes of the hub. Returns whether any of them still has
-    /// unacked reports.
+    /// Serves the uplink sessions at draining nodes of the hub. Returns whether any of them still
+    /// has unacked reports.
     fn finish_formers(
         &mut self,
         context: &mut Context<'_>,
@@ -328,7 +331,7 @@ impl Proxy {
         }
     }
 
-    /// The next messages for the client, and their session.
+    /// The next messages for the client, and their uplink session.
     pub(super) fn take(&mut self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         loop {
             if let Some(found) = self.formers.take(sessions) {

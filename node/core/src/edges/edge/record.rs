@@ -8,14 +8,16 @@ use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::timers::RECORD_DELAY;
 
-/// All stored versions of the record in this queue, in the queue's order.
+/// All stored versions of the edge's state in this queue, in the queue's order. Each version is one
+/// task.
 pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let tasks = base.queues().outbox(queue, 0);
     tasks.map(|it| first_frame(&it.2.body).to_vec())
 }
 
-/// Stores a new version of a record. The oldest version stays until the new version is synced,
-/// because a full disk could erase a task without storing its successor.
+/// Stores a new version of some state of the edge as a task of `queue`. The oldest version stays
+/// until the new one is synced, because a full disk could erase a task without storing its
+/// successor.
 pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
     let (base, body) = (&mut *context.base, last_frame(value));
     let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.2));

@@ -17,17 +17,17 @@ use crate::services::Forwarding;
 use crate::wire::edges::{Fact, Frame, Kind, MAX_ITEMS, Terms, encode};
 use crate::wire::services::{Code, RequestId};
 
-/// Requests fail while this many bytes of them wait for the line.
+/// Requests fail while this many bytes of them wait for the uplink.
 const MAX_BACKLOG: usize = 16 << 20;
 
-/// The edge's end of a session for requests.
+/// The edge's end of an uplink session for requests.
 ///
 /// Invariant: a request is sent in at most one session, and fails when that ends.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     slot: Slot,
     /// The internal client that passes the hub's requests to the edge's workers. It ends with the
-    /// session.
+    /// uplink session.
     requester: Option<ClientId>,
     asked: Asked<RequestId>,
     /// The services of this node's workers, each with its credit.
@@ -44,7 +44,7 @@ impl Requests {
         self.asked.note_heard(now);
     }
 
-    /// The session for requests, the number of unsent requests, and the age of the oldest.
+    /// The uplink session for requests, the number of unsent requests, and the age of the oldest.
     pub(super) fn waiting(&self, now: Time) -> (Slot, (u64, Option<Time>)) {
         (self.slot, self.asked.waiting(now))
     }
@@ -103,8 +103,8 @@ impl Requests {
         }
     }
 
-    /// If the hub's node drains, splits off its session with the sent requests. The unsent requests
-    /// stay for the next node.
+    /// If the hub's node drains, splits off its uplink session with the sent requests. The unsent
+    /// requests stay for the next node.
     pub(super) fn take_former(&mut self, sessions: &Sessions) -> Option<Self> {
         if !sessions.is_former(self.slot) {
             return None;
@@ -120,8 +120,8 @@ impl Requests {
         ))
     }
 
-    /// Finishes the requests of a session at a draining node of the hub. Returns whether the
-    /// session is still open.
+    /// Finishes the requests of an uplink session at a draining node of the hub. Returns whether
+    /// the session is still open.
     pub(super) fn finish(
         &mut self,
         context: &mut Context<'_>,

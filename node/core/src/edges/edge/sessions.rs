@@ -1,4 +1,4 @@
-//! This node's sessions with the hub, and their way there.
+//! This node's uplink sessions with the hub, and their way there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Kind, Notice, Step, Terms};
 
-/// This node's sessions with the hub.
+/// This node's uplink sessions with the hub.
 ///
 /// Invariant: no session number is used twice. After a change of the route, a session sends nothing
 /// until the hub has resumed it. The hub's node on the route has no other sessions of this node,
@@ -25,17 +25,17 @@ pub(super) struct Sessions {
     since: Time,
     streams: BTreeMap<u64, Stream>,
     resuming: BTreeSet<u64>,
-    /// The sessions that lose nothing by ending, because their data waits in queues.
+    /// The uplink sessions that lose nothing by ending, because their data waits in queues.
     restartable: BTreeSet<u64>,
-    /// The sessions up to this number are at a draining node of the hub.
+    /// The uplink sessions up to this number are at a draining node of the hub.
     former: u64,
-    /// The sessions that may have something to send.
+    /// The uplink sessions that may have something to send.
     touched: BTreeSet<u64>,
     steps: Vec<(u64, Step)>,
     last: u64,
 }
 
-/// A handle to a session, which may have ended.
+/// A handle to an uplink session, which may have ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slot {
     number: u64,
@@ -97,8 +97,9 @@ impl Sessions {
         }
     }
 
-    /// The sessions up to `highest` are at a draining node of the hub. Ends those that lose nothing
-    /// by a restart, or cannot move.
+    /// Notes that the uplink sessions up to number `highest` are at a draining node of the hub.
+    /// Ends those that lose nothing by a restart, or whose protocol version cannot move to another
+    /// node.
     pub(super) fn handle_former(&mut self, highest: u64) {
         self.former = self.former.max(highest);
         let former = self.streams.range(..=highest);
@@ -108,7 +109,7 @@ impl Sessions {
         }
     }
 
-    /// Whether a session is at a draining node of the hub, and so needs a successor.
+    /// Whether an uplink session is at a draining node of the hub, and so needs a successor.
     pub(super) fn is_former(&self, slot: Slot) -> bool {
         slot.number <= self.former && self.is_open(slot)
     }
@@ -117,13 +118,14 @@ impl Sessions {
         self.streams.contains_key(&slot.number)
     }
 
-    /// Whether a frame would reach the hub now.
+    /// Whether an uplink session can send now: it is open, and does not wait for the hub to resume
+    /// it.
     pub(super) fn is_flowing(&self, slot: Slot) -> bool {
         self.is_open(slot) && !self.resuming.contains(&slot.number)
     }
 
-    /// Opens a session, if the slot has none and the edge is online. Returns whether a session was
-    /// opened.
+    /// Opens an uplink session and stores its handle in `slot`, unless `slot` already has an open
+    /// one, has opened one just now, or the edge is offline. Returns whether it has opened one.
     pub(super) fn open(&mut self, slot: &mut Slot, kind: &Kind, now: Time) -> bool {
         let opens = self.route.is_some() && !self.is_open(*slot) && slot.not_before <= now;
         if opens {
@@ -163,8 +165,8 @@ impl Sessions {
         self.streams.remove(&number);
         self.restartable.remove(&number);
         if self.resuming.remove(&number) {
-            // Do not resume the session first, or the hub would act on the data that it has
-            // buffered.
+            // Cancel the unsent `Resume`, or the hub would act on the session's buffered data
+            // before it sees the `Close`.
             self.steps.retain(|it| *it != (number, Step::Resume));
         }
         self.steps.push((number, Step::Close));
@@ -174,8 +176,8 @@ impl Sessions {
         self.touched.insert(number);
         match (step, self.streams.get_mut(&number)) {
             (Step::Close, None) => {}
-            // The close may come from a former node of the hub, so the current node must be told,
-            // too.
+            // Answer with a `Close`, too. This one may come from the hub's previous node, and the
+            // current node must also learn of the end.
             (Step::Close, Some(_)) => self.end(number),
             (Step::Resume, Some(stream)) => {
                 stream.rewind();

@@ -1,4 +1,5 @@
-//! The session for topics at the hub's next node, until it replaces that at a node that leaves.
+//! The new uplink session for topics at the hub's next node, until it replaces the session at a
+//! draining node.
 
 use std::rc::Rc;
 
@@ -10,10 +11,10 @@ use crate::mesh::Time;
 use crate::names::Prefixes;
 use crate::wire::edges::{Epoch, Frame, Kind};
 
-/// The session for topics that will replace the session at a draining node of the hub.
+/// The uplink session for topics that will replace the session at a draining node of the hub.
 ///
-/// Invariant: both sessions ask for the same prefixes, and have the same epoch, so that neither
-/// fences the other.
+/// Invariant: both sessions ask for the same prefixes. They have the same epoch, so that the
+/// messages of neither are dropped as outdated.
 #[derive(Debug)]
 pub(super) struct Successor {
     slot: Slot,
@@ -50,7 +51,8 @@ impl Successor {
         &self.wanted
     }
 
-    /// Pauses the `former` session once the next node has the subscriptions.
+    /// Stops sending in the `former` uplink session once the hub's next node has confirmed the
+    /// edge's subscriptions.
     pub(super) fn advance(
         &mut self,
         sessions: &mut Sessions,
@@ -75,8 +77,8 @@ impl Successor {
         Ok(())
     }
 
-    /// Replaces the `former` session once the draining node has sent its last messages. Returns
-    /// whether the session was replaced.
+    /// Replaces the `former` uplink session once the draining node has sent its last messages.
+    /// Returns whether the session was replaced.
     pub(super) fn succeed(
         &mut self,
         sessions: &mut Sessions,

@@ -66,7 +66,7 @@ impl HeldTopics {
             .unwrap_or_default()
     }
 
-    /// The subscriber whose messages go to the hub, and their session.
+    /// The subscriber whose messages go to the hub, and their uplink session.
     pub(super) fn source(&self) -> Option<(ClientId, Slot)> {
         Some((self.topics.as_ref()?.client(), self.slot))
     }
@@ -77,7 +77,8 @@ impl HeldTopics {
             .is_none_or(|it| base.router().client_waiting(it.client()).messages == 0)
     }
 
-    /// Returns whether the confirmed topics may have changed.
+    /// Exchanges published messages with the hub, if this node holds the uplink. Returns whether
+    /// the subscriptions that the hub has confirmed may have changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -166,7 +167,8 @@ impl HeldTopics {
         }
     }
 
-    /// Returns whether a session has ended or begun.
+    /// Tries to open a new uplink session for topics. If that fails, tells the subscribers that
+    /// messages are missing. Returns whether a session has ended or begun.
     fn reopen(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
         let epoch = self.carriers.next_epoch(context);
         let is_open = sessions.open(&mut self.slot, &Kind::Topics(epoch), context.now);

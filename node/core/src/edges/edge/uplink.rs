@@ -14,7 +14,8 @@ use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
 /// One connection to a node of the hub.
 ///
-/// Invariant: the uplink counts as up only once the hub has sent its terms and its clock is known.
+/// Invariant: the uplink counts as up only once the hub has sent its rules and limits, and its
+/// clock is known.
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     connection: Option<ClientId>,
@@ -28,7 +29,8 @@ pub(super) struct Uplink {
     pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
-    /// The last reported [`Custody::is_open`] and [`Custody::is_outbox_full`].
+    /// What the hub was last told: whether the edge may hold acked data that the hub lacks, and
+    /// whether its outbox is full.
     custody: Option<(bool, bool)>,
     /// The edge's nodes that have sessions on this uplink, each with its highest session number.
     nodes: BTreeMap<Instance, u64>,
@@ -117,8 +119,8 @@ impl Uplink {
         }
     }
 
-    /// Handles a packet of the hub. Returns its session number and step, if the session belongs to
-    /// this node.
+    /// Handles a packet of the hub. If it belongs to an uplink session of this node, returns the
+    /// session's number and the packet's content.
     pub(super) fn handle(
         &mut self,
         context: &mut Context<'_>,
@@ -177,7 +179,7 @@ impl Uplink {
         }
     }
 
-    /// Sends a step of any node's session.
+    /// Sends the hub one packet of an uplink session, which can belong to any node of the edge.
     pub(super) fn send(
         &mut self,
         context: &mut Context<'_>,
@@ -202,7 +204,8 @@ impl Uplink {
         let news = (backlog != self.reported).then_some(backlog);
         let pause = match news {
             Some(_) => BACKLOG_PING_AFTER,
-            // After a step of the hub's clock, writes wait for the next measurement.
+            // Ping at least at the default rate while writes wait. If the hub's clock has jumped,
+            // they cannot be sent until a ping has measured it again.
             None if backlog.values > 0 => self.pings.at_most_default().every(),
             None => self.pings.every(),
         };

@@ -52,7 +52,8 @@ impl Uptimes {
         }
         let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
         let mut ended = Vec::from_iter(self.leads().filter(|it| !is_needed(it.0)));
-        // All nodes forget the same processes, so they do not learn them from each other again.
+        // Forget the ended processes that started first. All nodes then forget the same ones, and
+        // do not learn them from each other again.
         ended.sort_by_key(|it| it.1);
         for (node, _) in ended.iter().skip(MAX_ENDED) {
             self.0.remove(node);

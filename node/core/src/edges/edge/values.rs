@@ -1,4 +1,4 @@
-//! Exchanges last values with the hub, in one session or while the edge is offline.
+//! Exchanges last values with the hub, in one uplink session or while the edge is offline.
 
 use std::rc::Rc;
 
@@ -31,7 +31,8 @@ use crate::wire::edges::{Frame, Terms};
 /// from the hub do not enter the outbox.
 #[derive(Debug)]
 pub(super) struct EdgeValues {
-    /// Sees all values of the edge, also those of the `publisher`.
+    /// An internal subscriber that gets all values published at the edge, including those that come
+    /// from the hub.
     watcher: Subscriber,
     is_watching: bool,
     publisher: ClientId,
@@ -42,8 +43,8 @@ pub(super) struct EdgeValues {
     comparison: Comparison,
     /// The prefixes to ask for once the hub knows which of their values the edge has.
     compared: Option<Rc<Prefixes>>,
-    /// This node's uptime by which the hub's clock had made its last step. Writes wait for a later
-    /// measurement.
+    /// The latest time, in this node's uptime, at which the hub's clock can have jumped. No write
+    /// is sent until the clock has been measured after that time.
     stepped_by: Option<Nanos>,
     next_retry: Time,
 }
@@ -66,8 +67,8 @@ impl EdgeValues {
             .keeping()
             .clone()
             .limited(context.base.router().limits().subscriptions / 3);
-        // If these subscriptions exceed a limit, the watcher misses deletions, so the mirror cannot
-        // use guards.
+        // Subscribe to all last values. If that exceeds a limit, this node misses deletions, so it
+        // must not make the hub's values conditional on the edge's current ones.
         let subscribed = watcher.change(
             context,
             &Vec::from_iter(prefixes.iter().cloned()),
@@ -107,7 +108,8 @@ impl EdgeValues {
         Some(self.interest.confirmed())
     }
 
-    /// Whether a merge or an operator has changed the outbox since it was just read.
+    /// Whether a merge or an operator has changed the outbox, so that the index in `writes` no
+    /// longer matches it. Call it right after reading the outbox.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
         self.writes.is_reordered() || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
     }
@@ -249,8 +251,8 @@ impl EdgeValues {
                 Frame::Clock(reading) if self.knows_time(context, clock) => {
                     clock.observe(context, reading)
                 }
-                // Ignore readings after a step of the hub's clock, so that the next ping measures
-                // the whole step.
+                // The hub's clock has jumped. Ignore its readings for now, so that the next ping
+                // measures the whole jump.
                 Frame::Clock(_) => {}
                 Frame::Messages(chunk) => self.take_values(&chunk, rules, context.now)?,
                 Frame::Compare(step) => {

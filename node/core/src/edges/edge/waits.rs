@@ -28,7 +28,7 @@ pub(super) struct Waits {
     connection: Option<ClientId>,
     from_hub: Report,
     told_hub: Report,
-    /// For each kind of data, the number of its session and the measurement of its delay.
+    /// For each kind of data, the number of its uplink session and the measurement of its delay.
     lags: BTreeMap<Item, (u64, Lag)>,
 }
 
@@ -129,8 +129,8 @@ impl Edge {
         Some(self.wait(item, Reason::Line, count, age))
     }
 
-    /// Describes data that waits to go to the hub. While the edge is offline, that overrides
-    /// `reason`.
+    /// Describes data that waits to go to the hub. While the edge is offline, the reported reason
+    /// is `Offline` instead of `reason`.
     fn wait(&self, item: Item, reason: Reason, count: u64, age: Time) -> Wait {
         Wait {
             is_to_edge: false,

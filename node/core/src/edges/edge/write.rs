@@ -52,7 +52,7 @@ pub(super) struct Moment {
 
 impl Moment {
     /// The hub's time at this moment, corrected by the writing process's `eras`: the periods
-    /// between steps of the hub's clock.
+    /// between jumps of the hub's clock.
     fn time(&self, mut eras: Vec<&Era>) -> Stamp {
         eras.sort_by_key(|it| it.since - it.start);
         let uptime = Saturating(i128::from(self.uptime));
@@ -76,8 +76,9 @@ impl Moment {
             if since <= shown {
                 time = shown;
             } else if since < time {
-                // The write precedes the values of this era. A square root moves such writes close
-                // to the era's start, and keeps their order.
+                // The write is older than this jump of the hub's clock, but has a later stamp. Move
+                // the stamp close to the jump. A square root does that and keeps the order of such
+                // writes.
                 time = since + Saturating((time - since).0.isqrt());
             }
         }
@@ -85,7 +86,8 @@ impl Moment {
     }
 }
 
-/// Turns the messages for the group without a name into tasks of the outbox.
+/// Turns the values that programs have written into tasks of the outbox. They arrive in `messages`,
+/// addressed to an internal group with an empty name.
 pub(super) fn redirect(
     context: &mut Context<'_>,
     messages: &mut Vec<Grouped>,
@@ -93,7 +95,8 @@ pub(super) fn redirect(
     clock: &mut HubClock,
     stored_offset: i64,
 ) {
-    // A new node learns the group and the rules of the other members before those of the hub.
+    // Until the hub's rules arrive, use the merged rules of the edge's members. A new node learns
+    // those first, and can already get writes then.
     let merged = (!rules.knows_hub()).then(|| HubRules::of(context.base));
     let hub = merged.as_ref().unwrap_or(rules.hub());
     messages.retain_mut(|message| {
@@ -121,7 +124,8 @@ pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Ser
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
 }
 
-/// Adds a value that the hub may have lost. Older nodes ignore the time after its stamp.
+/// Adds a value that the hub may have lost to the outbox. `time` is when it was first written, and
+/// nodes of older releases ignore it.
 pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<Stamp>) {
     append(context, message, (WrittenAt::IfLost, time));
 }
@@ -196,7 +200,7 @@ impl Write {
     }
 
     /// Whether this write was made after `other`. Positions in the outbox do not tell that after a
-    /// merge, and neither does the hub's time after a step of its clock.
+    /// merge, and neither does the hub's time after a jump of its clock.
     pub(super) fn follows(&self, other: &Self, context: &Context<'_>, clock: &HubClock) -> bool {
         let uptime = |node, at: Moment| {
             Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)
@@ -210,7 +214,8 @@ impl Write {
                     _ => before.at_edge <= own.at_edge,
                 }
             }
-            // Stamps of different kinds come from different clocks.
+            // Stamps of different kinds come from different clocks and cannot be compared, so
+            // assume that this write is the later one.
             (_, WrittenAt::At(_))
             | (WrittenAt::Measured(_), WrittenAt::Estimated(..))
             | (WrittenAt::Estimated(..), WrittenAt::Measured(_)) => true,

@@ -29,7 +29,7 @@ const LONG_BACKLOG: usize = 10_000;
 
 const OVERTAKEN: &str = "the hub was busy, and has taken a later message of this topic since";
 
-/// An index of the outbox, for one session.
+/// An index of the outbox, for one uplink session.
 ///
 /// Invariant: a write leaves the outbox only with the hub's answer, or if later committed ones
 /// replace it. The writes of a topic get rising stamps, and none is resent after a later one.
@@ -72,7 +72,7 @@ struct Topic {
     is_known: bool,
     /// The latest write that was sent, with its stamp at the hub.
     latest: Option<(Stamp, Write)>,
-    /// The highest stamp that the hub has taken.
+    /// The highest stamp among this topic's writes that the hub has accepted.
     taken: Stamp,
     /// Whether the topic has a real write, and not only values that are offered in case the hub has
     /// lost them.
@@ -100,7 +100,8 @@ impl Writes {
             .is_some_and(|it| it.is_written && !it.is_held)
     }
 
-    /// The hub has sent a message, so it can judge the deferred writes of that topic.
+    /// Notes that the hub has sent a message of this topic. So the hub knows the topic's value, and
+    /// the writes that it has deferred can be retried.
     pub(super) fn note_known(&mut self, name: &[u8]) {
         if let Some(topic) = self.topics.get_mut(name) {
             topic.is_known = true;
@@ -112,7 +113,8 @@ impl Writes {
         self.after
     }
 
-    /// Whether all writes up to a position are answered, held or deferred.
+    /// Whether no write up to this outbox position is still on its way to the hub. Writes that the
+    /// hub does not permit, or has deferred, do not count.
     pub(super) fn has_moved(&self, position: u64) -> bool {
         let open = self.sent.values().chain(&self.postponed);
         let next = self.unsent.range(self.next..).take(1).map(|it| *it.0);
@@ -220,8 +222,8 @@ impl Writes {
                 self.next = position + 1;
                 continue;
             }
-            // A merge can bring a member's writes before the reading of its uptime, which their
-            // stamps need.
+            // Wait until the uptime of the writing node is known, because the write's stamp is
+            // computed from it. A merge can bring that node's writes earlier.
             let is_known = clock.uptimes().lead_of(context, id.0).is_some();
             if !is_known && context.base.mesh().is_live(Instance(id.0)) {
                 return;
@@ -278,8 +280,8 @@ impl Writes {
         }
     }
 
-    /// Selects the deferred writes for a retry: those that the hub can judge now, and the others
-    /// in turn.
+    /// Selects writes that the hub has deferred for a retry: all whose topic the hub knows by now,
+    /// and a limited number of the others.
     fn take_deferred(&mut self) {
         let is_deferring = std::mem::take(&mut self.is_deferring);
         let room = WINDOW.saturating_sub(self.sent.len() + self.postponed.len());
@@ -298,8 +300,8 @@ impl Writes {
     fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: Stamp, write: Write) {
         let can_wait = context.base.mesh().has_intact_disk() && !context.common.is_leaving;
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
-        // The hub never defers a topic with `keep` above 1, and recognises its resends by their
-        // stamps. So its stamps get no flag.
+        // Forbid the hub to defer the write if this node drains or has no intact disk. With `keep`
+        // above 1, set no flag: the hub never defers those, and recognises resends by their stamps.
         let is_urgent = !can_wait && topic.keep == 1;
         let stamp = |time| WriteStamp { time, is_urgent };
         let (id, message) = (write.id, write.message.clone());

@@ -24,7 +24,7 @@ struct Usage<T> {
     parts: T,
 }
 
-/// The buffers of each connection. All detached sessions are under `None`.
+/// The buffers of each connection. All detached uplink sessions are under `None`.
 type Connections = BTreeMap<Option<ClientId>, Usage<BinaryHeap<(usize, Buffer)>>>;
 
 impl Hub {

@@ -21,18 +21,20 @@ pub(super) struct Connection {
     pub(super) rule: Option<Arc<ClientRule>>,
     /// The edge's name and state, or `None` until its hello arrives.
     pub(super) edge: Option<KnownEdge>,
-    /// The edge's id from its last session for topics. It tells edges with the same name apart.
+    /// The edge's id from its last uplink session for topics. It tells edges with the same name
+    /// apart.
     pub(super) edge_id: Option<u64>,
     /// The uplink version in the edge's hello. It applies to packets, and each session has its own
     /// for frames.
     pub(super) protocol: u16,
     pub(super) custody: Option<Custody>,
-    /// Until then, groups that only the edge knows count as lost. Zero if the hub knew the edge.
+    /// Until this time, a group that only the edge remembers counts as lost by the hub, not as
+    /// deleted. Zero if the hub already knew the edge when it connected.
     pub(super) unknown_until: Time,
     pub(super) departure: Departure,
     pub(super) heard_at: Time,
     pub(super) pings: Pings,
-    /// When the edge may open its next session for topics.
+    /// When the edge may open its next uplink session for topics.
     pub(super) next_topics: Time,
     pub(super) sessions: BTreeSet<SessionId>,
 }
@@ -63,8 +65,8 @@ impl Connection {
         version: String,
     ) {
         self.protocol = protocol;
-        // An edge before uplink version 3 cannot report an orderly end, so it counts as holding no
-        // data.
+        // Assume that an edge before uplink version 3 holds no unsent data. It cannot report a
+        // clean shutdown, so it could never clear that state.
         self.custody = (protocol < 3).then(Custody::default);
         let client: String = self.rule.iter().map(|it| &*it.name).collect();
         if !roster.has(&(name.clone(), client.clone())) {

@@ -88,8 +88,9 @@ impl Custodies {
         }
     }
 
-    /// Applies the custody that the current uplink has reported, which corrects a late report of a
-    /// former uplink.
+    /// Applies what an edge has reported on its current uplink: whether it may hold data that the
+    /// hub lacks, and whether its outbox is full. This overrides a late report from a former
+    /// uplink.
     pub(super) fn confirm(&mut self, connection: &Connection, now: Time) {
         if let (Some(edge), Some(new)) = (&connection.edge, connection.custody) {
             let key = (edge.name.clone(), edge.client.clone());
@@ -142,7 +143,8 @@ impl Custodies {
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, roster: &Roster) {
         let now = context.now;
         self.overflowed.retain(|_, until| now < *until);
-        // If two edges share a name, nothing is lost: the earlier edge still runs.
+        // Stop reporting a loss if two edges share the name. The edge with the data still runs, and
+        // the empty one is another edge.
         for key in self
             .named(now)
             .into_iter()
@@ -150,7 +152,8 @@ impl Custodies {
         {
             self.change(key, |it| it.named_until = Time::ZERO);
         }
-        // The roster has just sent its news, so the members know these edges.
+        // Send the changed entries to the members. They already know these edges, because `Roster`
+        // has sent its changes earlier in this tick.
         let changed = std::mem::take(&mut self.changed);
         if let Some(notice) = self.notice(changed.iter(), now) {
             context.broadcast(&notice);

@@ -18,7 +18,7 @@ use crate::wire::edges::MAX_GROUPS;
 pub(super) const MAX_PREFIXES: usize = 256;
 
 impl Hub {
-    /// Tells the sessions for topics and for stored messages what the hub wants now.
+    /// Tells the uplink sessions for topics and for stored messages what the hub wants now.
     pub(super) fn review_demand(&mut self, context: &mut Context<'_>) {
         self.subscribers.share(context, &self.rules);
         let subscribers = self.subscribers.all(context.base, &self.rules);
@@ -57,7 +57,8 @@ struct Demand<'a> {
     prefixes: BTreeMap<Bytes, bool>,
     /// The prefix and the name of each group.
     groups: BTreeSet<(&'a [u8], &'a [u8])>,
-    /// For each group without a credit, the name that tells the edges so.
+    /// For each group whose members have no credit, the extra list entry that tells the edges of
+    /// this fact.
     marks: BTreeMap<&'a [u8], Bytes>,
     /// The prefixes of the hub's programs.
     subscribers: BTreeSet<&'a [u8]>,

@@ -1,5 +1,5 @@
-//! The phases in which a session for topics takes over from a draining node of the hub, or hands
-//! over to the next node.
+//! The phases in which an uplink session for topics takes over from a draining node of the hub, or
+//! hands over to the next node.
 
 use std::rc::Rc;
 
@@ -10,18 +10,19 @@ use crate::edges::topics::{Filter, Topics, send_passed};
 use crate::names::Prefixes;
 use crate::wire::edges::Passed;
 
-/// The phase of a session for topics while an edge moves between nodes of the hub.
+/// The phase of an uplink session for topics while an edge moves between nodes of the hub.
 ///
 /// Invariant: the phases only advance. A session that cannot complete a phase ends, and the next
 /// session reports the gap.
 #[derive(Debug)]
 pub(super) enum Handover {
-    /// The new session holds its messages back until it learns which messages the draining node has
-    /// delivered.
+    /// The new uplink session holds its messages back until it learns which messages the draining
+    /// node has delivered.
     Holding,
     Running,
-    /// The draining node waits until the edge's messages have reached all members, and the members
-    /// have answered the flush with this number.
+    /// The draining node waits until the edge's messages have reached all members, and all members
+    /// have confirmed that they have sent their pending messages. The number identifies the request
+    /// for that confirmation.
     Flushing(u64),
     /// The draining node sends its last queued messages, and then this list of what it has
     /// delivered.
@@ -30,12 +31,13 @@ pub(super) enum Handover {
 }
 
 impl Handover {
-    /// Whether the session needs the subscriptions of this node no longer.
+    /// Whether the uplink session needs the subscriptions of this node no longer.
     pub(super) fn is_shut(&self) -> bool {
         matches!(self, Self::Sending(_) | Self::Over)
     }
 
-    /// Returns whether the subscriptions of either side have changed.
+    /// Exchanges published messages with the edge, and enters the next phases of the handover when
+    /// possible. Returns whether the subscriptions of either side have changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -74,7 +76,8 @@ impl Handover {
         {
             *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
         }
-        // If the stream still has room, the subscriber's queue must be empty.
+        // Finish by sending the list of delivered messages. If the stream still has room, all
+        // queued messages must have been sent before.
         if let Self::Sending(passed) = self
             && stream.has_room()
             && !topics.has_gap()

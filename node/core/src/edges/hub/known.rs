@@ -20,11 +20,11 @@ use crate::names::{deletes, name_of};
 use crate::wire::edges::comparison::{Compare, Digest, Key, MAX_VALUES, Salt, bucket_of, sums};
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// The memory of a value in the list.
+/// The memory that the hub needs to remember one value of the edge.
 const VALUE_BYTES: usize = 24;
 
-/// A comparison yields to other work after reading this many bytes, because no line slows down
-/// values that are not sent. Each message counts [`MESSAGE_BYTES`] extra.
+/// A comparison yields to other work after reading this many bytes, because values that are not
+/// sent cause no back-pressure. Each message counts [`MESSAGE_BYTES`] extra.
 const TURN_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 256;
 
@@ -52,8 +52,8 @@ enum State {
 struct Survey {
     subscriber: Subscriber,
     sums: Vec<Digest>,
-    /// The survey stops at this many values. The hub then has so much more than the edge that
-    /// hardly any checksum would match.
+    /// The hub stops computing checksums after this many of its values. It then has so many more
+    /// than the edge that hardly any checksum would match.
     most: usize,
 }
 

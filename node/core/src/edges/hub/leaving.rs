@@ -48,7 +48,8 @@ impl Hub {
         if let Some(leaving) = self.leaving.as_mut().filter(|it| it.check_at <= now) {
             let moving = self.sessions.iter().filter(|it| it.1.is_moving());
             self.due.extend(moving.map(|it| *it.0));
-            // After the timeout, only the ticks check the moving sessions.
+            // Schedule the next check only while the drain waits for its edges. Afterwards, the
+            // regular tick is enough.
             leaving.check_at = match now < leaving.until {
                 true => now + EDGE_MOVE_CHECK_EVERY,
                 false => Time::MAX,

@@ -23,7 +23,7 @@ use crate::wire::edges::{Frame, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, WriteStamp,
 const NO_RECEIVER: &str =
     "nobody at the hub subscribes to it any more: start the subscriber, and retry";
 
-/// The hub's end of the session for an edge's stored messages.
+/// The hub's end of the uplink session for an edge's stored messages.
 ///
 /// Invariant: messages are published and answered in the order of the outbox. None is published
 /// after one that has failed, because that ends the session.
@@ -39,10 +39,11 @@ pub(super) struct Messages {
     /// The receivers that messages wait for. `None` until the edge has named the receivers that it
     /// has stored messages for.
     receivers: Option<Receivers>,
-    /// If only the edge knows a group for these topics, the hub has lost it rather than deleted it.
+    /// The topics for which the hub may have forgotten groups. Such a group counts as lost, not as
+    /// deleted, if only the edge remembers it.
     doubtful: Prefixes,
-    /// The messages that are not published yet. They are read ahead, so that the edge does not
-    /// blame the line for their wait.
+    /// The edge's messages that are not published yet. They are read ahead, so that the edge does
+    /// not report their wait as a slow uplink.
     waiting: VecDeque<Waiting>,
     unanswered: VecDeque<Unanswered>,
     /// The bytes of the window that the waiting and the unanswered messages use.
@@ -94,8 +95,8 @@ impl Messages {
         self.doubtful = topics;
     }
 
-    /// Sets which messages the hub wants from this edge. Returns whether the session has work to
-    /// do.
+    /// Sets which messages the hub wants from this edge. Returns whether the uplink session has
+    /// work to do.
     pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
         let has_changed = self.demand != demand;
         self.is_demand_new |= has_changed;
@@ -111,8 +112,8 @@ impl Messages {
         self.bytes
     }
 
-    /// Publishes and answers the edge's messages. They wait unless the demand `is_reviewed`,
-    /// because a subscriber may just have left.
+    /// Publishes and answers the edge's stored messages. They wait until the hub has rechecked its
+    /// subscriptions (`is_reviewed`), because a subscriber may just have left.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -123,8 +124,8 @@ impl Messages {
     ) -> Result<(), Broken> {
         self.read_answers(context);
         self.read_frames(context, stream, published)?;
-        // A node that leaves only finishes, and the end of its subscriptions says nothing about
-        // the hub's demand.
+        // A draining node publishes nothing new. It also tells the edge of no changed
+        // subscriptions, because its own end while the hub may still want the messages.
         if !self.has_failed && !context.common.is_leaving {
             self.follow_demand(context, stream, published);
             while is_reviewed && self.publish(context, stream, rules, published) {}
@@ -199,7 +200,7 @@ impl Messages {
         }
     }
 
-    /// The published messages that are first in line.
+    /// The oldest unanswered messages, up to the first one that is not published yet.
     fn done(&self) -> impl Iterator<Item = &Waiting> {
         let all = self.unanswered.iter();
         let done = all.take_while(|it| it.outcome == Some(Outcome::Published));
@@ -216,8 +217,9 @@ impl Messages {
         ids
     }
 
-    /// Refuses the next message if it has reached nobody, and returns whether it has. If its
-    /// receiver may still return, the session ends instead, so that the edge sends it again.
+    /// Refuses the oldest unanswered message if it has reached no receiver, and then returns
+    /// `true`. If a receiver may still return, ends the uplink session instead, so that the edge
+    /// resends the message.
     fn return_unreceived(
         &mut self,
         context: &Context<'_>,
@@ -261,7 +263,8 @@ impl Messages {
                 && added.iter().any(|it| groups::parts(it).is_some())
                 && stream.speaks(3)
             {
-                // The date shows the edge whether a stall has hidden these groups.
+                // Send the hub's time before new groups. So the edge can tell whether a stall has
+                // delayed this news, and the groups have missed messages.
                 stream.send(&Frame::Clock(context.clock()));
             }
             stream.send(&news);
@@ -306,8 +309,9 @@ impl Messages {
             let (rights, name) = (base.clients.rights_mut(), encode(&message.id));
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
             if is_value {
-                // The topic has got `keep` since the edge stored the message. The owner lowers this
-                // stamp to the present.
+                // The topic has got a `keep` rule since the edge stored the message, so the message
+                // needs a stamp. Use the highest one, which the topic's owner lowers to the current
+                // time.
                 key = WriteStamp::LATEST.put_into(key);
             }
             let router = &mut base.patterns.router;
@@ -354,7 +358,7 @@ fn has_full_group(base: &mut Base, topic: &[u8]) -> bool {
     groups.iter().any(|it| base.queues().is_group_full(it))
 }
 
-/// The message becomes a dead letter at the edge.
+/// Tells the edge that the hub refuses a message, which then becomes a dead letter at the edge.
 fn refuse(stream: &mut Stream, message: &Waiting, text: String) {
     stream.send(&Frame::Written(message.id, Err(("denied".into(), text))));
 }

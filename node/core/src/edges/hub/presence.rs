@@ -95,8 +95,9 @@ impl Presence {
         self.of(key).any(|it| !it.is_alias)
     }
 
-    /// Whether two edges use this name. An edge that restarts gets a new id, and its former uplink
-    /// can seem open for a while. So each must have been heard after its node knew of the other.
+    /// Whether two running edges use this name. A restarted edge gets a new id while its old uplink
+    /// can still seem open. So each uplink must have been heard after its hub node learned of the
+    /// other uplink.
     pub(super) fn is_shared(&self, key: &Key) -> bool {
         let first = self.other_than(key, None);
         let second = first.and_then(|it| self.other_than(key, it.edge));

@@ -19,10 +19,11 @@ pub(super) struct Proxy {
     client: ClientId,
     undelivered: u64,
     is_retiring: bool,
-    /// The client's get has overtaken deferred writes, so it must not succeed. It runs only while
-    /// data is missing, when it ends with an error anyway.
+    /// The client's get would miss writes that the hub has deferred, so it must fail. It is
+    /// executed only while the hub's data may be missing, because every get then ends with an
+    /// error.
     lacks_writes: bool,
-    /// A frame that is held back until the earlier tasks have left the stream's lanes.
+    /// A frame that is held back until all earlier tasks are sent, because it would overtake them.
     held: Option<Frame>,
     has_listed_tasks: bool,
 }
@@ -144,7 +145,8 @@ impl Proxy {
     fn take(&mut self, context: &mut Context<'_>) -> Option<Frame> {
         let first = context.take_segment(self.client)?;
         let mut bytes = first.bytes().to_vec();
-        // A large body is a segment of its own.
+        // Append segments until the last message is complete, because a large body comes in a
+        // separate segment.
         while spans(&bytes, WIDEST).is_err() {
             bytes.extend_from_slice(context.take_segment(self.client)?.bytes());
         }

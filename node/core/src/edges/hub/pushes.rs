@@ -17,7 +17,7 @@ use crate::settings::Right;
 use crate::wire::edges::{Frame, MAX_ITEMS, OutboxTask, encode};
 use crate::wire::queues::TaskId;
 
-/// The hub's end of the session for an edge's tasks.
+/// The hub's end of the uplink session for an edge's tasks.
 ///
 /// Invariant: no task is pushed after an earlier one was refused, which ends the session.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Who gets the stored messages of one edge, and whom they wait for.
 //!
 //! The *demand* has three kinds of names: prefixes that the edge must store, groups, and
-//! subscribers. The edge keeps all of them on its disk, and begins each session with them.
+//! subscribers. The edge keeps all of them on its disk, and begins each uplink session with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +19,12 @@ use crate::names::{Prefixes, is_reserved};
 use crate::pubsub::message_key;
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// The most waits that a node remembers across sessions. Beyond that, it forgets all, and later
-/// sessions wait the full time again.
+/// The most waits that a node remembers across uplink sessions. Beyond that, it forgets all, and
+/// later sessions wait the full time again.
 const MAX_WAITS: usize = 100_000;
 
-/// For how long each process of an edge has waited for each absent receiver at this node. It
-/// outlasts sessions, because each contact of a vehicle may be short.
+/// For how long the messages of each edge process have waited for each absent receiver at this
+/// node. The times add up across uplink sessions, because an edge may only ever connect briefly.
 #[derive(Debug, Default)]
 pub(super) struct Waited(BTreeMap<u128, Time>);
 
@@ -42,25 +42,26 @@ pub(super) struct Receivers {
     /// appeared.
     present: BTreeMap<Bytes, Time>,
     wanted: Prefixes,
-    /// The receivers that the edge remembers but the hub has not seen in this session, and the
-    /// subscribers that have left.
+    /// The receivers that the edge remembers but the hub has not seen in this uplink session, and
+    /// the subscribers that have left.
     absent: BTreeMap<Bytes, Absence>,
-    /// The groups that have ended. The edge ends the session when it hears of that, and sets their
-    /// messages aside.
+    /// The groups that have ended at the hub. When the edge hears of that, it ends the uplink
+    /// session, and makes dead letters of the messages that no other group wants.
     gone: Vec<Bytes>,
-    /// All prefixes that the hub has wanted at any time in this session.
+    /// All prefixes that the hub has wanted at any time in this uplink session.
     once_wanted: Prefixes,
     given_up: Prefixes,
-    /// How much longer the outbox has waited for absent subscribers than it was free to move.
+    /// The time that the edge's outbox was blocked by absent subscribers, minus the time that it
+    /// was not blocked.
     held: Time,
-    /// The demand as the edge knows it.
+    /// The prefixes, groups and subscribers of the hub that the edge has been told of.
     told: BTreeSet<Bytes>,
     is_told: bool,
 }
 
 #[derive(Debug)]
 struct Absence {
-    /// The key under which [`Waited`] remembers this wait across sessions.
+    /// The key under which [`Waited`] remembers this wait across uplink sessions.
     key: u128,
     waited: Time,
     /// Messages stop waiting for this subscriber when the outbox has been held up for this long.
@@ -93,7 +94,7 @@ impl Receivers {
         }
     }
 
-    /// Whether a wait is being timed, so that the session must run on each tick.
+    /// Whether a wait is being timed, so that the uplink session must run on each tick.
     pub(super) fn is_counting(&self) -> bool {
         !self.absent.is_empty() || !self.held.is_zero()
     }
@@ -186,12 +187,14 @@ impl Receivers {
         self.is_told = false;
     }
 
-    /// The changes of the demand that the edge has yet to learn.
+    /// The changes of the hub's wanted prefixes, groups and subscribers that the edge has yet to
+    /// learn.
     pub(super) fn take_news(&mut self) -> Option<Frame> {
         if std::mem::replace(&mut self.is_told, true) {
             return None;
         }
-        // A subscriber's prefix can be wider than what the edge may publish.
+        // Keep asking for the topics of absent subscribers, but only within the prefixes that the
+        // edge was already told. A subscriber's prefix can be wider than what the edge may publish.
         let awaited = Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.told));
         let all = self.present.keys().chain(self.absent.keys());
         let new = BTreeSet::from_iter(all.chain(awaited.iter()).take(MAX_ITEMS).cloned());

@@ -16,7 +16,8 @@ use crate::wire::edges::{Failure, Frame};
 /// The most services that a node of an edge can offer. An ordinary client has the same limit.
 const MAX_SERVICES: usize = 1000;
 
-/// The hub's end of a session for requests, with an internal worker for each service of the edge.
+/// The hub's end of an uplink session for requests, with an internal worker for each service of the
+/// edge.
 ///
 /// Invariant: a worker is registered only while the edge is connected, and stays open while it has
 /// a credit or a request.
@@ -26,7 +27,7 @@ pub(super) struct Requests {
     workers: BTreeMap<Bytes, (ClientId, u32)>,
     /// The requests for the edge, each with its worker.
     given: Asked<ClientId>,
-    /// The session has just moved to another connection.
+    /// The uplink session has just moved to another connection.
     is_resumed: bool,
 }
 
@@ -130,7 +131,7 @@ impl Requests {
     }
 
     /// Reads new requests for the edge's services, except for services whose requests already wait
-    /// for the line.
+    /// for the uplink.
     fn read_workers(&mut self, context: &mut Context<'_>) {
         self.workers.retain(|service, (worker, credit)| {
             let mut requests = Vec::new();

@@ -115,7 +115,7 @@ impl Roster {
         let Some(edge) = &connection.edge else {
             return;
         };
-        // The name comes last, because it can also be among the aliases.
+        // Note the edge's name last. It can also be among the aliases, and the last entry wins.
         for name in edge.aliases.iter().chain([&edge.name]) {
             let contact = Contact {
                 name: name.clone(),
@@ -147,7 +147,8 @@ impl Roster {
             (edge.name.clone(), edge.client.clone()),
             context.now + EDGE_REMEMBERED_FOR.saturating_sub(edge.silence),
         );
-        // Two reports of one contact differ by their time in transit.
+        // Accept a node's report that the edge is offline even if it seems slightly older than that
+        // node's previous report, because their times in transit differ.
         let is_newer = |known: &Row| {
             let is_end = known.edge.instance == edge.instance && !edge.is_online;
             known.until <= until + OFFLINE_REPORT_TOLERANCE * u32::from(is_end)
@@ -237,7 +238,7 @@ impl Row {
     }
 
     /// Whether the last report shows the edge online. `Presence` is more exact, but members of
-    /// older versions send no contacts for it.
+    /// older releases do not report their uplinks to it.
     fn is_heard(&self, base: &Base) -> bool {
         self.edge.is_online
             && base.mesh().is_live(Instance(self.edge.instance))

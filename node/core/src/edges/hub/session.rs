@@ -1,4 +1,4 @@
-//! One session at the hub.
+//! One uplink session at the hub.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -42,7 +42,7 @@ pub(super) struct Session {
     owner: Owner,
     /// The session's uplink, or the time at which the session lost it.
     connection: Result<ClientId, Time>,
-    /// The id of the edge, if this session carries topics.
+    /// The id of the edge, if this uplink session carries topics.
     edge_id: Option<u64>,
     stream: Stream,
     lag: Lag,
@@ -51,7 +51,8 @@ pub(super) struct Session {
 
 #[derive(Debug)]
 enum Part {
-    /// Topics without last values. The session waits until the prefixes that the hub wants are set.
+    /// Topics without last values. The uplink session waits until the prefixes that the hub wants
+    /// are set.
     Topics(Topics, Option<Rc<Prefixes>>, Handover),
     Values(HubValues),
     Requests(Requests),
@@ -128,7 +129,7 @@ impl Session {
         }
     }
 
-    /// Measures the data of this session that waits to go to the edge, if there is any.
+    /// Measures the data of this uplink session that waits to go to the edge, if there is any.
     pub(super) fn sample(&mut self, base: &Base, now: Time) -> Option<Wait> {
         let (item, subscriber, (count, oldest)) = match &self.part {
             Part::Topics(topics, ..) => (Item::Messages, Some(topics.client()), (0, None)),
@@ -148,8 +149,8 @@ impl Session {
         })
     }
 
-    /// Whether the session must run on each tick, because it waits for something that causes no
-    /// wake-up.
+    /// Whether the uplink session must run on each tick, because it waits for something that causes
+    /// no wake-up.
     pub(super) fn is_waiting(&self) -> bool {
         self.stream.has_frame()
             || self.is_moving()
@@ -163,7 +164,7 @@ impl Session {
             }
     }
 
-    /// Whether the edge sends this session's new work to another node of the hub.
+    /// Whether the edge sends this uplink session's new work to another node of the hub.
     pub(super) fn is_moving(&self) -> bool {
         self.stream.is_moving()
     }
@@ -178,8 +179,8 @@ impl Session {
         }
     }
 
-    /// Whether the session has moved and has nothing left to answer, so that the hub can end it.
-    /// The edge itself ends a session for topics.
+    /// Whether the uplink session has moved and has nothing left to answer, so that the hub can end
+    /// it. The edge itself ends a session for topics.
     pub(super) fn is_over(&self, base: &Base) -> bool {
         let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
         self.is_moving()
@@ -191,7 +192,7 @@ impl Session {
             }
     }
 
-    /// The session's internal client, if the session carries topics.
+    /// The uplink session's internal client, if the session carries topics.
     pub(super) fn subscriber(&self) -> Option<ClientId> {
         match &self.part {
             Part::Topics(topics, ..) => Some(topics.client()),
@@ -208,11 +209,12 @@ impl Session {
         true
     }
 
-    /// The internal client of a session for topics, and the prefixes that the edge must send.
-    /// `None` until the session has taken over from a draining node.
+    /// The internal client of an uplink session for topics, and the prefixes that the edge must
+    /// send. `None` until the session has taken over from a draining node.
     pub(super) fn wanted(&self) -> Option<(ClientId, &Prefixes)> {
         match &self.part {
-            // Stored messages must wait, or the draining node would send them back to the edge.
+            // Want nothing yet, so that the edge's stored messages are not published here. The
+            // hub's draining node would send them back to the edge.
             Part::Topics(.., Handover::Holding) => None,
             Part::Topics(topics, wanted, _) => Some((topics.client(), wanted.as_deref()?)),
             _ => None,
@@ -230,8 +232,8 @@ impl Session {
         }
     }
 
-    /// Passes the hub's demand to a session for stored messages. Returns whether the session has
-    /// work to do.
+    /// Sets which stored messages the hub wants from the edge, if this uplink session carries them.
+    /// Returns whether the session has work to do.
     pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
         match &mut self.part {
             Part::Messages(messages) => messages.set_demand(demand),
@@ -278,7 +280,7 @@ impl Session {
         self.stream.handle(step, now)
     }
 
-    /// Lets the session receive and send. Returns whether subscriptions have changed.
+    /// Lets the uplink session receive and send. Returns whether subscriptions have changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

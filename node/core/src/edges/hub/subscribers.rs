@@ -21,7 +21,8 @@ pub(super) const MAX_SUBSCRIBERS: usize = 256;
 /// Longer prefixes are not awaited, so that the lists stay small.
 const MAX_PREFIX_BYTES: usize = 255;
 
-/// In a demand, this precedes the prefix of a subscriber. No topic begins with it.
+/// The hub sends each edge a list of what it wants. An entry with this tag names the prefix of a
+/// subscriber. No topic begins with the tag.
 const MARK: &[u8] = b"$zmesh.sub ";
 
 /// The prefixes that the programs at each member of the hub subscribe to, without those of edges.
@@ -92,19 +93,20 @@ impl Subscribers {
     }
 }
 
-/// Encodes the shortest of these subscribers' prefixes as entries of the demand that an edge gets.
+/// Encodes the shortest of these subscribers' prefixes as entries of the list that tells an edge
+/// what the hub wants.
 pub(super) fn names<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = Bytes> {
     let listed = shortest(prefixes).into_iter();
     listed.map(|it| [MARK, it].concat().into())
 }
 
-/// The prefix in an entry of the demand, if the entry stands for a subscriber.
+/// The subscriber's prefix in an entry that [`names`] has encoded, or `None` for any other entry.
 pub(super) fn prefix_in(name: &Bytes) -> Option<Bytes> {
     name.starts_with(MARK).then(|| name.slice(MARK.len()..))
 }
 
-/// Whether `name` stands for a subscriber that would fit into the demand. If so, its absence from
-/// the demand means that the subscriber has left.
+/// Whether `name` stands for a subscriber that would fit into `demand`, the limited list of what
+/// the hub wants. Only then does its absence from the list mean that the subscriber has left.
 pub(super) fn would_list(demand: &BTreeSet<Bytes>, name: &[u8]) -> bool {
     let is_before = |it: &&Bytes| it.starts_with(MARK) && rank(it) < rank(name);
     name.starts_with(MARK) && demand.iter().filter(is_before).count() < MAX_SUBSCRIBERS

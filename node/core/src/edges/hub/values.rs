@@ -42,7 +42,7 @@ pub(super) struct HubValues {
     /// The digest of the message of each unanswered write.
     writes: BTreeMap<OutboxId, Digest>,
     by_message: BTreeMap<Digest, OutboxId>,
-    /// The last step of the clock that the edge was told of.
+    /// The time of the last jump of the hub's clock that the edge was told of.
     stepped_at: Option<Time>,
 }
 
@@ -76,8 +76,8 @@ impl HubValues {
         let steady = &context.common.steady;
         match self.stepped_at.replace(steady.since()) {
             None => stream.send(&Frame::Steady(steady.millis(context.now))),
-            // The hub's clock has stepped, so the writes on the line have wrong stamps. The next
-            // session brings them again.
+            // End the uplink session if the hub's clock has jumped, because the writes in transit
+            // have wrong stamps. The edge resends them in the next session.
             Some(at) if at != steady.since() => return Err(Broken),
             Some(_) => {}
         }

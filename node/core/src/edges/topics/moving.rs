@@ -18,7 +18,7 @@ use crate::names::{Prefixes, is_reserved};
 use crate::pubsub::MAX_SOURCES;
 use crate::wire::edges::{Frame, MAX_ITEMS, Passed};
 
-/// The state of a session for topics while the edge moves to another node of the hub.
+/// The state of an uplink session for topics while the edge moves to another node of the hub.
 ///
 /// Invariant: the edge pauses only when it has answered all subscriptions, because a later answer
 /// would reach the wrong node.

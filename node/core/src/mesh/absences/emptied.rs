@@ -31,7 +31,8 @@ impl Absences {
         });
         let names = BTreeSet::from_iter(lost.map(|it| it.record.name().to_owned()));
         let before = std::mem::replace(&mut self.emptied, names);
-        // If a mesh stops as a whole, each drain reports what it leaves behind.
+        // Return no names while this node drains. If the whole mesh stops, each node's drain
+        // reports its own loss.
         let new = self.emptied.difference(&before);
         new.filter(|_| !mesh.is_leaving).cloned().collect()
     }
@@ -46,7 +47,8 @@ impl Absences {
     fn cut_of(&self, mesh: &Mesh, process: &Process, now: Time) -> Cut {
         let (one, state) = (&process.record, mesh.state_of(process.record.process));
         let may_ack = one.fate.has_joined && !one.statement.is_drained;
-        // Once the process is back, its own statement tells whether it has an only copy.
+        // Forget the cut once the process is back, because it then states itself whether it has
+        // data without a replica.
         let is_back = || process.away.is_none() && !mesh.is_apart_from(one.process);
         let is_silent = state.is_cut_off() && state.standing() != Standing::Unreachable;
         match process.cut {
@@ -65,8 +67,8 @@ impl Absences {
         }
     }
 
-    /// The state in which the next process of the same node has found its disk. After a long
-    /// absence, the record lacks that state, so the live process's statement is used.
+    /// The state in which an absent process's node has found its disk after restarting. After a
+    /// long absence, `one` lacks that state, so it is taken from the new process's statement.
     fn found_after(&self, one: &Record) -> Option<Stored> {
         let mut live = self.live().map(|it| &it.record.statement);
         let next = live.find(|it| it.version > 0 && it.name == one.name());

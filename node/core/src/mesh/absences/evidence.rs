@@ -58,15 +58,17 @@ impl Absences {
         (self.drained_predecessor, self.evidence) = (evidence.drained_as, evidence);
     }
 
-    /// This node's attestation, without the retired processes and the lineage of members other than
-    /// the peer. Returns `None` before this node's first statement.
+    /// The evidence about absent members that this node sends to `peer` with its statement. Of the
+    /// facts about earlier processes of other members, it has only those about the peer's node.
+    /// `None` before this node's first statement.
     pub(crate) fn attestation_for(&self, peer: Instance) -> Option<Attestation> {
         let name = self.processes.get(&peer).map_or("", |it| it.record.name());
         let retired = self.evidence.retired.iter();
         let retired = retired.filter(|it| name.is_empty() || it.0 == name);
         let mut lineage = self.evidence.lineage.clone();
         lineage.retain(|it| name.is_empty() || it == name);
-        // This node may have stopped vouching for a member since its last statement.
+        // Send a member as fully replicated only if this node still vouches for that. It may have
+        // stopped since its last statement.
         let mut vouches = self.own.attested.vouches.clone();
         for (member, is_vouched) in &mut vouches {
             *is_vouched &= self.evidence.vouched.contains(member);

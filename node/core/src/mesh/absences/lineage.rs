@@ -32,7 +32,8 @@ impl Lineage {
         self.met.retain(|name, _| keeps(name));
     }
 
-    /// Whether this folder has met a process of a member that did not use the `other` folder.
+    /// Whether `other`, the data folder of member `name`, is outdated: the last process of that
+    /// member that this folder knows is not among those that used `other`.
     fn outdates(&self, name: &str, other: &Self) -> bool {
         self.met.get(name).is_some_and(|it| !other.own.contains(it))
     }

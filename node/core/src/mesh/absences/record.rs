@@ -95,8 +95,9 @@ impl Record {
         self.fate.has_ended && (is_gone || !self.has_disk())
     }
 
-    /// Merges another node's record of the same process. The fate beside an older statement is
-    /// dropped, because the process has run since, unless that fate already names a successor.
+    /// Merges what another node knows about the same process. What was noted about the process's
+    /// end under an older statement is dropped, because the process has run since, unless its node
+    /// is known to have restarted.
     pub(super) fn merge(&mut self, other: &Self) {
         let version = self.statement.version.max(other.statement.version);
         let [own, theirs] = [&*self, other].map(|it| match it.fate {
@@ -120,7 +121,8 @@ impl Fate {
         self.is_forgotten && !self.is_accepted
     }
 
-    /// Marks the process as covered, unless its loss is accepted. Returns whether the mark is new.
+    /// Notes that other disks have all acked data of the process, unless an operator has accepted
+    /// its loss. Returns whether that is new.
     pub(super) fn cover(&mut self) -> bool {
         !self.is_accepted && !std::mem::replace(&mut self.is_forgotten, true)
     }

@@ -1,5 +1,6 @@
-//! Names a covered member that returns with a new folder. Gets do not wait for its former disk, but
-//! only that disk knew whether the member acked anything while all others were down.
+//! Reports a member that returns with a new data folder, after other disks were taken to have all
+//! its data. Gets do not wait for its former disk, but only that disk knew whether the member acked
+//! anything while all others were down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +10,11 @@ use crate::mesh::{Instance, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct Replaced {
-    /// The covered members whose end no node has seen, until their next process states its folder.
+    /// The absent members whose data is taken to be on other disks, but whose end no node has seen.
+    /// Each stays until its next process reports the state of its data folder.
     unseen: BTreeSet<String>,
-    /// Each process that has stated a new folder, and until when it is named.
+    /// Each process that has started with a new data folder, with its node's name and until when
+    /// operators are told of it.
     named: BTreeMap<Instance, Option<(String, Time)>>,
 }
 

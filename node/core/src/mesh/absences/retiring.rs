@@ -23,8 +23,8 @@ impl Absences {
         let Some(process) = self.processes.get(&peer) else {
             return;
         };
-        // The peer does not retire if this node stops too, or if a member has no disk, because the
-        // peer then parks its copies.
+        // Note that no restart has to wait for a drained peer. Not so if this node stops too, or if
+        // a member has no disk, because the peer then leaves its copies on its own disk.
         let mut others = mesh.live().iter().filter(|it| **it != peer);
         if process.record.statement.is_drained
             && !mesh.is_leaving
@@ -46,8 +46,8 @@ impl Absences {
         }
     }
 
-    /// Withdraws the records that this node has made of remembered members. Readers still wait for
-    /// the disks that are being merged.
+    /// Stops waiting for the absent members that this node knows only from its disk, and tells the
+    /// peers. Readers still wait for the disks that are being merged.
     fn withdraw_records(&mut self) {
         self.unmet.clear();
         let intact = self.live().map(|it| &it.record.statement);

@@ -10,7 +10,8 @@ use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Instance, Mesh, Time};
 
 impl Absences {
-    /// A session to a peer begins, so the peer must get all records again.
+    /// Makes all facts about absent processes due for a peer again, because a new session to it
+    /// begins.
     pub(crate) fn handle_session(&mut self, mesh: &Mesh, peer: Instance) {
         self.told
             .retain(|it, _| *it != peer && mesh.contacts.contains_key(it));
@@ -21,7 +22,8 @@ impl Absences {
         self.changes
     }
 
-    /// The records that a peer lacks, each with the milliseconds for which its process is away.
+    /// The facts about processes that a peer has not got yet, each with the milliseconds for which
+    /// the process has been away.
     pub(crate) fn take_records(
         &mut self,
         mesh: &Mesh,
@@ -79,10 +81,10 @@ impl Absences {
         }
         self.compare_folders(from);
         self.review_retired(mesh, from);
-        // A disk remembers only names. If this process has met the sender's predecessor, and is its
-        // own node's first, then the name on the sender's disk means this very process. A
-        // predecessor that only gossip has named proves nothing, because its roster has not told
-        // who ran before this process.
+        // The sender's disk knows only names, so it may report this node as absent. Resolve that if
+        // it must mean this very process: its node's first, which has met the sender's previous
+        // process. Knowing that process only from gossip is not enough, because only its member
+        // list tells who ran here before.
         let sender = self.processes.get(&from).map(|it| it.record.name());
         let earlier = sender.and_then(|it| self.roster.first_process(it));
         let was_met = earlier.is_some_and(|it| it != from && self.informants.contains(&it));
@@ -91,8 +93,8 @@ impl Absences {
         }
     }
 
-    /// Resolves a new record of an absent process with this node's name: it means this process, so
-    /// no data is missing. A record that has a successor belongs to an earlier process.
+    /// Handles a peer's report that this node is absent, when it means this running process: no
+    /// data is missing then. Reports about a process that is known to be replaced are left alone.
     fn adopt_own_record(&mut self) {
         let own = self.own.statement();
         let is_new = |it: &Record| it.name() == own.name && it.fate.successor.is_none();
@@ -115,8 +117,9 @@ impl Absences {
     /// This node begins to merge a disk that remembers these members.
     pub(crate) fn note_remembered(&mut self, names: &[String], now: Time) {
         self.has_recalled = true;
-        // A drained node may withdraw its records later. So it leaves the names out of the roster,
-        // where they would stop other nodes from making their own records.
+        // Add the names to the members that the mesh knows, unless this node drained in its last
+        // run. It may then stop waiting for them later, and other nodes would not wait for names
+        // that are already known.
         if self.drained_predecessor.is_none() {
             names.iter().for_each(|it| self.roster.note(it, None, now));
         }
@@ -155,7 +158,8 @@ impl Absences {
         }
     }
 
-    /// The state of this node's disk and the roster, for the `DiskNews` that peers get.
+    /// The state of this node's disk and the list of all members that the mesh has known, to be
+    /// sent to the peers.
     pub(crate) fn news(&self) -> History {
         History {
             stored: self.own.stored(),

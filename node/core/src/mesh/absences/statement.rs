@@ -101,7 +101,8 @@ impl Own {
         }
     }
 
-    /// The overdue processes whose values do not count as lost yet.
+    /// Tracks `all`, the peers that have not answered this node's claim for values in time. Returns
+    /// those whose values do not count as lost yet.
     fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Awake) -> BTreeSet<Instance> {
         let until = |it| {
             self.overdue
@@ -211,8 +212,8 @@ impl Absences {
         self.succeed(self.own.stored, is_settled);
     }
 
-    /// Makes a changed statement due for the peers. A node that nobody can link to publishes none,
-    /// because it learns nothing, and its statement would grow stale.
+    /// Queues this node's statement of who has its copies for the peers, if it has changed. Does
+    /// nothing while nobody can link to this node, because the statement could not be kept current.
     fn publish(&mut self, mesh: &Mesh, mut new: Statement) {
         let attested = self.attest(mesh);
         let own = &mut self.own;

@@ -17,7 +17,8 @@ impl Absences {
 
     pub(crate) fn retain_vouched(&mut self, keeps: impl Fn(&str) -> bool) {
         self.evidence.vouched.retain(|it| keeps(it));
-        // A new process can link to this node before gossip lists it.
+        // Also keep the history of each member with a known process, because a new process can link
+        // to this node before gossip lists it.
         let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
         self.evidence.lineage.retain(|it| keeps(it) || has_run(it));
     }
@@ -43,7 +44,8 @@ impl Absences {
             vouched.extend(Vec::from_iter(new.map(|it| it.record.name().to_owned())));
         }
         for it in self.processes.values() {
-            // A process that has started empty tells nothing about the disk before it.
+            // Stop vouching for a member that may have data without a replica. A process that has
+            // started empty is no reason, because it tells nothing about its node's former disk.
             let is_replacement = it.record.statement.stored != Stored::Intact
                 && it.away.is_none()
                 && (!self.has_recalled || open.contains(it.record.name()));
@@ -52,7 +54,8 @@ impl Absences {
             }
         }
         for it in self.live().filter(|it| it.record.statement.version > 0) {
-            // If a peer refuses to vouch for a member, so does this node, because the peer may go.
+            // Stop vouching for a member if any peer refuses to, so that the refusal survives if
+            // that peer goes away.
             vouched.retain(|name| it.record.has_disk() && it.vouches_for(name) != Some(false));
         }
         let others = open.iter().filter(|it| **it != self.own.statement().name);
@@ -89,7 +92,8 @@ impl Absences {
         let (statement, fate) = (&process.record.statement, process.record.fate);
         let is_met = process.attestation.is_some()
             || process.was_live && (statement.version > 0 || process.away.is_some());
-        // Nodes that stop together are all alone, but each keeps its copies on its disk.
+        // Ignore that the process was alone if the whole mesh stops. Every node is alone then, but
+        // keeps its copies on its disk.
         let do_all_stop = mesh.is_leaving && self.evidence.drained_as.is_none();
         let is_alone = statement.has_only_copy && !do_all_stop;
         is_met
@@ -97,8 +101,9 @@ impl Absences {
             && (!process.needs_replica() || statement.is_merging || is_alone)
     }
 
-    /// Marks an absent member as covered if all other nodes vouch for it. The mark is final,
-    /// because the returned disks count as only copies until they are merged, which would undo it.
+    /// Stops waiting for an absent member if all other nodes vouch that their disks have its data.
+    /// The decision is final: a later check would undo it, because returned disks count as having
+    /// no replica until they are merged.
     pub(super) fn cover(&mut self) {
         let mut names = self.own.attested.vouches.keys();
         let covered = names.find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));

@@ -38,7 +38,8 @@ struct Reading {
     reader: Reader,
     /// Every member knows the subscription, so the owners can be asked.
     is_ready: bool,
-    /// The partitions in which new messages were withheld, because their page had yet to arrive.
+    /// The partitions of which the client was not given a new message, because it was still waiting
+    /// for the partition's last values.
     left_out: PartitionSet,
     /// The client may have read the last values before, here or at another node. So it gets all new
     /// messages during the read: a page would include only the latest.
@@ -88,7 +89,8 @@ impl CatchingUp {
         readings.is_some_and(|all| all.values().any(|it| it.is_ready))
     }
 
-    /// A client has subscribed to a prefix whose topics can have last values.
+    /// Prepares to read last values, because a client has subscribed to a prefix that can have
+    /// some.
     pub(crate) fn begin(&mut self, client: ClientId, prefix: &[u8]) {
         let readings = self.clients.entry(client).or_default();
         readings.insert(prefix.to_vec(), Reading::new(prefix.to_vec()));
@@ -115,7 +117,8 @@ impl CatchingUp {
         self.clients.remove(&client);
     }
 
-    /// A client does not get a new message, because the last values will include it.
+    /// Notes that a client is not given a new message, because the last values that it has yet to
+    /// read will include that message.
     fn note_left_out(&mut self, client: ClientId, partition: PartitionId, topic: &[u8]) {
         let Some(readings) = self.clients.get_mut(&client) else {
             return;
@@ -214,8 +217,8 @@ fn stand_by(context: &mut Context, client: ClientId) {
     }
 }
 
-/// This node takes over from a connection that may have belonged to another program. So it reads
-/// the last values that only the other connection has received.
+/// Reads the last values again that a named client has received only over its connection to another
+/// node. That connection may have belonged to another program with the same name.
 pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     let Some(state) = context.clients.get_mut(client) else {
         return;
@@ -245,8 +248,8 @@ pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSe
     prefixes.iter().for_each(|it| start(context, client, it));
 }
 
-/// Whether a watcher may have received a new value during its snapshot that no page contains. The
-/// watcher does not delete that topic at the end of the snapshot.
+/// Whether a watcher gets new messages during its snapshot, and so may have a topic that the
+/// snapshot lacks. The watcher would not delete such a topic by itself.
 pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
     let mut readings = context
         .catching_up
@@ -273,7 +276,8 @@ pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
 /// Whether the next pages for a client can be read.
 pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
     match context.snapshots.is_watcher(client) {
-        // A flood of new messages must not hold a snapshot up.
+        // For a watcher, count only the queued snapshot and missed values. Otherwise, a flood of
+        // new messages could hold the snapshot up.
         true => snapshots::unread_bytes(context, client) < READ_AHEAD_BYTES,
         false => context.clients.waiting(client).1 < READ_AHEAD_BYTES,
     }
@@ -297,7 +301,8 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
     for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
-        // This node may be cut off and have old values. So it reads its own partitions last.
+        // When a snapshot is repeated, ask this node only after the others have answered, because
+        // this node may be cut off and have old values.
         let skips_own = reading.is_repeated && (only.is_some() || reading.reader.is_waiting());
         let nodes = nodes[..nodes.len() - usize::from(skips_own)]
             .iter()

@@ -72,8 +72,8 @@ pub(crate) struct Value {
 /// What all subscribers had of a topic before a message, if that is known: a value, or none.
 pub(crate) type Before = Option<Option<Digest>>;
 
-/// The previous value for each run of messages on one topic in a segment. Most segments have only
-/// one run.
+/// The values that a series of messages replaces: one for each run of consecutive messages on the
+/// same topic. Usually there is only one run.
 #[derive(Debug, Default)]
 pub(crate) struct Replaced {
     first: Before,
@@ -160,7 +160,7 @@ impl Latest {
         self.version
     }
 
-    /// Whether a topic has changed since the version `since`.
+    /// Whether a topic's value was set or deleted after this table had the version `since`.
     pub(crate) fn has_changed(&self, name: &[u8], since: u64) -> bool {
         self.find(name).is_some_and(|it| it.1 > since)
     }
@@ -193,8 +193,8 @@ impl Latest {
             stamp,
         };
         if let Some(known) = self.topics.get_mut(name) {
-            // The partition comes from another node, and may be wrong. Keeping the first one
-            // protects the index.
+            // Keep the partition under which `by_partition` lists the topic. The new partition
+            // number comes from another node, and a wrong one would corrupt that index.
             let partition = known.partition;
             return Some(Some(
                 std::mem::replace(known, Value { partition, ..value }).digest,

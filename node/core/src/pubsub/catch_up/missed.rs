@@ -24,7 +24,8 @@ const TOPIC_BYTES: usize = 100;
 /// How many topics one search looks at, so that a slow subscriber does not delay the others.
 const MOST_SEARCHED: usize = 10_000;
 
-/// How many whole partitions are requested at a time. Their size is unknown.
+/// How many partitions are requested at a time if a subscriber may have missed any of their topics.
+/// The limit is a count, because their size is unknown.
 const WHOLE_AT_ONCE: usize = 64;
 
 /// A partition, and the name of a topic in it.
@@ -58,14 +59,14 @@ struct Gap {
     /// The size of the last missed message.
     bytes: usize,
     at: u64,
-    /// Later messages of the topic may wait before this position. If one of them is written, the
-    /// subscriber needs nothing else.
+    /// Newer messages of the topic may wait in the subscriber's queue before this position. If one
+    /// of them is written, the missed messages need not be sent again.
     until: u64,
     /// The value that the subscriber had before the gap.
     before: Before,
 }
 
-/// Where a gap begins.
+/// Where the messages begin that a subscriber has missed on a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// The gap begins at this message, which the queue has dropped.
@@ -76,7 +77,7 @@ pub(crate) enum Start {
 }
 
 impl Gap {
-    /// A gap after all messages in the queue.
+    /// Describes missed messages that are newer than all messages in the subscriber's queue.
     fn last(start: Start, bytes: usize, at: u64, before: Before) -> Self {
         Self {
             start,
@@ -87,8 +88,8 @@ impl Gap {
         }
     }
 
-    /// Whether the gap still needs filling: no later message of its topic can wait in the queue,
-    /// which begins at `start`.
+    /// Whether the missed messages must be sent again, because no newer message of their topic can
+    /// wait in the subscriber's queue. `start` is the queue's first position.
     fn is_open(&self, start: u64) -> bool {
         self.until <= start
     }
@@ -105,8 +106,8 @@ impl Missed {
         self.topics.is_empty() && self.whole.is_empty()
     }
 
-    /// Notes messages that enter the queue at position `at`. They may close the gaps of their
-    /// topics.
+    /// Notes messages that enter the subscriber's queue at position `at`. While they wait there,
+    /// the missed older values of their topics are not sent again.
     #[inline]
     pub(crate) fn note_queued(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
@@ -162,13 +163,15 @@ impl Missed {
         });
     }
 
-    /// Closes the earlier gaps of the topics whose messages leave the queue from position `at`.
+    /// Notes that the messages at position `at` leave the queue for the subscriber. Forgets the
+    /// missed older values of their topics, which are now outdated.
     #[inline]
     pub(crate) fn note_taken(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
             for_each_key(held, |key, _, last| match self.topics.get_mut(&key) {
                 Some(gap) if gap.at <= at => self.remove(key),
-                // A value that was sent again is never dropped, so it can lie within a gap.
+                // Remember this message as the subscriber's value. It can lie between dropped
+                // messages of its topic, because a value that is sent again is never dropped.
                 Some(gap) if !gap.is_open(at) => {
                     gap.before = Some((!is_deletion(last)).then(|| Digest::of(last)));
                 }
@@ -183,7 +186,8 @@ impl Missed {
         let (start, before) = match self.topics.get(&key) {
             None => (Start::After(value), None),
             Some(known) if known.until == 0 => (known.start, known.before),
-            // It is unknown whether `value` still waits in the queue, or was dropped.
+            // Count only `current` as missed, because it is unknown whether `value` still waits in
+            // the queue or was dropped.
             Some(_) => (Start::At(Digest::of(current)), None),
         };
         self.insert(key, Gap::last(start, current.len(), at, before));
@@ -206,8 +210,8 @@ impl Missed {
         self.deletions.range(keys_of(partition)).map(|it| &it.1[..])
     }
 
-    /// Forgets a gap if a merge has undone it, because the subscriber has the current `value`.
-    /// Returns whether there was one. The queue begins at `start`.
+    /// Forgets a topic's missed messages if a merge has returned the topic to the `value` that the
+    /// subscriber still has. Returns whether it did. `start` is the queue's first position.
     pub(crate) fn cancel(&mut self, key: Key, value: Option<Digest>, start: u64) -> bool {
         let is_it = |it: &Gap| it.before == Some(value) && it.is_open(start);
         let is_it = self.topics.get(&key).is_some_and(is_it) && !self.lacks_whole(key.0);
@@ -236,16 +240,18 @@ impl Missed {
         self.whole.contains(partition)
     }
 
-    /// Forgets a topic and returns where its gap begins, unless a later message may wait in the
-    /// queue, which begins at `start`.
+    /// Removes a topic from the missed ones, and returns where its missed messages begin. Does
+    /// nothing if a newer message of the topic may wait in the queue, whose first position is
+    /// `start`.
     pub(crate) fn take(&mut self, key: Key, start: u64) -> Option<Start> {
         let gap = *self.topics.get(&key).filter(|it| it.is_open(start))?;
         self.remove(key);
         Some(gap.start)
     }
 
-    /// Forgets a partition's open gaps, after the subscriber has got all values that the owner has.
-    /// The remaining topics have expired, or are no longer subscribed to.
+    /// Forgets a partition's missed topics after the subscriber has got all values that the owner
+    /// has: they have expired, or are no longer subscribed to. A topic stays if a newer message of
+    /// it may wait in the queue, whose first position is `start`.
     pub(crate) fn settle(&mut self, partition: PartitionId, start: u64) {
         self.whole.remove(partition);
         let topics = self.topics.range(keys_of(partition));
@@ -281,12 +287,13 @@ impl Missed {
         chosen
     }
 
-    /// Begins to record the messages that are written.
+    /// Begins to remember the last message of each topic that is written to the client, so that a
+    /// later read of last values can skip what the client has.
     pub(crate) fn record_written(&mut self) {
         self.written.get_or_insert_default();
     }
 
-    /// Stops recording the written messages, and forgets the recorded messages.
+    /// Stops remembering which messages are written to the client, and forgets those so far.
     pub(crate) fn forget_written(&mut self) {
         if let Some(written) = self.written.take() {
             self.count.subtract(written.len());
@@ -305,7 +312,8 @@ impl Missed {
         }
     }
 
-    /// The last message of a topic that was written to the client while recording was on.
+    /// The digest of the last message of a topic that was written to the client since
+    /// [`Missed::record_written`].
     pub(crate) fn written(&self, key: Key) -> Option<Digest> {
         self.written.as_ref()?.get(&key).copied()
     }

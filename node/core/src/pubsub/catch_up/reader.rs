@@ -54,7 +54,7 @@ impl Reader {
         let is_lost = !self.asked.is_empty() && is_late(self.patience);
         let mut to = std::mem::take(&mut self.more);
         if has_no_owner && is_late(READ_TICK) || is_lost {
-            // Partitions can have moved since they were asked for.
+            // Ask all nodes, because the missing partitions may have new owners by now.
             to = nodes.collect();
         }
         if is_lost {
@@ -106,8 +106,9 @@ impl Reader {
         !self.asked.is_empty()
     }
 
-    /// Takes a page, and returns the partitions that it completes. In the `stale` partitions, the
-    /// sender lacks messages, so it is probably a former owner, and the reader will ask again.
+    /// Handles a page, and returns the partitions that now count as read. The `stale` partitions
+    /// are ignored for a while and requested again: the sender lacks some of their messages, so it
+    /// is probably a former owner.
     pub(crate) fn take(
         &mut self,
         from: Instance,
@@ -115,11 +116,11 @@ impl Reader {
         stale: &PartitionSet,
         now: Time,
     ) -> PartitionSet {
-        // While a partition moves, two nodes can send it.
+        // Take only the unread partitions, because both the old and the new owner can send one.
         let mut read = page.partitions.and(&self.pending);
         for partition in read.and(stale).iter() {
-            // If the pages stay outdated, the newer messages were lost with their owner, so the
-            // page counts.
+            // Ignore outdated pages of a partition only for a limited time. After that, assume that
+            // the newer messages were lost with their owner, and accept the page.
             let since = *self.ignored.entry(partition).or_insert(now);
             if now.saturating_sub(since) < READ_RETRY_AFTER {
                 read.remove(partition);
@@ -133,7 +134,8 @@ impl Reader {
         }
         self.active_at = Some(now);
         self.pending.subtract(&read);
-        // Without progress, the node would send the same page again.
+        // Ask for the next page only if this one has completed a partition. Otherwise, the sender
+        // would send the same page again.
         if page.more && !read.is_empty() {
             self.more.insert(from);
         }

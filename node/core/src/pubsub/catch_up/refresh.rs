@@ -67,8 +67,8 @@ pub(crate) struct Refresh {
 #[derive(Debug, Default)]
 struct Waiting {
     partitions: PartitionSet,
-    /// Whether some partitions did not fit into the subscriber's queue. No further partitions are
-    /// chosen before their next turn.
+    /// Whether the subscriber's queue had no room for the values of some partitions. These are then
+    /// requested again before further partitions are added.
     was_full: bool,
 }
 
@@ -88,7 +88,8 @@ struct Request {
 impl Refresh {
     /// A client has subscribed to a prefix that can match topics with `keep`.
     pub(crate) fn include(&mut self, prefix: &[u8]) {
-        // A prefix that reaches beyond a topic's name would match only some of its messages.
+        // Cut the prefix at the first space, where a topic's name ends. A longer prefix would match
+        // only some messages of the topic.
         let prefix = stem(prefix);
         let common = self.prefix.get_or_insert_with(|| prefix.to_vec());
         let same = common.iter().zip(prefix).take_while(|(a, b)| a == b);
@@ -113,7 +114,8 @@ impl Refresh {
         self.doubt_all();
     }
 
-    /// A watcher reads all its values at this node.
+    /// Forgets that a watcher has read its values at another node, because it now reads all of them
+    /// here.
     pub(super) fn note_snapshot(&mut self, client: ClientId) {
         self.read_elsewhere.remove(&client);
     }
@@ -148,7 +150,8 @@ impl Refresh {
         let (name, below) = (&restored.name, restored.current.saturating_sub(1));
         if self.latest.lower_stamp(name, restored.resend, below) {
             self.doubt([PartitionId::of_topic(name)].into_iter());
-            // A page from before the merge would raise the stamp again.
+            // Discard the open requests for pages, because a page from before the merge would undo
+            // the lowering of the stamp.
             self.discard_requests();
         }
     }
@@ -316,8 +319,8 @@ fn ask(context: &mut Context) {
     }
 }
 
-/// Whether a request reaches a node after this node's subscriptions. Only then do published
-/// messages follow its page without a gap.
+/// Whether all of this node's subscriptions have been sent to `node`. A request for last values
+/// must wait for that, or the messages published right after the answer could be missed.
 fn knows_subscriptions(context: &Context, node: Instance) -> bool {
     let peer = context.peers.by_instance(node);
     node == context.me

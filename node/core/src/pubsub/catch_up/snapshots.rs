@@ -39,7 +39,7 @@ pub(crate) struct Snapshots {
 #[derive(Debug, Default)]
 struct Watcher {
     phase: Phase,
-    /// The earliest time for the watcher's next snapshot or mark.
+    /// The earliest time to begin the watcher's next snapshot, or to repeat that it is complete.
     next_at: Time,
     backoff: Time,
 }
@@ -104,8 +104,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         }
         if phase == Phase::Complete {
             if take_skipped_value(context, client) {
-                // Another node has delivered a value, which the snapshot may have replaced with an
-                // older value.
+                // Schedule another snapshot: the watcher has got a value from another node, and the
+                // last snapshot may have replaced it with an older one.
                 context.snapshots.doubt(client);
             } else if context.clients.is_named(client) {
                 enter(context, client, Phase::Complete);
@@ -115,7 +115,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         {
             let with_values = prefixes_with_values(context, client);
             if !with_values.is_empty() {
-                // While members are silent, this node may be the one that is cut off.
+                // Put the snapshot off while messages from silent members may still arrive. This
+                // node may be the one that is cut off, and have old values.
                 if refresh::is_calm(context) {
                     catching_up::repeat(context, client, &with_values);
                 }
@@ -167,7 +168,7 @@ pub(super) fn is_valid(context: &Context, client: ClientId) -> bool {
     context.snapshots.phase(client) == Some(Phase::Reading) && may_complete(context, client)
 }
 
-/// Ends a watcher's snapshot with a mark, once all its subscriptions have been read.
+/// Tells a watcher whether its snapshot is complete, once all its subscriptions have been read.
 pub(super) fn handle_end(context: &mut Context, client: ClientId) {
     match context.snapshots.phase(client) {
         _ if context.catching_up.contains(client) => {}
@@ -177,8 +178,8 @@ pub(super) fn handle_end(context: &mut Context, client: ClientId) {
     }
 }
 
-/// Sends `$zmesh.ready`. A watcher first gets the mark `pending`, which shows that this node
-/// supports snapshots.
+/// Sends a client `$zmesh.ready` for a prefix. A watcher first gets `pending` on `$zmesh.current`,
+/// which shows that this node supports snapshots.
 pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8]) {
     let mut segment = system::ready(prefix);
     if context.snapshots.is_watcher(client) {

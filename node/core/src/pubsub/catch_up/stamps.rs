@@ -34,7 +34,8 @@ impl OriginStamp {
     }
 }
 
-/// The stamps and versions of the last deletions, by the names of their topics.
+/// The recently deleted topics, each with the stamp of its deletion and the version that the table
+/// of subscribers' values had then.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
     recent: HashMap<Digest, (OriginStamp, u64), FixedState>,

@@ -1,8 +1,8 @@
-//! The prefixes of groups that this node announces for members that may return.
+//! Keeps a group subscribed while its members are absent, so that it collects messages for them.
 //!
-//! Such a prefix is announced like one with members, so the previous release fills its queue, too.
-//! While it has no member here, a second announcement, its mark, says how the last member has gone.
-//! Another mark says that its members here have no credit.
+//! The group is announced as if it had members, so nodes of the previous release fill its queue,
+//! too. Further announcements, called marks, tell how its last member here has gone, and whether
+//! its members here have no credit, which means that they do not ack messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +29,8 @@ impl Departure {
     }
 }
 
-/// The announcement that a group's members at this node have no credit. Its absence means a credit,
-/// because the previous release sends no marks.
+/// The announcement that a group's members at this node have no credit, and so do not ack. Members
+/// count as having a credit by default, because the previous release never announces this.
 pub(crate) fn no_credit_mark(name: &[u8]) -> Vec<u8> {
     mark(b"$zmesh.announced no-credit ", name)
 }
@@ -62,7 +62,8 @@ pub(crate) enum Orphan {
 }
 
 impl Orphan {
-    /// Describes a group without members by its marks. `announced` returns whether a mark exists.
+    /// Describes a group without members from the announcements about it: how the members have
+    /// gone, and whether they had a credit. `announced` returns whether an announcement exists.
     pub(crate) fn absent(name: &[u8], announced: impl Fn(&[u8]) -> bool) -> Self {
         Self::Absent {
             name: name.into(),
@@ -80,15 +81,16 @@ struct Absence {
     departure: Departure,
     /// Whether any of the members that have gone had a credit.
     has_credit: bool,
-    /// When the absence began, which the next tick sets. The time of the unsubscription itself
-    /// could be from before a pause.
+    /// When the wait for the group's members began. The next tick sets it, because the time that is
+    /// known at an unsubscription could be from before a pause of this node.
     since: Option<Awake>,
     suspended_for: Time,
 }
 
 /// The groups that wait for members to return.
 ///
-/// Invariant: each absence holds one subscription of this node, and so does each mark.
+/// Invariant: this node has one subscription for each waiting group, and one for each announcement
+/// about a group's members.
 #[derive(Debug, Default)]
 pub(super) struct AbsentMembers {
     groups: BTreeMap<Vec<u8>, Absence>,
@@ -152,8 +154,9 @@ impl AbsentMembers {
         self.groups.insert(name.into(), absence).is_none()
     }
 
-    /// Recomputes the marks that this node announces for a group with `count` subscriptions here.
-    /// Returns the old and the new marks.
+    /// Recomputes the announcements that tell whether a group's members here are absent or have no
+    /// credit. `count` is the number of the group's subscriptions here. Returns the old and the new
+    /// announcements.
     pub(super) fn set_marks(&mut self, name: &[u8], count: u32) -> [Vec<Vec<u8>>; 2] {
         let absence = self.groups.get(name);
         let has_credit =

@@ -13,8 +13,8 @@ use crate::names::groups::{GROUP, parts};
 /// The start of the announcement of an expired group. The group's name follows.
 pub(crate) const EXPIRED: &[u8] = b"$zmesh.announced expired ";
 
-/// How many expired groups are remembered. Further groups are only logged: the warning is raised
-/// anyway.
+/// How many expired groups are remembered. Further ones are only logged, because the remembered
+/// groups already cause a warning to the operator.
 const MOST_EXPIRED: usize = 1000;
 
 /// The announcement that a group has expired, unless it would be too long.
@@ -34,8 +34,8 @@ pub(crate) fn name_in(announcement: &[u8]) -> Option<&[u8]> {
 /// Invariant: this node announces each of these groups as expired.
 #[derive(Debug, Default)]
 pub(super) struct ExpiredGroups {
-    /// Whether each expired group has missed messages, which begins when no node waits for its
-    /// members.
+    /// The expired groups, and whether each has begun to miss messages. A group misses messages
+    /// once no node waits for its members any longer.
     names: BTreeMap<Vec<u8>, bool>,
     /// The version of the subscriptions at the last review.
     seen: Option<u64>,
@@ -70,8 +70,8 @@ impl ExpiredGroups {
         self.names.iter().filter(|it| *it.1).map(|it| &it.0[..])
     }
 
-    /// Compares the expired groups with the current groups of all nodes. A group misses nothing
-    /// while it still exists with a shorter prefix.
+    /// Finds the expired groups that have begun to miss messages, and those to forget. A group
+    /// misses nothing while any node subscribes for it with the same prefix or a shorter one.
     pub(super) fn review(&mut self, nodes: &PrefixIndex) -> Changes {
         let (mut changes, version) = (Changes::default(), nodes.changes());
         if self.names.is_empty() || self.seen.replace(version) == Some(version) {

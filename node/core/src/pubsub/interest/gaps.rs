@@ -1,7 +1,7 @@
-//! Tells members that their group has missed messages, although their own node never ended the
-//! group.
+//! Tells group members that their group has missed messages, although they stayed connected.
 //!
-//! That happens when the majority ends a group behind a cut. Its nodes then announce a mark.
+//! That happens when their node is cut off for so long that the majority of nodes ends the group.
+//! Those nodes then make an announcement, called a mark, that the group has missed messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use crate::pubsub::timers::MISSED_MARK_LINGERS_FOR;
 
 const MISSED: &[u8] = b"$zmesh.announced missed ";
 
-/// With more marks than this, a group's mark ends together with its warning, instead of lingering.
+/// The announcement that a group has missed messages normally outlasts the warning to the operator
+/// for a while. With more such announcements than this, it ends at once with the warning.
 const MOST_MARKS: usize = 2000;
 
 pub(super) fn missed_mark(name: &[u8]) -> Vec<u8> {
@@ -25,8 +26,8 @@ pub(super) fn missed_mark(name: &[u8]) -> Vec<u8> {
 /// Invariant: this node announces the mark of each group in `marked`.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
-    /// The groups that this node marks as having missed messages. Once a group's warning has ended,
-    /// the value is the time at which its mark ends.
+    /// The groups that this node announces as having missed messages, each with the time at which
+    /// that announcement ends. `None` while the operator is still warned about the group.
     marked: BTreeMap<Vec<u8>, Option<Awake>>,
     /// The group members that need no further notice of missed messages, each with its group.
     told: BTreeSet<(ClientId, Vec<u8>)>,

@@ -110,8 +110,8 @@ impl Groups {
     }
 
     /// The work queues of the groups that match a topic, one for each group. If several prefixes of
-    /// a group match, the longest one decides. An unsubscribed prefix yields to any prefix that has
-    /// members.
+    /// a group match, the longest one decides. A prefix whose members have unsubscribed is skipped
+    /// if another matching prefix of the group has members.
     fn of(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
         let set = self.index.find(topic);
         let Self {

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 /// How many entries the memo may have before it is cleared.
 const MEMO_LIMIT: usize = 65_536;
 
-/// Longer keys are looked up in the map each time, so that the memo is bounded in bytes, too.
+/// The longest beginning of a topic whose matches are cached. This bounds the cache in bytes, too.
 const MEMO_KEY_BYTES: usize = 256;
 
 /// How many ids the sets may have together before the memo is cleared: 16 MiB. Thousands of clients
@@ -27,7 +27,7 @@ pub(crate) type Prefix = SmallVec<[u8; 24]>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SetId(u32);
 
-/// The key of the last match, and its result.
+/// The beginning of the topic that was last looked up, and the set of ids that it matched.
 pub(crate) type Last<'a> = Option<(&'a [u8], SetId)>;
 
 /// Maps prefixes to ids (of nodes or of client connections).
@@ -90,8 +90,8 @@ impl PrefixIndex {
         self.find_key(&topic[..topic.len().min(self.longest)])
     }
 
-    /// Like [`PrefixIndex::find`], but faster for a series of messages, because many of them have
-    /// the same key. `last` is empty at first and then holds the previous match.
+    /// Like [`PrefixIndex::find`], but faster for a series of messages whose topics begin alike.
+    /// `last` is empty at first and then holds the previous match.
     #[inline]
     pub(crate) fn find_next<'a>(&mut self, topic: &'a [u8], last: &mut Last<'a>) -> SetId {
         let key = &topic[..topic.len().min(self.longest)];

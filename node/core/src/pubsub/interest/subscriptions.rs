@@ -55,8 +55,8 @@ pub(crate) struct Subscriptions {
     absent: AbsentMembers,
     expired: ExpiredGroups,
     gaps: Gaps,
-    /// Group members whose confirmation will say `new`, because their group did not exist or has
-    /// missed messages.
+    /// The joining group members that will be told that their group is `new`, because it did not
+    /// exist or has missed messages.
     founders: BTreeSet<(ClientId, Vec<u8>)>,
     known_clients: BTreeSet<Vec<u8>>,
     /// At an edge, the subscriptions that wait for the hub, and whether all members know each of
@@ -69,7 +69,8 @@ impl Subscriptions {
         &self.interest
     }
 
-    /// Begins a new version without a change, so that members have to answer again.
+    /// Raises the version of the subscriptions without changing them, so that the members' earlier
+    /// answers no longer count.
     pub(crate) fn renew(&mut self) -> u64 {
         self.interest.renew()
     }
@@ -97,8 +98,8 @@ impl Subscriptions {
         if !self.has_room_for(context, client, prefix) {
             return Err(SubscribeError::TooMany);
         }
-        // Topics never begin with the prefixes of groups and named clients. There are other ways to
-        // join a group and to take a name.
+        // Ignore the reserved prefixes of groups and named clients: no topic begins with them, and
+        // a client cannot join a group or take a name by subscribing to them.
         let is_nobodys = prefix.starts_with(GROUP) || prefix.starts_with(CLIENT);
         if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM) {
             return Ok(());
@@ -120,8 +121,8 @@ impl Subscriptions {
             context.catching_up.begin(client, prefix);
             context.refresh.include(prefix);
         } else {
-            // Other subscribers may have last values all the same: this node can learn of a `keep`
-            // rule later than the owners.
+            // Even without a `keep` rule, note the values that other subscribers have as missed by
+            // this client. This node can learn of such a rule later than the owners.
             let (all, none) = (PartitionSet::all(), BTreeSet::new());
             refresh::note_unread(context, client, prefix, &all, &none);
         }
@@ -211,10 +212,8 @@ impl Subscriptions {
         }
     }
 
-    /// Finds the subscriptions that every living member has acked, and notifies the clients. A
-    /// flapping member is skipped while it stalls: see [`Joining::may_be_skipped`].
-    ///
-    /// [`Joining::may_be_skipped`]: crate::pubsub::remote::joining::Joining::may_be_skipped
+    /// Finds the subscriptions that every living member has acked, and notifies their clients. Does
+    /// not wait for a stalled member that flaps, which means that it keeps failing and returning.
     pub(crate) fn check_ready(&mut self, context: &mut Context) {
         if !context.has_joined {
             return;

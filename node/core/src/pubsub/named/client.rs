@@ -55,7 +55,7 @@ pub(super) struct NamedClient {
 struct Other {
     /// The epoch of the session to the other node. In a new session, everything is reported again.
     epoch: SessionEpoch,
-    /// The version of the received positions that were reported to the other node.
+    /// The version up to which the other node has been told what the client has received.
     reported: u64,
     /// Since when the client is connected to the other node.
     since: Time,
@@ -85,8 +85,8 @@ impl NamedClient {
         }
     }
 
-    /// Adopts `tenure`. If that names this node, begins the next term without a node instead, so
-    /// that another node can take over.
+    /// Adopts `tenure`, which says which node delivers to the client in which term. If it names
+    /// this node, begins the next term with no delivering node, so that another one can take over.
     pub(super) fn give_up(&mut self, tenure: Tenure, me: Instance) {
         self.tenure = match tenure.node == Some(me) {
             true => tenure.next(None),
@@ -94,7 +94,7 @@ impl NamedClient {
         };
     }
 
-    /// The highest known tenure, which names the delivering node.
+    /// The latest known term, and the node that delivers to the client in that term.
     pub(super) fn tenure(&self) -> Tenure {
         self.tenure
     }
@@ -126,7 +126,8 @@ impl NamedClient {
                 .iter()
                 .all(|other| other.reported == version && !other.is_due)
         });
-        // The queue can be empty between two pages of last values.
+        // Also wait until all last values are read, because the client's queue can be empty between
+        // two pages.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
         let is_mine = self.tenure.node == Some(context.me);
         let is_replaced = !is_mine && !client.is_some_and(Client::is_only_here);
@@ -152,8 +153,9 @@ impl NamedClient {
         self.others.values_mut().for_each(|it| it.is_due = true);
     }
 
-    /// Schedules reports to the other standby nodes, which would otherwise each take over alone.
-    /// One report shows that this node is alive, so nodes in `covered` get no more.
+    /// Schedules reports to the client's other standby nodes, so that they know that this node is
+    /// alive and do not take over without it. Skips the nodes in `covered`, which already get a
+    /// report.
     pub(super) fn report_to_rivals(&mut self, covered: &mut BTreeSet<Instance>) {
         if self.others.len() > 1 {
             for (node, other) in &mut self.others {
@@ -162,7 +164,8 @@ impl NamedClient {
         }
     }
 
-    /// This node may have missed that another node took over: it asks before it delivers again.
+    /// Makes this node ask the client's other nodes before it delivers again, because one of them
+    /// may have taken over unnoticed.
     pub(super) fn recheck(&mut self, now: Time) {
         self.recheck_since = Some(now);
         for other in self.others.values_mut() {
@@ -206,7 +209,9 @@ impl NamedClient {
         let me = context.me;
         if self.has_replaced && context.now.saturating_sub(self.since) >= FORMER_CONNECTION_LASTS {
             self.has_replaced = false;
-            // Ask the other nodes again, because their reports on last values were ignored so far.
+            // The replaced connection must have closed at all nodes by now. Ask them for their
+            // reports on last values again, which were ignored because they could be about that
+            // connection.
             for other in self.others.values_mut() {
                 (other.asks, other.is_due) = (true, true);
             }
@@ -245,8 +250,8 @@ impl NamedClient {
         takes_over
     }
 
-    /// Makes this node the delivering node for the next term. If a third node may do the same, this
-    /// node asks before it delivers.
+    /// Makes this node the one that delivers to the client. If a third node may take over at the
+    /// same time, this node asks the client's other nodes before it delivers.
     fn take_over(&mut self, context: &mut Context) {
         context.snapshots.doubt(self.client);
         if self.may_succeed_another(context) {
@@ -266,7 +271,8 @@ impl NamedClient {
                 other.has_answered = !is_reachable(context, *node);
                 other.asks |= !other.has_answered;
             }
-            // Earlier silences cannot have hidden a takeover from the new tenure.
+            // Disregard the other node's earlier silences. Only a silence from now on can hide that
+            // it has taken the client over from this node.
             other.returned_at = context
                 .peers
                 .by_instance(*node)
@@ -294,8 +300,8 @@ impl NamedClient {
         let (me, now) = (context.me, context.now);
         let since = *self.vacant_since.get_or_insert(now);
         let waited = now.saturating_sub(since);
-        // Until all nodes know of this connection, another node may believe that it is the client's
-        // only node.
+        // Wait, for a limited time, until all nodes know of this connection. Until then, another
+        // node may deliver in the belief that it is the client's only node.
         let is_known = is_known || now.saturating_sub(self.since) >= SAME_CONNECT_TIME;
         let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
         let mut others = self.others.iter().filter(reachable);
@@ -336,8 +342,8 @@ impl NamedClient {
         }
     }
 
-    /// Lets another node take over, because the client's host does not answer. If the client comes
-    /// back to this node still silent, this node continues to deliver.
+    /// Lets another node take over, because the client's host does not answer. This happens only
+    /// once in each silence: if delivery falls back to this node, it stays here.
     pub(super) fn handle_silent(&mut self, me: Instance) {
         if self.tenure.node == Some(me) && !self.is_silent && !self.others.is_empty() {
             self.is_silent = true;
@@ -355,8 +361,8 @@ impl NamedClient {
     ) {
         let connected = Time::from_millis(state.connected_ms);
         let since = context.now.saturating_sub(connected);
-        // A program that has restarted needs the last values again. The other node may still have
-        // the connection of the former process.
+        // Ignore the report on last values if it may be about a connection from before a restart of
+        // the client's program. The restarted program needs those values again.
         let is_older = since + SAME_CONNECT_TIME < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
@@ -364,7 +370,8 @@ impl NamedClient {
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
                 if stream.1.is_values() && progress.received.get(*stream) < *position {
-                    // The other node has delivered a value, which this node will leave out.
+                    // A watcher needs another snapshot: the other node has delivered a value, which
+                    // this node will therefore skip.
                     context.snapshots.doubt(self.client);
                 }
                 crossed.extend(progress.crossed(*stream, *position));
@@ -374,8 +381,8 @@ impl NamedClient {
             }
         }
         if state.tenure > self.tenure {
-            // A higher tenure that names this node belongs to an earlier connection, whose queue is
-            // gone.
+            // Adopt the later term, but do not deliver in it. If it names this node, it was meant
+            // for an earlier connection of the client, whose queue is gone.
             self.give_up(state.tenure, context.me);
         }
         let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
@@ -387,8 +394,8 @@ impl NamedClient {
             if since + TAKEOVER_ANSWER_TIMEOUT < other.since
                 && let Some(progress) = context.clients.progress_mut(self.client)
             {
-                // The client was connected to the other node all along. Only the two nodes had lost
-                // each other.
+                // Stop treating the queued messages as if only this node had them. The client was
+                // connected to the other node all along, and only the two nodes had lost contact.
                 progress.set_alone_until(0);
             }
             other.since = since;
@@ -401,7 +408,8 @@ impl NamedClient {
         }
     }
 
-    /// The state to report to another node, with at most this many positions.
+    /// The report on this client for another node, if one is due. It tells what the client has
+    /// received of at most `most` streams.
     pub(super) fn state_for(
         &mut self,
         context: &Context,

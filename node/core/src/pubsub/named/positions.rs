@@ -1,4 +1,5 @@
-//! A client's position in each stream, and the changes that other nodes do not know yet.
+//! How far a named client has received each stream, and which of that is new to its other nodes. A
+//! stream is a series of messages that one origin numbers together.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -6,10 +7,10 @@ use foldhash::fast::FixedState;
 
 use crate::wire::pubsub::{OriginStream, Position};
 
-/// Up to which position a client has received each stream.
+/// How far a named client has received each stream: a series of messages that one origin numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
-    /// Each position, and the version that changed it.
+    /// How far the client has received each stream, and this table's version at that change.
     positions: HashMap<OriginStream, (Position, u64), FixedState>,
     by_version: BTreeMap<u64, OriginStream>,
     version: u64,
@@ -41,14 +42,14 @@ impl Positions {
         }
     }
 
-    /// The next changes after a version, at most this many, and the version after them.
+    /// Up to `most` positions that have changed since `version`, and the version to pass next time.
     pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(OriginStream, Position)>, u64) {
         let changes = self.by_version.range(version + 1..).take(most);
         let changes: Vec<_> = changes.collect();
         let last = match changes.last() {
             Some((last, _)) if changes.len() == most => **last,
-            // The streams of the latest versions may have been forgotten, so skip to the current
-            // version.
+            // No change is left, so return the current version. The last listed change can be
+            // older, if streams have been forgotten.
             _ => self.version,
         };
         let positions = changes.iter().map(|(_, of)| (**of, self.get(**of)));

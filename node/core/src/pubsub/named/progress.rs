@@ -19,8 +19,8 @@ use crate::pubsub::timers::RECHECK_TENURE_AFTER;
 use crate::wire::pubsub::{OriginStream, Position};
 use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 
-/// A node writes nothing more while the client's host has to ack this much. If the node fails, at
-/// most this much and one more segment arrive twice, and what was acked since the last report.
+/// Writing to a named client stops while this many bytes lack a TCP ack. If the node fails, only
+/// these bytes, one more segment and bytes whose ack it had not reported yet can arrive twice.
 const WINDOW_BYTES: usize = 128 << 10;
 
 /// The stream and the last sequence number of a record that is being delivered.
@@ -37,9 +37,9 @@ pub(crate) struct Progress {
     is_elsewhere: bool,
     /// Another node has taken over for good, because this node is about to stop.
     is_over: bool,
-    /// The stream position of the latest message.
+    /// The place of the latest message for the client in its origin's numbering.
     latest: Option<(OriginStream, Position)>,
-    /// Stream positions of the queued messages, by their queue position.
+    /// For each queued segment: its position in the queue, and its place in its origin's numbering.
     waiting: VecDeque<(u64, OriginStream, Position)>,
     /// Written messages that the client's host has not acked.
     sent: VecDeque<Sent>,
@@ -56,8 +56,8 @@ pub(crate) struct Progress {
     is_behind: bool,
     /// No other node has the messages before this position of the queue.
     alone_until: u64,
-    /// While this node stands by: the position of the latest message in the queue that the client
-    /// had received when [`Progress::forget_old`] was last called.
+    /// While another node delivers: the queue position of the latest message that the client had
+    /// received at the last call of [`Progress::forget_old`].
     passed: u64,
     /// The partitions of the values that this node has written since it took over.
     written: PartitionSet,
@@ -150,8 +150,8 @@ impl Progress {
         }
     }
 
-    /// Assigns a stream position to the next messages of `record`, which is `None` for system
-    /// messages. Returns `false` if the client needs them no longer.
+    /// Notes the place of the next messages of `record` in their origin's numbering. System
+    /// messages have no record. Returns `false` if the client no longer needs the messages.
     pub(crate) fn admit(&mut self, record: Option<Record>, messages: u64) -> bool {
         let Some((stream, last)) = record else {
             self.latest = None;
@@ -170,7 +170,7 @@ impl Progress {
     /// Notes that the messages of the last `admit` are at position `at` of the queue. `first` is
     /// the position of the queue's first entry.
     pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
-        // The queue may have dropped messages.
+        // Stop tracking messages before the queue's first entry, which the queue may have dropped.
         self.forget_before(first.unwrap_or(at));
         let latest = self.latest.map(|(stream, position)| (at, stream, position));
         self.waiting.extend(latest);
@@ -201,8 +201,8 @@ impl Progress {
         self.include(streams.iter().map(position).collect());
     }
 
-    /// The client needs no messages up to these stream positions, except those that are queued.
-    /// They count as received together with the last queued ones before them.
+    /// Counts each stream as received up to the given position. If messages of a stream are still
+    /// queued or unacked, that takes effect only when the client has received them.
     fn include(&mut self, mut positions: BTreeMap<OriginStream, Position>) {
         let waiting = self.waiting.iter_mut().rev();
         let waiting = waiting.map(|(_, of, position)| (*of, position));
@@ -220,9 +220,9 @@ impl Progress {
         }
     }
 
-    /// Whether the queue's first entry, at this queue position, was received. Entries without a
-    /// stream position are messages of this node itself and reports of dropped messages: they are
-    /// as old as the next entry.
+    /// Whether the client has already received the queue's first entry, at position `first`. System
+    /// messages have no sequence number: while this node does not deliver, they count as received
+    /// together with the next numbered message.
     pub(crate) fn is_received(&mut self, first: u64) -> bool {
         self.forget_before(first);
         let next = self.waiting.front();

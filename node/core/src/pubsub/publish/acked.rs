@@ -31,7 +31,7 @@ pub fn message_key(publisher: &[u8], id: &[u8]) -> u128 {
     u128::from_be_bytes(first)
 }
 
-/// An acked message that its publisher has no answer for yet.
+/// A message whose publisher has asked for an ack, and has no answer yet.
 #[derive(Debug)]
 pub(crate) struct Awaited {
     client: ClientId,
@@ -46,12 +46,12 @@ pub(crate) struct Awaited {
     /// Whether the message enters the outbox of an edge. The ack then reports at least one
     /// receiver.
     is_stored: bool,
-    /// Whether the message waits for room however long that takes, because a resend would be out of
-    /// order.
+    /// Whether the message waits without a time limit for room in the queues of its groups. If it
+    /// failed instead, its resend would be out of order.
     pub(crate) is_patient: bool,
 }
 
-/// Acked messages of this node's publishers.
+/// The messages for which this node's publishers await an ack.
 #[derive(Debug, Default)]
 pub(crate) struct AckedPublishing {
     awaited: BTreeMap<Receipt, Awaited>,
@@ -82,7 +82,7 @@ impl AckedPublishing {
         publishers.is_overfull() && undone.unwrap_or_default().max(bytes) >= publishers.reserve()
     }
 
-    /// Counts an acked message that is about to be sent.
+    /// Adds a message that asks for an ack to the bytes in flight of its topic's partition.
     pub(crate) fn charge(&mut self, of_topic: PartitionId, bytes: usize) {
         *self.undone.entry(of_topic).or_default() += bytes;
     }
@@ -100,7 +100,7 @@ impl AckedPublishing {
         }
     }
 
-    /// Registers an acked message, so that its publisher gets an answer.
+    /// Registers a message that asks for an ack, so that its publisher gets an answer.
     pub(crate) fn wait_for(&mut self, receipt: Receipt, awaited: Awaited) {
         self.awaited.insert(receipt, awaited);
     }
@@ -120,7 +120,7 @@ impl AckedPublishing {
         self.answer_if_over(context, receipt);
     }
 
-    /// All interested nodes have a message: `receivers` of them.
+    /// Notes that all interested nodes have a message. `receivers` is the number of these nodes.
     pub(crate) fn handle_published(
         &mut self,
         context: &mut Context,

@@ -34,7 +34,8 @@ pub(crate) struct Budgets {
 pub(crate) struct Publishers {
     clients: HashMap<ClientId, Publisher, FixedState>,
     load: Load,
-    /// Publishers that wait for subscribers, by the node of the subscribers.
+    /// The publishers that must wait because subscribers' queues are full, by the node of those
+    /// queues.
     held: BTreeMap<Slot, BTreeSet<ClientId>>,
 }
 
@@ -112,8 +113,8 @@ impl Publishers {
         }
     }
 
-    /// Replaces the list of publishers that wait for subscribers at a node. Returns the clients
-    /// that may be read again.
+    /// Replaces the list of publishers that must wait because subscribers' queues are full at the
+    /// node in `slot`. Returns the clients that may be read again.
     pub(crate) fn hold_for(
         &mut self,
         slot: Slot,
@@ -302,7 +303,8 @@ impl Load {
             return false;
         }
         if client.is_restricted && self.undone >= node / 2 {
-            // Restricted clients leave half of the budget to the others.
+            // Half of the node's budget is used, so a client with restricted rights gets only a
+            // small reserve. That leaves the other half to unrestricted clients.
             let is_flooded = !is_known && self.left_behind >= node / 2;
             return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
         }

@@ -24,13 +24,14 @@ pub(crate) struct Flight {
     pub(crate) done_at: Cell<Time>,
     /// Whether a client waits for the acks, or soon will because of its budget.
     pub(crate) is_awaited: Cell<bool>,
-    /// Number of interested nodes. It is only counted for acked messages.
+    /// The number of interested nodes. It is only counted if the publisher has asked for an ack.
     receivers: u32,
-    /// Number of nodes that count towards the publisher's budget: stalled ones do not.
+    /// How many nodes must still ack before the messages stop counting towards their publisher's
+    /// budget. Stalled nodes are left out.
     pub(crate) awaited: Cell<u32>,
     /// Whether the messages count towards their publisher's budget.
     pub(crate) charged: Cell<bool>,
-    /// The number of living nodes that have yet to ack before the source gets an answer.
+    /// How many living nodes must still ack before the publisher or its node gets an answer.
     open: Cell<u32>,
     dead: Cell<u32>,
     answered: Cell<Stage>,
@@ -58,7 +59,7 @@ pub(crate) enum Source {
     /// A client of this node.
     Client {
         client: ClientId,
-        /// The partition of the topic, if this is an acked message.
+        /// The partition of the topic, if the publisher has asked for an ack.
         acked_on: Option<PartitionId>,
         /// The id of a trace, if this is its message.
         trace: Option<u64>,
@@ -117,8 +118,8 @@ impl Flight {
         }
     }
 
-    /// Answers no longer wait for one node, because it is considered dead. It still gets the
-    /// messages if it is alive.
+    /// Lets the answer to the publisher go ahead without the ack of one node, which is considered
+    /// dead. That node still gets the messages if it is alive.
     pub(crate) fn excuse(&self) {
         invariant("only a node that has yet to ack is excused", || {
             self.open.get() > 0
@@ -171,7 +172,7 @@ impl Flight {
         }
     }
 
-    /// Whether this is an acked message.
+    /// Whether a publisher at this node has asked for an ack of this message.
     pub(crate) fn is_acked_publish(&self) -> bool {
         matches!(
             self.source,

@@ -27,7 +27,7 @@ pub(crate) struct HandOff {
     /// The number of the last [`Message::AskSwitched`]. It tells apart rings that have the same
     /// members.
     number: u64,
-    /// The streams that may have unfinished records at a former owner.
+    /// The partitions whose former owner may still have unfinished messages from this node.
     finishing: Vec<StreamId>,
 }
 
@@ -55,7 +55,8 @@ impl HandOff {
     }
 
     pub(super) fn handle_ring(&mut self, context: &Context, before: &Ring, outbox: &Outbox) {
-        // A death can break the order anyway, so a wait would only prolong the pause.
+        // Hold back the messages of moved partitions only if no member has died. A death can break
+        // the order anyway, so waiting would only delay the messages further.
         if before.members().all(|it| context.mesh.is_awaited(it)) {
             self.hold(context, |ring, it| ring.owner(it) != before.owner(it));
         }
@@ -80,7 +81,8 @@ impl HandOff {
         self.wait.is_some()
     }
 
-    /// Whether new records of a stream must wait.
+    /// Whether new messages of a partition must wait until all members have switched to its new
+    /// owner.
     pub(super) fn holds(&self, stream: StreamId) -> bool {
         match (&self.wait, stream.kind()) {
             (Some(wait), StreamKind::Ordered(partition)) => wait.partitions.contains(partition),
@@ -99,7 +101,8 @@ impl HandOff {
         self.wait.take_if(is_over).is_some()
     }
 
-    /// Notes which streams their former owners have finished.
+    /// Checks whether the former owners have finished this node's messages. Once all have, wakes
+    /// the links, so that the peers can be told.
     pub(super) fn review_streams(&mut self, context: &mut Context, outbox: &Outbox) {
         let is_finished = |it: &mut StreamId| !outbox.awaits_former_owner(*it);
         while self.finishing.pop_if(is_finished).is_some() {

@@ -35,8 +35,8 @@ pub(crate) struct InFlight {
     ring_version: u64,
     /// Records that must go to an owner before the current input is finished.
     due: VecDeque<(Instance, Undone)>,
-    /// Whether an origin has run out of room, and waits for this node to end its sessions to dead
-    /// nodes.
+    /// Whether an origin has no more room to keep messages that only dead nodes lack. It waits for
+    /// this node, their owner, to drop them by ending its sessions to the dead nodes.
     is_overfull: bool,
 }
 
@@ -46,7 +46,8 @@ struct Direct {
     /// The unfinished messages of this node's clients.
     messages: u64,
     bytes: usize,
-    /// Number of flights without acked messages that a living node has yet to ack.
+    /// The number of flights that some living node has yet to ack, except those for which a
+    /// publisher here has asked for an ack.
     unasked: u64,
     /// When [`InFlight::mark`] was last called.
     marked_at: Option<Time>,
@@ -95,8 +96,8 @@ impl InFlight {
     }
 
     /// Exempts records on topics with one order from their publishers' budgets, as far as memory
-    /// allows, because their owners may wait for a stalled or slow node. Applies to records taken
-    /// by `since` whose owner and publisher `is_meant` accepts.
+    /// allows, because their owners may wait for a stalled or slow node. Applies to the records
+    /// published no later than `since`, if `is_meant` accepts their owner and publisher.
     pub(crate) fn exempt(
         &mut self,
         context: &mut Context,
@@ -108,7 +109,8 @@ impl InFlight {
         discharge(context, exempt);
     }
 
-    /// All batches for a flight are queued: it stays in flight until the last one is acked.
+    /// Begins to track messages that have just been queued for all interested nodes. They stay in
+    /// flight until the last node has acked them.
     pub(crate) fn begin_flight(&mut self, context: &mut Context, flight: Rc<Flight>) {
         self.direct.unasked += u64::from(!flight.is_acked_publish());
         self.direct.marked += u64::from(self.is_marked(&flight));
@@ -159,7 +161,8 @@ impl InFlight {
         context.wake(resumed);
     }
 
-    /// Answers no longer wait for a node that is considered dead.
+    /// Lets the answers to these messages' publishers go ahead without the ack of a node that is
+    /// considered dead.
     pub(crate) fn excuse(&mut self, context: &mut Context, flights: Vec<Rc<Flight>>) {
         for flight in flights {
             flight.excuse();
@@ -167,7 +170,7 @@ impl InFlight {
         }
     }
 
-    /// Answers the source if all living interested nodes have the messages.
+    /// Answers the publisher or its node, if all living interested nodes have the messages.
     fn answer_if_due(&mut self, context: &mut Context, flight: &Flight) {
         let Some((last, stage)) = flight.advance() else {
             return;
@@ -185,8 +188,8 @@ impl InFlight {
                 self.acked.handle_published(context, receipt, receivers);
             }
             Source::Client { .. } => {}
-            // The log protects the order of values, so their origin can forget them. A resend after
-            // the ack could replace a later value.
+            // Last values may be reported as done even if dead nodes lack them, because the owner's
+            // log keeps their order. If the origin kept them, a resend could replace a later value.
             Source::Stream { origin, stream } if stream.is_values() => {
                 let record = RecordAck {
                     stream,
@@ -226,9 +229,9 @@ impl InFlight {
         }
     }
 
-    /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. The
-    /// record stays here, because the next owner must send it to them before newer ones. Without
-    /// room for that, the owner has to drop and count it.
+    /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. This
+    /// node keeps the record, because a new owner would have to send it to those nodes before newer
+    /// records. If there is no room to keep it, the owner is told to drop it.
     pub(crate) fn handle_reached(
         &mut self,
         context: &mut Context,
@@ -319,12 +322,13 @@ impl InFlight {
         undone
     }
 
-    /// The number of streams that wait to move to another owner.
+    /// The number of partitions whose new messages wait here for a change of owner.
     pub(crate) fn moving(&self) -> usize {
         self.outbox.moving()
     }
 
-    /// The number of a stream's messages that are not done, and whether it waits to move.
+    /// The number of a partition's unfinished messages, and whether new ones wait for a change of
+    /// owner. `DIRECT` stands for all topics without one order.
     pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
         match stream {
             StreamId::DIRECT => (self.direct.messages, false),
@@ -347,7 +351,8 @@ impl InFlight {
         self.direct.marked > 0 || undone.any(|it| Some(it.1.taken_at) <= self.direct.marked_at)
     }
 
-    /// Whether nothing is in flight, except acked messages if they are ignored.
+    /// Whether no message is in flight. With `ignores_acked`, messages whose publisher has asked
+    /// for an ack do not count.
     pub(crate) fn is_drained(&self, ignores_acked: bool) -> bool {
         let mut undone = self.outbox.undone().filter(|it| !it.1.is_reached);
         self.direct.unasked == 0

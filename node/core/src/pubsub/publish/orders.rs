@@ -57,7 +57,8 @@ impl Orders {
         rules.any(|it| it.keep_for.is_some() && !it.notifies_expiry)
     }
 
-    /// The rules that hide values or report their expiry.
+    /// The rules with `notify-expiry`, and the removed rules, whose values are still stored but
+    /// cannot be read.
     pub(crate) fn hiding_or_notifying(&self) -> Vec<TopicRule> {
         let rules = self.rules.iter();
         Vec::from_iter(

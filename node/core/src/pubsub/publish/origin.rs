@@ -45,10 +45,11 @@ use crate::settings::TopicOrder;
 use crate::wire::values::Record;
 use crate::wire::{Batch, Header, MessageSeq, Stamp, StreamId};
 
-/// The origin's state: unfinished messages, topic orders and groups.
+/// The state of this node as the origin of its publishers' messages.
 ///
-/// Invariant: a publisher's direct messages, and those on each topic with one order, enter their
-/// stream in the order in which they were read. Accumulated messages count towards its budget.
+/// Invariant: a publisher's messages are numbered in the order in which they were read: within each
+/// topic with one order, and across all other topics. Messages that wait to form larger records
+/// count towards their publisher's budget.
 #[derive(Debug, Default)]
 pub(crate) struct Origin {
     pub(crate) groups: Groups,
@@ -60,8 +61,8 @@ pub(crate) struct Origin {
     /// with a backlog.
     accumulators: BTreeMap<ClientId, Accumulator>,
     accumulated_messages: u64,
-    /// Until this time, acked values are refused, because they may have waited in their sockets
-    /// during a pause of this node.
+    /// Until this time, last values that ask for an ack are refused. They may have waited in their
+    /// sockets during a pause of this node, and could replace later values.
     stale_until: Time,
     pub(crate) in_flight: InFlight,
     pub(crate) storing: Storing,

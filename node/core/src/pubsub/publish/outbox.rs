@@ -17,14 +17,14 @@ use crate::pubsub::timers::RESEND_VALUES_AFTER;
 use crate::stats::Times;
 use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 
-/// A record that is not done.
+/// Consecutive messages of one publisher that their owner has not yet reported as done.
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) header: Header,
     pub(crate) stamp: Stamp,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
-    /// The partition of the record's topic, if it is an acked message.
+    /// The partition of the record's topic, if the publisher has asked for an ack.
     pub(crate) acked_on: Option<PartitionId>,
     /// The record waits for a stalled node, and does not count towards its publisher's budget.
     pub(crate) exempt: bool,
@@ -38,7 +38,7 @@ pub(crate) struct Outbox {
     streams: PartitionMap<StreamId, StreamState>,
     /// The memory of the records that are exempt from their publishers' budgets.
     exempt_bytes: usize,
-    /// The nodes' shared clock at the monotonic time zero, from which stamps are computed.
+    /// The offset from this node's monotonic time to the nodes' shared clock, for computing stamps.
     clock_start: Stamp,
     next_stamp: Stamp,
 }
@@ -47,19 +47,20 @@ pub(crate) struct Outbox {
 #[derive(Debug)]
 pub(crate) struct StreamState {
     next: MessageSeq,
-    /// The owner that the assigned records go to.
+    /// The owner that this partition's records are sent to.
     target: Instance,
     /// Ring version at which `target` was last looked up.
     checked: u64,
     undone: VecDeque<Undone>,
     /// How many of `undone`, from the front, were copied out of their read buffers.
     compacted: usize,
-    /// How many of `undone`, from the front, were sent to the target. The others wait until the
-    /// stream moves.
+    /// How many of `undone`, from the front, were sent to `target`. The others wait for a change of
+    /// owner.
     assigned: usize,
-    /// Since when the stream waits to move: for the target to finish, or for other origins.
+    /// Since when a change of owner has waited for the old owner to finish its records, or for
+    /// other origins to switch.
     moving: Option<Time>,
-    /// When the assigned records were last sent again.
+    /// When the unfinished records were last resent to their owner.
     sent_again: Time,
 }
 
@@ -71,11 +72,11 @@ pub(crate) struct New {
     pub(crate) count: u32,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
-    /// The partition of the record's topic, if it is an acked message.
+    /// The partition of the record's topic, if the publisher has asked for an ack.
     pub(crate) acked_on: Option<PartitionId>,
 }
 
-/// Where a stream should go.
+/// The owner that should get a partition's records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Desired {
     pub(crate) owner: Instance,
@@ -88,7 +89,7 @@ pub(crate) struct Desired {
 pub(crate) struct Assigned {
     pub(crate) header: Header,
     pub(crate) stamp: Stamp,
-    /// `None` if the record waits until the stream has moved.
+    /// The owner to send the record to, or `None` if the record must wait for a change of owner.
     pub(crate) to: Option<Instance>,
 }
 
@@ -97,8 +98,8 @@ impl Outbox {
         self.clock_start = stamp;
     }
 
-    /// Numbers a record and keeps it. If the stream has no unfinished records, it calls `desired`
-    /// for the owner, unless `version` is unchanged since the last call.
+    /// Numbers a record, and keeps it until it is done. Calls `desired` to look up the owner if the
+    /// partition has no unfinished records and the ring's `version` has changed.
     pub(crate) fn add(
         &mut self,
         new: New,
@@ -156,7 +157,7 @@ impl Outbox {
     }
 
     /// The owner has finished the record that ends with this sequence number. Returns the record,
-    /// and whether the stream can now move.
+    /// and whether the partition can now switch to its new owner.
     pub(crate) fn done(&mut self, stream: StreamId, last: MessageSeq) -> (Option<Undone>, bool) {
         let Some(state) = self.streams.get_mut(&stream) else {
             return (None, false);
@@ -166,8 +167,8 @@ impl Outbox {
         let Ok(index) = found else {
             return (None, false);
         };
-        // The record may no longer count as assigned: an ack that has waited for disks can follow
-        // the refusal of a later record.
+        // Lower the count of sent records only if it includes this one. The owner's refusal of a
+        // later record resets that count, and can overtake an ack that waits for disks.
         state.assigned -= usize::from(index < state.assigned);
         state.compacted -= usize::from(index < state.compacted);
         let record = state.undone.remove(index);
@@ -202,12 +203,12 @@ impl Outbox {
         self.streams.get(&stream).is_some_and(|it| find(it).is_ok())
     }
 
-    /// The owner that a stream goes to.
+    /// The owner that a partition's records are sent to.
     pub(crate) fn target(&self, stream: StreamId) -> Option<Instance> {
         self.streams.get(&stream).map(|it| it.target)
     }
 
-    /// Whether the owner of a stream waits only for dead nodes.
+    /// Whether only dead nodes still lack the records that were sent to a partition's owner.
     pub(crate) fn is_reached(&self, stream: StreamId) -> bool {
         let state = self.streams.get(&stream);
         state.is_some_and(|it| {
@@ -219,14 +220,15 @@ impl Outbox {
         })
     }
 
-    /// Whether a stream waits to move, and a living node lacks records that its owner has got.
+    /// Whether a partition waits to change its owner, and the old owner has yet to bring some
+    /// records to a living node.
     pub(crate) fn awaits_former_owner(&self, stream: StreamId) -> bool {
         let state = self.streams.get(&stream);
         state.is_some_and(|it| it.moving.is_some()) && !self.is_reached(stream)
     }
 
-    /// Exempts the records taken by `since` from their publishers' budgets, up to a total of
-    /// `max_bytes`. Returns the publisher and the length of each newly exempt record.
+    /// Exempts the records published no later than `since` from their publishers' budgets, up to a
+    /// total of `max_bytes`. Returns the publisher and the length of each newly exempt record.
     pub(crate) fn exempt(
         &mut self,
         since: Time,
@@ -250,8 +252,8 @@ impl Outbox {
         exempt
     }
 
-    /// Moves a stream to the desired owner if it can move now. Returns the owner and the records to
-    /// send to it, in order. `waited` counts how long the stream waited.
+    /// Switches a partition to the desired owner, if that is possible now. Returns the owner and
+    /// the records to send to it, in order. Adds the time that the switch has waited to `waited`.
     pub(crate) fn revise(
         &mut self,
         stream: StreamId,
@@ -279,8 +281,8 @@ impl Outbox {
             return None;
         }
         let since = state.moving.take();
-        // A stream of values also waits after its owner has refused a record. That wait is not
-        // counted as a move.
+        // Count the wait in the statistics of owner changes. For last values, do so only if the
+        // owner has really changed, because they also wait after their owner has refused a record.
         let has_moved = moves || since.is_some() && !stream.is_values();
         if has_moved && !state.undone.is_empty() {
             waited.observe(now.saturating_sub(since.unwrap_or(now)), 1);
@@ -306,7 +308,7 @@ impl Outbox {
     }
 
     /// The records of last values to resend, because their owner has not finished them in time. The
-    /// owner's refusal may be lost.
+    /// owner may have refused them in a message that was lost.
     pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
         let mut late = Vec::new();
         let streams = self.streams.iter_mut();
@@ -364,7 +366,7 @@ impl Outbox {
         (counts.sum(), state.is_waiting())
     }
 
-    /// Number of streams that wait to move.
+    /// The number of partitions whose messages wait for a change of owner.
     pub(crate) fn moving(&self) -> usize {
         self.streams
             .values()

@@ -195,8 +195,9 @@ impl Owner {
         topics.count(key, messages * weight, bytes * weight);
     }
 
-    /// Matches the messages, with the result in `runs`. Returns the mark of the first acked or
-    /// trace message, if there is any.
+    /// Finds the interested nodes of each message, and stores the result in `runs`. If a message
+    /// asks for an ack or is a trace, returns the deduplication key or trace id of the first such
+    /// message.
     fn match_messages(
         &mut self,
         context: &mut Context,
@@ -334,8 +335,8 @@ fn route(
     context.send(slot, addition, chunk, ranges);
 }
 
-/// Counts messages for living nodes whose subscriptions are unknown, because their clients may have
-/// missed them. A dead node reports its subscribers if it returns.
+/// Counts messages as dropped, once for each living node whose subscriptions are unknown, because
+/// its clients may have wanted them. Losses at a dead node are counted if that node returns.
 fn count_for_the_unknown(context: &mut Context, header: &Header) {
     let unknown = context
         .peers

@@ -1,4 +1,5 @@
-//! A queue of batches for a link. Those that may be dropped count towards the quota of a policy.
+//! A queue of batches for a link. Batches that may be dropped fall under one of the peer's queue
+//! policies. Those under one policy form a quota, whose bytes are limited.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -28,7 +29,7 @@ pub(crate) struct Batches {
     /// The number of the newest batch.
     last: u64,
     compacted: u64,
-    /// The quotas that have batches, by the prefix of their policy.
+    /// The bytes that wait under each of the peer's queue policies, by the policy's topic prefix.
     quotas: BTreeMap<Vec<u8>, Quota>,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct Batches {
 #[derive(Debug, Default)]
 struct Quota {
     bytes: usize,
-    /// The messages that were dropped after the quota's last batch.
+    /// Counts the messages that were dropped after the last queued batch under this policy.
     gap: Gap,
     gap_policy: Option<Rc<Policy>>,
 }
@@ -80,7 +81,7 @@ pub(crate) struct Addition<'a> {
     pub(crate) header: Header,
     /// The record's stamp, if it has values.
     pub(crate) stamp: Option<Stamp>,
-    /// The initial tally, in case the record begins a new batch.
+    /// The counts and flags to start with, in case the record begins a new batch.
     pub(crate) tally: Tally,
     /// The policy, if the messages may be dropped.
     pub(crate) policy: Option<Rc<Policy>>,
@@ -171,7 +172,7 @@ impl Batches {
         self.quotas.len()
     }
 
-    /// The bytes in the quota of a policy.
+    /// The bytes that wait under one of the peer's queue policies.
     pub(crate) fn bytes_of(&self, policy: &Policy) -> usize {
         self.quotas.get(&policy.prefix).map_or(0, |it| it.bytes)
     }
@@ -261,7 +262,7 @@ impl Batches {
         }
     }
 
-    /// Drops new messages of a full quota.
+    /// Counts new messages as dropped, because the limit of their queue policy is reached.
     pub(crate) fn refuse<'a>(
         &mut self,
         policy: &Rc<Policy>,
@@ -275,8 +276,8 @@ impl Batches {
         quota.gap_policy = Some(Rc::clone(policy));
     }
 
-    /// Replaces the oldest batches of a quota by gaps, until at most `most` bytes are left. Returns
-    /// their messages.
+    /// Replaces the oldest batches under a queue policy by reports of dropped messages, until at
+    /// most `most` bytes are left. Returns the dropped messages.
     pub(crate) fn drop_oldest(
         &mut self,
         policy: &Rc<Policy>,
@@ -334,8 +335,8 @@ impl Batches {
         self.queue.push_back(waiting);
     }
 
-    /// Makes the last batch take its pending bytes from `chunk`, before another buffer is
-    /// processed.
+    /// Adds to the last batch the bytes of the read buffer `chunk` that it has so far only noted as
+    /// a range. Call this before another buffer is processed.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         if let Some(last) = self.queue.back_mut() {
             last.batch.close(chunk);
@@ -365,8 +366,8 @@ impl Batches {
         Some((message, on_ack))
     }
 
-    /// Subtracts a sent batch from its quota. After the quota's last batch, queues the report of
-    /// its dropped messages.
+    /// Subtracts a sent batch from the bytes that wait under its queue policy. If none are left,
+    /// queues the report of the messages that were dropped under this policy.
     fn release(&mut self, prefix: &[u8], cost: usize) {
         let quota = self.quotas.get_mut(prefix).expect("it had the batch");
         invariant("a quota includes each of its batches", || {

@@ -16,13 +16,14 @@ const CHANGES_AT_ONCE: usize = 4096;
 /// How many finished records one message reports at most.
 const MOST_DONE: usize = 4096;
 
-/// How many reports of restored values may wait for a peer. Without a report, its subscribers get
-/// the value with the next complete page.
+/// How many reports that a merge has restored an overwritten value may wait for a peer. Without its
+/// report, the peer's subscribers get such a value only with the next complete page.
 const MOST_RESTORED: usize = 4096;
 
 /// State that must be sent to a peer. The messages are built when its link is ready for them.
 ///
-/// Invariant: the waiting changes end at the current version, unless a greeting replaces them.
+/// Invariant: the waiting changes bring the peer to the current version of this node's
+/// subscriptions, unless a greeting with all subscriptions is due instead.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     /// Whether to send all subscriptions.
@@ -44,8 +45,8 @@ pub(crate) struct Due {
 }
 
 impl Due {
-    /// The messages that are due in a new session. An open answer stays, because the peer may have
-    /// greeted before the session began.
+    /// The messages that are due in a new session. An unsent answer to the peer's greeting stays
+    /// due, because the peer may have greeted before the session began.
     pub(super) fn for_new_session(&self) -> Self {
         Self {
             answer: self.answer,
@@ -125,7 +126,7 @@ impl Due {
         is_due
     }
 
-    /// The next changes, and the version after them.
+    /// Takes the next changes of subscriptions, and the version that they bring the peer to.
     pub(crate) fn take_changes(&mut self, version: u64) -> Option<(u64, Vec<Change>)> {
         invariant("each waiting change of subscriptions has a version", || {
             self.changes.len() as u64 <= version

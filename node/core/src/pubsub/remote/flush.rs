@@ -7,20 +7,22 @@
 use super::outgoing::{Outgoing, Tail};
 use crate::wire::pubsub::Message;
 
-/// The flushes between this node and a peer, by the version of the subscriptions.
+/// The flushes between this node and a peer. In a flush, one node asks the other to confirm that it
+/// has sent all messages queued so far. A number, called its version, identifies each flush.
 ///
 /// Invariant: a confirmation leaves after all batches that were queued when it was asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Flush {
     asked: Option<u64>,
     confirmed: Option<u64>,
-    /// The version of the peer's open request, and the last batches that must leave before the
-    /// confirmation.
+    /// The number of the peer's unanswered request, and the last batches that this node must send
+    /// before it confirms that request.
     theirs: Option<(u64, Tail)>,
 }
 
 impl Flush {
-    /// The request for a flush, unless it was already sent for this version.
+    /// The message that asks the peer to confirm that it has sent all queued messages. Returns
+    /// `None` if the request with the number `version` was already sent.
     pub(crate) fn take_request(&mut self, version: u64) -> Option<Message> {
         (self.asked.replace(version) != Some(version)).then_some(Message::Flush { version })
     }

@@ -43,8 +43,9 @@ impl PeerInterest {
         later.take_while(move |it| it.starts_with(start))
     }
 
-    /// Whether the peer has named clients. The nodes of a named client compare positions in the
-    /// order of all publishers, so no message may overtake another on its way to such a node.
+    /// Whether the peer has named clients. Messages to such a peer must keep their order even
+    /// across publishers, because a named client's nodes track its progress by the origin's
+    /// sequence numbers.
     pub(super) fn has_named_clients(&self) -> bool {
         self.beginning_with(CLIENT).next().is_some()
     }
@@ -123,7 +124,8 @@ impl PeerInterest {
     /// The peer has sent changes of its prefixes.
     pub(super) fn change(&mut self, slot: Slot, changes: Vec<Change>, index: &mut PrefixIndex) {
         if !self.is_known {
-            // The peer's next greeting will contain all its subscriptions.
+            // Ignore changes until the peer has sent all its subscriptions, which will include
+            // them.
             return;
         }
         let fits = |change: &Change| change.1.len() <= MAX_PREFIX_BYTES;

@@ -26,7 +26,8 @@ pub(crate) struct Joining {
     /// The current input has allowed reading publishers again.
     is_resumed: bool,
     may_be_skipped: bool,
-    /// The clients whose acked messages wait until all members have confirmed a flush.
+    /// The publishers whose messages ask for an ack, and are held back until a round trip to all
+    /// members (a flush) shows that this node knows their subscriptions.
     asking: BTreeSet<ClientId>,
     flush: Option<u64>,
 }
@@ -116,7 +117,8 @@ impl Joining {
         self.is_paused() || self.asking.contains(&client)
     }
 
-    /// Holds a client's messages until all members have confirmed this flush.
+    /// Holds a client's messages back until all members have answered the request numbered `flush`.
+    /// By then, this node knows their current subscriptions.
     pub(crate) fn await_flush(&mut self, client: ClientId, flush: u64) {
         self.asking.insert(client);
         self.flush = Some(flush);
@@ -126,21 +128,21 @@ impl Joining {
         self.flush
     }
 
-    /// Stops holding clients' messages for a flush, because the subscriptions of all members are
-    /// known.
+    /// Stops holding publishers' messages back, because the subscriptions of all members are known.
     pub(crate) fn end_flush(&mut self) {
         self.asking.clear();
         self.flush = None;
     }
 
     /// Whether other nodes may have confirmed subscriptions without waiting for this node, because
-    /// it flaps. This node must then complete a flush before it publishes an acked message.
+    /// it keeps failing and returning. Before it publishes a message that asks for an ack, this
+    /// node then needs a round trip to all members to learn those subscriptions.
     pub(crate) fn may_be_skipped(&self) -> bool {
         self.may_be_skipped
     }
 
-    /// Updates [`Joining::may_be_skipped`]. After this node has stopped flapping, members may skip
-    /// it until all agree on a ring that includes it.
+    /// Updates whether members may confirm subscriptions without waiting for this node. They may
+    /// while this node flaps, and afterwards until all agree on a ring that includes it.
     pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
         self.may_be_skipped = mesh.own_standby() == Some(Standby::Flapping)
             || self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed());

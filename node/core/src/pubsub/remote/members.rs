@@ -207,7 +207,8 @@ impl Members {
         if has_ended {
             self.unindex(context, slot);
         } else {
-            // The peer's clients may be alive and miss messages, so this is reported.
+            // Report that this node gives up on the peer, whose clients may be alive and miss
+            // messages.
             context.outputs.push_back(Output::PassedOver(instance));
         }
         for (body, tally) in lost {
@@ -281,7 +282,8 @@ impl Members {
         let delays_drain = context.clients.is_withdrawn() && has_messages();
         let is_in_the_way = is_dead && is_overfull && has_messages()
             || is_stalled && (!context.exempt(slot) || delays_drain);
-        // A node that is probably dead must delay neither publishers nor a drain.
+        // End the session if it has timed out. End it earlier if the peer is reported dead and its
+        // unacked messages hold up publishers or a drain.
         if is_silent || is_dead && is_in_the_way {
             self.end_session(sessions, context, in_flight, slot);
         } else {

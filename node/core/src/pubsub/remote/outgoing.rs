@@ -124,13 +124,13 @@ impl Outgoing {
         }
     }
 
-    /// The number of quotas that have messages.
+    /// The number of queue policies under which messages wait, summed over both queues.
     pub(crate) fn quotas(&self) -> usize {
         self.main.quotas() + self.backlog.quotas()
     }
 
-    /// Makes the last batch of each queue take its pending bytes from `chunk`, before another
-    /// buffer is processed.
+    /// Adds to the last batch of each queue the bytes of the read buffer `chunk` that it has so far
+    /// only noted as a range. Call this before another buffer is processed.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         self.main.close_batch(chunk);
         self.backlog.close_batch(chunk);
@@ -157,7 +157,8 @@ impl Outgoing {
         taken
     }
 
-    /// The peer has acked a batch. Returns whether the backlog has more for the link.
+    /// The peer has acked a batch. Returns whether a slow link's backlog has further batches to
+    /// send.
     pub(crate) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
         self.recent += tally.bytes;
         let (Some(sent_at), window) = (tally.sent_at, &mut self.window) else {
@@ -169,7 +170,8 @@ impl Outgoing {
             tally.bytes <= window.unacked
         });
         window.unacked -= tally.bytes;
-        // This doubles or halves the limit in one round trip.
+        // Grow the window if the ack came fast, and shrink it otherwise. Over one round trip, these
+        // steps double or halve the window.
         let limit = match delay <= window.least_delay + MAX_BACKLOG_DELAY {
             true => window.limit + tally.bytes,
             false => window.limit.saturating_sub(tally.bytes / 2),

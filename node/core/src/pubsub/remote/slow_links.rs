@@ -33,7 +33,8 @@ use crate::wire::{Header, StreamId};
 /// that budget.
 const BACKLOGS: usize = 4;
 
-/// With the policy `drop-oldest`, a full quota frees its limit divided by this number at a time.
+/// When a slow link's backlog reaches the limit of a `drop-oldest` policy, it drops that limit
+/// divided by this number at a time.
 const FREED: usize = 8;
 
 /// A publisher's node, and its connection there.
@@ -114,8 +115,8 @@ impl SlowLinks {
         self.dropped.pop()
     }
 
-    /// The report of this node's load for a peer. Only a peer with a slow link needs the list of
-    /// lossy clients.
+    /// The report of this node's load for a peer. `with_lossy` adds the publishers that drop
+    /// messages when they are not read, which only a peer with a slow link needs to know.
     fn pace(&self, with_lossy: bool) -> Option<Pace> {
         Some(Pace {
             is_busy: self.is_busy?,
@@ -152,7 +153,8 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         .sum();
     own.shared_at
         .retain(|_, at| now < *at + PUBLISHER_SHARED_FOR);
-    // An owner reports a record as done only when its backlog has sent or dropped it.
+    // Exempt the messages of PUB sockets from their budgets if they went to an owner with a slow
+    // link. That owner reports them as done only when the link has carried or dropped them.
     let has_slow_link = |it: &&Remote| it.traffic.told.has_slow_link();
     let owners = peers
         .members()
@@ -293,18 +295,21 @@ pub(crate) fn judge(
     Verdict::Queue(policy)
 }
 
-/// The most bytes that one quota of a backlog may have, whatever its policy says.
+/// The most bytes that may wait for a slow link under one queue policy, whatever the policy's own
+/// limit is.
 fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     let limits = &context.limits;
     let mut all = match header.stream {
         StreamId::DIRECT => limits.queue_budget / BACKLOGS,
-        // The origin keeps these records, and must have room for those of all owners.
+        // On topics with one order, allow only a fraction of the origin's memory. The origin keeps
+        // these messages until they are done, and needs room for those at all owners.
         _ => limits.node_budget / EXEMPT_SHARE / (2 + context.peers.members().count()),
     };
     if let Some(peer) = context.peers.get(slot)
         && (header.stream != StreamId::DIRECT || peer.traffic.interest.has_named_clients())
     {
-        // Acked messages wait behind this quota, and must not time out.
+        // Allow only about as much as the link has carried lately. Messages that ask for an ack
+        // cannot overtake this backlog, and must not time out behind it.
         all = all.min(peer.traffic.outgoing.recent().max(limits.connection_budget));
     }
     all / context.slow_links.quotas.max(1)

@@ -10,8 +10,8 @@ use crate::mesh::{Instance, Mesh, Time};
 use crate::pubsub::{DropReason, Stats};
 use crate::stats::Amount;
 
-/// With this many samples, every second one is dropped. That can only make a count of missed
-/// messages higher.
+/// The limit on samples of how much had been published by a given time. At the limit, every second
+/// sample is dropped, which can only make a count of missed messages higher.
 const MOST_SAMPLES: usize = 1024;
 
 /// The data for counting missed messages when a process returns.
@@ -24,14 +24,16 @@ pub(crate) struct UnknownInterest {
     samples: Vec<(Time, Amount)>,
     /// Processes whose subscriptions are no longer matched, and what was published until then.
     unmatched: BTreeMap<Instance, Amount>,
-    /// For each known process, which ready subscriptions of this node it lacks.
+    /// For each known process, which subscriptions it lacks that this node has already confirmed to
+    /// its clients.
     unaware: BTreeMap<Instance, Lack>,
-    /// The ready subscriptions that a process lacks if this node has never heard of it, for example
-    /// behind a cut.
+    /// The confirmed subscriptions of this node that any process lacks which this node has never
+    /// heard of, for example because of a network partition.
     unknown: Lack,
 }
 
-/// Since when a process has lacked ready subscriptions of this node, and up to which version.
+/// Since when a process has lacked subscriptions that this node has confirmed to its clients, and
+/// the version of the newest of them.
 type Lack = Option<(Time, u64)>;
 
 /// All that this node's clients have published.
@@ -80,7 +82,8 @@ impl UnknownInterest {
         }
     }
 
-    /// The subscriptions up to this version are ready, although some processes may not have them.
+    /// Notes that this node confirms its subscriptions up to `version` to its clients, although
+    /// some processes may not have them.
     pub(crate) fn note_ready(&mut self, peers: &Remotes, version: u64, now: Time) {
         for (node, lack) in &mut self.unaware {
             let peer = peers.by_instance(*node);
@@ -90,13 +93,15 @@ impl UnknownInterest {
         }
     }
 
-    /// Notes that a subscriber, or a group with a credit, expects messages from this version on,
-    /// even from nodes that this node does not know.
+    /// Notes that a subscriber, or a group whose members ack, expects all messages from now on,
+    /// even from nodes that this node does not know. `version` is that of this node's
+    /// subscriptions.
     pub(crate) fn note_subscriber(&mut self, version: u64, now: Time) {
         self.unknown.get_or_insert((now, version)).1 = version;
     }
 
-    /// Since when a process had lacked ready subscriptions, if it has acked them all by now.
+    /// If a peer had lacked confirmed subscriptions of this node and has now acked them all,
+    /// returns since when it had lacked them.
     pub(crate) fn aware_again(&self, peer: Instance, acked: Option<u64>) -> Option<Time> {
         let (since, version) = (*self.unaware.get(&peer)?)?;
         (acked >= Some(version)).then_some(since)

@@ -23,8 +23,8 @@ impl Router {
         self.subscriptions.expired_groups()
     }
 
-    /// The groups as disks and backups store them: each name, followed by its marks, and the
-    /// announcements of expired groups.
+    /// The groups as disks and backups store them. Each name is followed by entries that say if its
+    /// members have no credit or have unsubscribed. The entries for expired groups come last.
     pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
         let nodes = &self.context.nodes;
         let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
@@ -43,7 +43,8 @@ impl Router {
         has_changed.then(|| self.stored_groups())
     }
 
-    /// Whether the members of a group have a credit, or had one when it expired.
+    /// Whether the members of a group have a credit, and so ack their messages. Also true for a
+    /// group that has expired while it waited for such members.
     pub(crate) fn is_durable(&self, name: &[u8]) -> bool {
         has_credit(&self.context.nodes, name) || self.has_expired(name)
     }
@@ -89,8 +90,9 @@ impl Router {
         (!has_credit(&self.context.nodes, name)).then(|| no_credit_mark(name))
     }
 
-    /// Warns of each group with a credit that an edge remembers and the mesh lacks, if its prefix
-    /// overlaps `topics`. `remembered` has the names and their marks.
+    /// Warns of each group with acking members that an edge remembers and the mesh lacks, if its
+    /// prefix overlaps `topics`. `remembered` has the groups' names, and the announcements that
+    /// tell which groups do not ack.
     pub(crate) fn note_lost_groups(&mut self, remembered: &[Bytes], topics: &Prefixes, now: Time) {
         let all = BTreeSet::from_iter(remembered.iter().map(|it| &it[..]));
         let lost = all.iter().filter(|name| {
@@ -107,9 +109,9 @@ impl Router {
             .inherit_groups(self.context.at(now), lost);
     }
 
-    /// Ends the groups whose members have been absent for too long. A member that still finishes
-    /// messages of the `busy` groups is not absent yet, because its successor may start only when
-    /// it has ended.
+    /// Ends the groups whose members have been absent for too long. The wait restarts for the
+    /// `busy` groups, in which a member still works on messages: the program that replaces this
+    /// member may start only after the member has ended.
     pub(crate) fn review_groups(
         &mut self,
         busy: impl FnOnce() -> BTreeSet<Bytes>,

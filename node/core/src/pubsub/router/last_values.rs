@@ -18,7 +18,8 @@ use crate::wire::{Header, PartitionId, Stamp, StreamId};
 const MIN_LATEST_BYTES: usize = 1 << 20;
 
 impl Router {
-    /// Sets the time of an input, and the stamp of a value at the monotonic time zero.
+    /// Sets the current time. `stamp` is the offset from that time to the nodes' shared clock,
+    /// which stamps last values.
     pub(crate) fn set_clock(&mut self, stamp: Stamp, now: Time) {
         self.context.at(now).clock_start = stamp;
         self.origin.in_flight.set_clock_start(stamp);
@@ -36,8 +37,8 @@ impl Router {
     }
 
     /// Tells all nodes that a merge has restored a value which a resent older message had
-    /// overwritten. Without this report, subscribers would keep the resend until a page is
-    /// complete, which takes ten minutes while a host is down.
+    /// overwritten. Otherwise, subscribers would keep the older message until the owner's mesh
+    /// counts as whole again, which takes ten minutes while a host is down.
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
         let context = &mut self.context;
         context.refresh.handle_restored(restored);

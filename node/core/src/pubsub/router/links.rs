@@ -167,8 +167,8 @@ impl Router {
     ) -> Option<Slot> {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = context.peers.find(from)?;
-        // A new session needs this node's own link. Otherwise, a peer that can only dial out would
-        // get one session after the other, and ack none.
+        // Begin a new session to the peer only if the link that this node dialed is up. Otherwise,
+        // a peer that can only dial out would get one session after the other, and ack none.
         if context.peers.get_mut(slot).state().is_up() {
             self.members.revive(sessions, context, in_flight, slot);
         }

@@ -9,8 +9,8 @@ use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
 
-/// The number of the first requested flush. A drain's last flush is numbered by the version of the
-/// subscriptions, which never gets this high.
+/// The first number that [`Router::request_flush`] uses. A drain numbers its final request by the
+/// version of the subscriptions, which never gets this high, so the two cannot collide.
 const FIRST_FLUSH: u64 = 1 << 63;
 
 impl Router {
@@ -31,16 +31,17 @@ impl Router {
         *(context.flush).insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
     }
 
-    /// Whether all living members have confirmed a flush. `None` if this node has withdrawn its
-    /// subscriptions.
+    /// Whether all living members have answered the [`Router::request_flush`] with this number.
+    /// `None` if this node has removed its subscriptions in order to stop.
     pub(crate) fn has_passed(&self, flush: u64) -> Option<bool> {
         let mut peers = self.context.peers.awaited();
         let has_passed = peers.all(|it| it.traffic.flush.has_passed(flush));
         (!self.context.clients.is_withdrawn()).then_some(has_passed)
     }
 
-    /// Stops the messages for a client that moves to another node. Returns the last record that it
-    /// has got from each source, if that is known.
+    /// Stops queuing messages for a client that moves to another node. Returns the sequence numbers
+    /// up to which this node has delivered, if they are known, so that the new node can continue
+    /// there.
     pub(crate) fn shut_gate(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.context.gates.shut(client)
     }
@@ -50,8 +51,8 @@ impl Router {
         self.context.gates.hold(client);
     }
 
-    /// Gives a client that has moved here the held messages that its former node has not `passed`.
-    /// Returns `None` if some of them are lost.
+    /// Queues the messages that were held back for a client that has moved here, except those that
+    /// its former node has delivered according to `passed`. Returns `None` if some are lost.
     pub(crate) fn open_gate(
         &mut self,
         client: ClientId,

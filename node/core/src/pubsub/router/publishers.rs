@@ -103,8 +103,8 @@ impl Router {
             || self.may_read(client)
     }
 
-    /// Publishes the messages that were held after a pause or for a flush, once the subscriptions
-    /// of all members are known.
+    /// Publishes the messages that were held back while this node may have lacked subscriptions, as
+    /// after a pause. Does nothing until the wait for the members' answers is over.
     pub(super) fn resume(&mut self) {
         let flush = self.members.joining.flush();
         let has_passed = flush.is_some_and(|it| self.has_passed(it) != Some(false));

@@ -34,7 +34,8 @@ impl Router {
     }
 
     /// The subscriptions that can be removed ahead of closing a client, in no order. A named client
-    /// has none: its stream positions would advance past messages that no longer match.
+    /// has none: this node would report the messages that no longer match as received, and the
+    /// client's other nodes would skip them.
     pub fn separable_prefixes(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
         let clients = &self.context.clients;
         let state = clients.get(client).filter(|_| !clients.is_named(client));
@@ -230,10 +231,12 @@ impl Router {
         }
     }
 
-    /// Whether everything from this node's clients is done and other nodes have acked everything.
-    /// Acked messages do not count until clients are disconnected: their publishers continue until
-    /// then, so there might never be a moment without one. Nor do messages for dead nodes, which
-    /// are dropped only then.
+    /// Whether all messages from this node's clients are done, and other nodes have acked
+    /// everything.
+    ///
+    /// Two kinds of messages count only once the drain disconnects the clients: those that ask for
+    /// an ack, whose publishers keep sending until then, and those for dead nodes, which are
+    /// dropped only then.
     pub fn is_drained(&self) -> bool {
         let ignores_acked = !self.context.clients.is_withdrawn();
         let is_acked = ignores_acked || self.context.stats.unacked_messages == 0;

@@ -21,7 +21,8 @@ impl Router {
         self.context.clients.positions(client)
     }
 
-    /// The prefixes of each member, and whether they belong to a single client of this node.
+    /// The subscribed prefixes of all members. The flag is set on a prefix of this node that has
+    /// exactly one subscription here.
     pub(crate) fn all_subscriptions(&self) -> impl Iterator<Item = (&[u8], bool)> {
         let own = self
             .subscriptions
@@ -195,8 +196,8 @@ impl Router {
         }
     }
 
-    /// Publishes values of the hub at an edge, unless their owner has a value that the guard does
-    /// not expect.
+    /// Publishes values of the hub at an edge. Their owner stores them only if its current value is
+    /// one that `run.guard` allows them to replace.
     pub(crate) fn publish_guarded(&mut self, client: ClientId, run: &Guarded, now: Time) {
         let (context, origin) = (self.context.at(now), &mut self.origin);
         if !origin.publish_guarded(context, &mut self.owner, &mut self.receiver, client, run) {

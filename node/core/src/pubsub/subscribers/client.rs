@@ -97,8 +97,8 @@ impl Client {
         self.read_at
     }
 
-    /// The client's name, if a rule restricts it. All its connections have one share of common
-    /// limits.
+    /// The client's name, if its rights are restricted. All connections with this name count
+    /// together towards the node's limits.
     pub(crate) fn share(&self) -> Option<&str> {
         self.share.as_deref()
     }
@@ -121,8 +121,8 @@ impl Client {
         self.share = name.map(Box::from);
     }
 
-    /// Notes that a client's TCP acks are only estimated, and come too late to limit what is
-    /// written to it.
+    /// Notes that this node can only estimate the client's TCP acks, and only late. So writing to
+    /// the client does not wait for these acks.
     pub(crate) fn note_late_acks(&mut self) {
         self.acks_late = true;
     }
@@ -234,7 +234,8 @@ impl Client {
         self.read_at = now;
         let popped = loop {
             match self.queue.pop() {
-                // The client has unsubscribed from `$zmesh.dropped` in the meantime.
+                // Skip a queued report of drops if the client has unsubscribed from
+                // `$zmesh.dropped`.
                 Some(Popped {
                     what: Waiting::Gap(messages),
                     ..
@@ -298,7 +299,8 @@ impl Client {
         if self.closing {
             return Asked::Nothing;
         }
-        // If this node stands by, another one delivers these messages.
+        // Disconnect the client only if this node delivers to it. Otherwise, the client gets the
+        // dropped messages from another of its nodes.
         if config.policy == QueuePolicy::Disconnect && !self.stands_by() {
             self.closing = true;
             return Asked::Close;

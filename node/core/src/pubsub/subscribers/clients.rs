@@ -32,7 +32,8 @@ pub(crate) struct Clients {
     pub(crate) matcher: Matcher,
     slow: SlowSubscribers,
     withdrawn: bool,
-    /// The withdrawn prefixes that still match for each client.
+    /// Each client's prefixes that this stopping node no longer announces, but still matches
+    /// against the messages in transit.
     lingering: BTreeMap<ClientId, Vec<Vec<u8>>>,
     /// Clients that are connected to several nodes.
     named: BTreeSet<ClientId>,
@@ -134,9 +135,9 @@ impl Clients {
         held
     }
 
-    /// Lets a withdrawn prefix still match the messages that are on their way, because their
-    /// origins count them as received. Named clients and edges get those messages from their next
-    /// node instead.
+    /// Lets a prefix that this stopping node has removed still match the messages in transit,
+    /// because their origins count them as received. Named clients and edges get those messages
+    /// from their next node instead.
     pub(crate) fn linger(&mut self, id: ClientId, prefix: Vec<u8>) {
         if !id.is_internal() && self.get(id).is_some_and(|it| it.progress().is_none()) {
             self.matcher.insert(&prefix, id);
@@ -377,7 +378,8 @@ impl Clients {
         self.progress(id).is_some_and(Progress::is_elsewhere)
     }
 
-    /// Forgets the named clients' outdated stream positions: see [`Progress::forget_old`].
+    /// Forgets outdated state on what the named clients have received: see
+    /// [`Progress::forget_old`].
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
         for id in self.named.clone() {
             if let Some(progress) = self.progress_mut(id) {

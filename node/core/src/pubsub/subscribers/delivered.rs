@@ -38,7 +38,8 @@ impl Delivered {
         new
     }
 
-    /// Forgets the oldest key of a class if it expires by `until`. Returns whether it did.
+    /// Forgets the oldest deduplication key if it expires by `until`, and returns whether it did.
+    /// `class` is 0 for the keys of unrestricted clients, and 1 for those of restricted clients.
     fn forget_oldest(&mut self, class: usize, until: Time) -> bool {
         let Some((_, oldest)) = self.order[class].pop(until) else {
             return false;

@@ -21,8 +21,8 @@ const MAX_ALL_HELD: usize = 256 << 20;
 /// The memory of a segment, without its bytes.
 const SEGMENT_BYTES: usize = 128;
 
-/// A leaving node tracks the last record of at most this many sources. With more, a subscription
-/// cannot move.
+/// A leaving node tracks the last sequence number of at most this many combinations of origin,
+/// partition and publisher. With more, its subscriptions cannot move to another node.
 pub(crate) const MAX_SOURCES: usize = 1 << 16;
 
 /// The filters in front of the queues of clients that move between nodes.
@@ -32,7 +32,8 @@ pub(crate) const MAX_SOURCES: usize = 1 << 16;
 pub(crate) struct Gates {
     all: BTreeMap<u32, Gate>,
     held: usize,
-    /// At a node that leaves: the last record of each source.
+    /// At a leaving node: the last delivered sequence number for each origin, partition and
+    /// publisher.
     passed: Option<BTreeMap<Source, MessageSeq>>,
     /// The record that is being delivered.
     current: Passed,
@@ -50,15 +51,16 @@ impl Gates {
         !self.all.is_empty()
     }
 
-    /// Begins to track the last record of each source. Call it before a client of this node can
-    /// subscribe at its next node.
+    /// Begins to track the sequence numbers up to which this leaving node has delivered. Call it
+    /// before a client of this node can subscribe at its next node.
     pub(crate) fn begin_counting(&mut self) {
         self.passed.get_or_insert_default();
     }
 
     /// The next messages belong to this record.
     pub(super) fn note_record(&mut self, origin: Instance, header: Header) {
-        // On a slow link, the messages of one publisher can overtake those of another.
+        // Track topics without one order separately for each publisher, because on a slow link the
+        // messages of one publisher can overtake those of another.
         let publisher = match header.stream {
             StreamId::DIRECT => header.connection(),
             _ => 0,
@@ -95,16 +97,17 @@ impl Gates {
         self.set(client.0, Some(Gate::Holding(Vec::new(), 0)));
     }
 
-    /// Stops the messages for a client that moves to another node. Returns the last record that it
-    /// has got from each source, if that is known.
+    /// Stops queuing messages for a client that moves to another node. Returns the sequence numbers
+    /// up to which this node has delivered, if they are known, so that the new node can continue
+    /// there.
     pub(crate) fn shut(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.set(client.0, Some(Gate::Shut));
         let passed = self.passed.as_ref().filter(|it| it.len() <= MAX_SOURCES)?;
         Some(passed.iter().map(|it| (*it.0, *it.1)).collect())
     }
 
-    /// Opens a client's gate. Returns the held messages that its former node has not `passed`, or
-    /// `None` if the gate has overflowed.
+    /// Stops holding messages back for a client that has moved here. Returns those that its former
+    /// node has not delivered according to `passed`, or `None` if there were too many to hold.
     pub(crate) fn open(
         &mut self,
         client: ClientId,

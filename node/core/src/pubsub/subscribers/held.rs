@@ -41,7 +41,8 @@ pub(crate) struct ValuesInfo {
 }
 
 impl ValuesInfo {
-    /// For messages from a page, which do not say what they replace.
+    /// Describes last values that were read from their owner, so the values that they replace are
+    /// unknown.
     pub(crate) fn unknown(partition: PartitionId) -> Self {
         let replaced = Replaced::default();
         Self {

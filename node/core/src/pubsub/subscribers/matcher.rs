@@ -14,7 +14,8 @@ pub const LAST_CLIENT: u32 = i32::MAX as u32;
 /// The subscriptions of all clients, and the queue rules.
 ///
 /// Invariant: the index contains exactly the rules in force, with numbers above those of clients.
-/// So the memo of a topic includes its rule, and messages under different rules never share a run.
+/// So one look-up also finds a topic's rule, and messages under different rules are never queued as
+/// one segment.
 #[derive(Debug)]
 pub(crate) struct Matcher {
     index: PrefixIndex,

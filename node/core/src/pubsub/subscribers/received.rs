@@ -16,7 +16,8 @@ use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     processes: HashMap<Instance, Process, FixedState>,
-    /// Where a session has begun in the log of a partition, if this node lacks earlier records.
+    /// For each partition, how far its owner had published when its session to this node began.
+    /// Present only if this node lacks messages from before then.
     starts: BTreeMap<StreamId, Start>,
 }
 
@@ -39,7 +40,8 @@ struct Process {
 #[derive(Debug)]
 pub(crate) struct Heard {
     numbers: BTreeMap<(PartitionId, Instance), MessageSeq>,
-    /// Origins whose numbers the owner no longer names. This node may remember them for longer.
+    /// Origins that have gone so long ago that the owner no longer lists their sequence numbers.
+    /// This node may remember them for longer.
     retired: BTreeSet<Instance>,
 }
 
@@ -55,8 +57,8 @@ impl Heard {
         }
     }
 
-    /// The last sequence number of an origin that the owner has published. For a retired origin, it
-    /// is above all real numbers.
+    /// The last sequence number of an origin that the owner has published. It is `u64::MAX` for an
+    /// origin that has gone so long ago that the owner no longer lists its numbers.
     pub(crate) fn last_of(&self, origin: Instance, partition: PartitionId) -> Option<MessageSeq> {
         let number = self.numbers.get(&(partition, origin)).copied();
         number.or_else(|| self.retired.contains(&origin).then_some(RETIRED))
@@ -77,8 +79,8 @@ impl Received {
         })
     }
 
-    /// The partitions in which a page names a lower number than this node has received. Its sender
-    /// is probably a former owner, unless the page is complete.
+    /// The partitions in which a page lacks messages that this node has received, judging by their
+    /// sequence numbers. The page is then probably from a former owner. Empty for a complete page.
     pub(crate) fn stale_in(&self, page: &Page) -> PartitionSet {
         let heard = page.heard.iter().filter(|_| !page.is_complete.0);
         let stale =

@@ -38,8 +38,8 @@ pub(crate) type ClientLane = (ClientId, LaneId);
 
 /// Deduplicates messages and puts them into queues.
 ///
-/// Invariant: a record of a topic with one order enters the queues at most once, and no run
-/// outlives its buffer.
+/// Invariant: a record of a topic with one order enters the queues at most once. All messages of a
+/// read buffer are queued before the next buffer is processed.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     /// Sequence numbers from other nodes, to skip duplicates.
@@ -50,7 +50,7 @@ pub(crate) struct Receiver {
     /// The internal client that must not get the current record, because the record came over its
     /// own uplink.
     muted: Option<u32>,
-    /// Whether the current record comes from an uplink, and has no values.
+    /// Whether the messages being delivered come from an uplink, and are not last values.
     is_from_uplink: bool,
     /// At an edge, the internal client that forwards messages to the hub. It gets no message that
     /// has come from the hub.
@@ -140,7 +140,7 @@ impl Receiver {
             let (ids, lane) = clients.matcher.wanted_by(set);
             let ids: Vec<ClientId> = ids.iter().copied().map(ClientId).collect();
             let config = clients.matcher.rules().config(lane);
-            // The number comes from another node, and sums of it must not overflow.
+            // Cap the count, which comes from another node, so that sums cannot overflow.
             let count = (*count).min(1 << 40);
             for id in ids {
                 let client = clients.get_mut(id);
@@ -187,7 +187,7 @@ impl Receiver {
             // Last values pass even from a replaced uplink: subscribers must end with the owner's
             // value.
             true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
-                // The next session of the uplink reports this gap.
+                // Skip a late message of a replaced uplink. The new uplink reports the loss.
                 return Ok(());
             }
             true => {
@@ -215,9 +215,9 @@ impl Receiver {
         let clients = &context.clients;
         let is_watched = |set| clients.has_named(set) || context.gates.is_any();
         if run.is_some_and(|run| clients.matcher.may_block(run.set) || is_watched(run.set)) {
-            // The run must end with the record, because the next record can have another publisher
-            // and another position. Otherwise it would be unknown which publisher has to wait, and
-            // up to which position a client has received the messages.
+            // Queue the collected messages now, instead of joining them with the next record.
+            // Otherwise it would be unknown which publisher must wait for a full queue, and up to
+            // which sequence number a client has received the messages.
             full.extend(self.end_run(context, chunk));
         }
         if !full.is_empty() {
@@ -261,11 +261,12 @@ impl Receiver {
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Acked(key)) => {
-                    // Pages carry no deduplication keys, so a resent value is also compared by its
-                    // bytes below.
+                    // Skip a duplicate by its deduplication key. Values from pages have no such
+                    // key, so a resent value is also compared by its bytes below.
                     let segment = self.unmark(context, key, &chunk[span]);
                     if segment.is_none() && !is_resent {
-                        // The owner has taken a resend for a new value, so subscribers may lack it.
+                        // The owner has stored this duplicate as a new value, but subscribers do
+                        // not get it here. So read the partition again.
                         context.refresh.doubt(place.iter().map(|it| it.partition));
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
@@ -297,7 +298,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Removes the mark of an acked message. Returns `None` if it was delivered before.
+    /// Strips the deduplication key from a message. Returns `None` if it was delivered before.
     fn unmark(&mut self, context: &mut Context, key: u128, message: &[u8]) -> Option<Segment> {
         if !self.delivered.is_new(key, context.now) {
             context.stats.duplicate_records += 1;
@@ -309,8 +310,8 @@ impl Receiver {
         }
     }
 
-    /// Puts the current run into the clients' queues. Returns the full ones whose publishers have
-    /// to wait.
+    /// Puts the messages collected for one set of clients into their queues. Returns the full
+    /// queues whose publishers have to wait.
     fn end_run(&mut self, context: &mut Context, chunk: &Bytes) -> Vec<ClientLane> {
         let Some(run) = self.local_run.take() else {
             return Vec::new();

@@ -27,7 +27,8 @@ impl Subscribed {
         &self.prefixes
     }
 
-    /// The bytes of the client's prefixes, for its limit. Withdrawn prefixes still count.
+    /// The bytes of the client's prefixes, for its limit. Prefixes that the node has removed in
+    /// order to stop still count.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

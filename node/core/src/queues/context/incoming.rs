@@ -85,8 +85,8 @@ impl Incoming {
         let (before, awaited_until) = (self.awaited_until.len(), &mut self.awaited_until);
         awaited_until.retain(|it, until| {
             if !mesh.is_live(*it) {
-                // The sender has died. The node with its replica needs a moment to announce the
-                // remaining tasks.
+                // The sender has died. Shorten the wait, but leave the node with its replica a
+                // moment to announce the remaining tasks.
                 *until = (now + AGREEMENT_TIMEOUT).min(*until);
             }
             *it == mesh.me() || now < *until

@@ -144,7 +144,8 @@ impl Outbox {
     pub(in crate::queues) fn is_handing_off(&self, to: Instance) -> bool {
         let waiting = self.messages.get(&to).into_iter().flatten();
         let is_piece = |it: &Message| matches!(it, Message::Handoff { .. });
-        // A longer backlog is not searched, because each queue asks several times a second.
+        // Assume that a long backlog has such a piece. Searching all of it would take too long,
+        // because each queue calls this several times a second.
         (0..)
             .zip(waiting)
             .any(|(at, it)| at >= LONG_BACKLOG || is_piece(it))
@@ -154,7 +155,7 @@ impl Outbox {
         !self.messages.values().all(VecDeque::is_empty)
     }
 
-    /// Whether a given task may not have reached its worker's node yet.
+    /// Whether a task that was sent to a worker may not have reached the worker's node yet.
     pub(in crate::queues) fn is_in_transit(&self, id: TaskId) -> bool {
         self.in_transit.contains(&id)
     }

@@ -10,10 +10,10 @@ use crate::queues::timers::STEP_EVERY;
 /// long.
 const VISIT_TASKS: usize = 8;
 
-/// Limits on how many tasks the node works in one step. All inputs between two timeouts share this
-/// allowance.
+/// Limits the number of tasks that the node processes in one step. A step lasts from one call of
+/// `handle_timeout` to the next, and all inputs in between share its allowance.
 ///
-/// **Invariant:** a step is due while any queue waits.
+/// **Invariant:** another step is scheduled while any queue has work left.
 #[derive(Debug)]
 pub(in crate::queues) struct Steps {
     tasks: usize,

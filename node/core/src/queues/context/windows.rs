@@ -12,8 +12,8 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::timers::WINDOW_TARGET_DELAY;
 
-/// The receiver of pieces, and its role. Each role has its own window, because the acks of a
-/// hand-off wait for pieces that go to a replica.
+/// The node that receives pieces of a queue's copy, as its new owner or as its replica. Each role
+/// has its own window, because a new owner acks a piece only after its replica has got it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) enum Route {
     Owner(Instance),
@@ -29,9 +29,9 @@ pub(in crate::queues) struct Permit {
     sent_at: Time,
 }
 
-/// The windows that limit the unacked pieces on each route.
+/// Limits the unacked pieces of queue copies, with one window for each receiving node and role.
 ///
-/// **Invariant:** the `used` of a window is the weight of its permits.
+/// **Invariant:** the `used` of a window is the total weight of the pieces whose acks it awaits.
 #[derive(Debug)]
 pub(in crate::queues) struct Windows {
     max_bytes: usize,

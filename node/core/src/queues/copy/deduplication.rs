@@ -111,7 +111,8 @@ impl Deduplication {
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
         let created = now + MESSAGE_ID_CLOCK_OFFSET - Time::from_millis(other.age_ms.into());
         let is_old = |created: Time| created + KEY_LIFETIME <= now + MESSAGE_ID_CLOCK_OFFSET;
-        // Senders cap ages at these limits, so the real age of such an id is unknown.
+        // Ignore an id whose age is exactly one of these limits. Senders cap ages at them, so the
+        // real age is unknown.
         let is_unknown = [KEY_LIFETIME, MESSAGE_ID_CLOCK_OFFSET]
             .contains(&(now + MESSAGE_ID_CLOCK_OFFSET - created));
         if is_old(created) && now >= self.held_until || is_unknown {

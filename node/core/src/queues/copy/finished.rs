@@ -23,8 +23,8 @@ pub(super) const LOWEST_ID: TaskId = TaskId {
     number: 0,
 };
 
-/// The ids of a queue's finished tasks. Each origin is stored with its time of expiry, because its
-/// last use can be before the start of this process.
+/// The ids of a queue's finished tasks, by origin. Each origin has the time at which its ids
+/// expire. The time of their last use could not be stored, because it can precede this process.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Finished {
     ids: Ids,

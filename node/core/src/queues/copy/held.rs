@@ -9,8 +9,8 @@ use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
 use crate::wire::queues::{Entry, IdRange, Piece};
 
-/// How many ranges of ids a hint about present bodies may have. Beyond this, the older half is
-/// forgotten.
+/// The most ranges of ids in a list of the tasks whose bodies a node already has. Beyond this, the
+/// older half is forgotten.
 pub(in crate::queues) const MAX_HELD: usize = 4096;
 
 /// Tasks that a node has, or knows to be finished.

@@ -34,8 +34,8 @@ impl TaskNotes {
             && !self.precedes_retry(mark)
     }
 
-    /// Whether a report with this redelivery mark is from before the task was retried as a dead
-    /// letter. Each delivery since the retry has reserved its mark, so any other mark is old.
+    /// Whether a worker's report is from before an operator retried the task as a dead letter. That
+    /// is so if no delivery since the retry can have had the report's redelivery `mark`.
     pub(in crate::queues) fn precedes_retry(self, mark: u8) -> bool {
         self.retries > 0 && self.progress != Some(mark) && !(1..=self.free_mark).contains(&mark)
     }
@@ -73,7 +73,8 @@ impl Notes {
             Note::ExpiredBelow(mark) => notes.expired_below = mark,
             Note::Suspect => notes.is_suspect = true,
             Note::FreeMark(mark) => notes.free_mark = mark,
-            // Redelivery marks begin again when a dead letter is retried, so no mark has expired.
+            // Forget which deliveries have exceeded the time limit, because their numbers (the
+            // redelivery marks) start over when a dead letter is retried.
             Note::Retries(count) => (notes.retries, notes.expired_below) = (count, 0),
             Note::Reason(_) => {}
         }

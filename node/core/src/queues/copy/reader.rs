@@ -31,8 +31,8 @@ pub(in crate::queues) struct Reader {
     /// The reader skips the tasks with a higher position than this.
     until: Option<Position>,
     keys: KeyCursor<u128>,
-    /// The store's last position when the reader began with the message ids. That pass misses the
-    /// ids of later tasks, so each later task takes its message id along.
+    /// The position of the store's newest task when the reader began to read the message ids. That
+    /// read can miss the ids of later tasks, so these tasks are exported together with their ids.
     keyed: Position,
 }
 

@@ -7,7 +7,8 @@ use foldhash::fast::FixedState;
 use crate::memory::Shrink;
 use crate::mesh::mix;
 
-/// A map with this many entries is split. A million keys then need no larger shard.
+/// A map with this many entries is split into shards. Even with a million keys, no shard then needs
+/// a larger table.
 const SPLIT_AT: usize = 14_000;
 const SHARDS: usize = 64;
 
@@ -60,7 +61,8 @@ impl<V> Sharded<V> {
         Some(value)
     }
 
-    /// The shards get unequal shares, so that they do not all grow at the same time.
+    /// The shard of a key. Keys are spread unevenly, so that the shards do not all rehash at the
+    /// same time.
     fn shard_of(&self, key: u128) -> usize {
         let even = mix(key as u64 ^ (key >> 64) as u64) >> 48;
         let skewed = (2 * even + ((even * even) >> 16)) / 3;

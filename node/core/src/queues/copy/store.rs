@@ -23,7 +23,7 @@ const MAX_TRIED: usize = 8;
 /// waited longest, because it may have been delayed.
 const COMPARED: usize = 16;
 
-/// How many failed tasks become ready at once when an outage ends.
+/// How many failed tasks become ready at once when an outage of the queue's workers ends.
 const FIRST_RETRIES: usize = 4096;
 
 /// The tasks of one queue, with an index for each [`State`].
@@ -62,8 +62,8 @@ pub(in crate::queues) struct Store {
     /// The tasks that the store has had since it was last empty or handed tasks off. Other nodes
     /// need not send their bodies.
     held: Held,
-    /// Set when an outage ends: failed tasks whose retries are planned up to this time are due at
-    /// once.
+    /// Failed tasks whose retries are planned up to this time are due at once, because an outage of
+    /// the queue's workers has ended.
     later_until: Time,
 }
 
@@ -253,7 +253,8 @@ impl Store {
             return;
         };
         self.notes.add(id, note, now);
-        // A ready task must not get `tried`, because that field decides which index lists the task.
+        // Store the failure in `tried`, unless the task is ready. That field decides which index
+        // lists a ready task, so setting it would leave the task in the wrong index.
         if task.state() != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
             task.tried.get_or_insert_default();
             if let Note::Reason(reason) = note {

@@ -68,9 +68,9 @@ impl Entered {
 pub(in crate::queues) struct Task {
     pub(super) id: TaskId,
     pub(in crate::queues) order: Order,
-    /// How many numbers before the task's own are finished together with it: see
-    /// [`Entry::previous`]. Capping this count is safe, because it only leaves a gap in the
-    /// finished ids.
+    /// How many task numbers directly before this one the origin has used for other queues. They
+    /// count as finished with this task, so that finished ids form few ranges. Capping the count is
+    /// safe, because that only leaves a gap between ranges.
     earlier: u32,
     pub(in crate::queues) attempt: Attempts,
     is_ready: bool,

@@ -31,7 +31,8 @@ const RANGES_PER_ROW: usize = 256;
 /// up with new tasks.
 const MIN_ERASURES: usize = 4096;
 
-/// How many positions a queue reserves at a time for the rows of a backlog.
+/// How many row positions a queue reserves at a time for tasks that arrive from another copy, so
+/// that they sort before newly pushed tasks on the disk.
 const BACKLOG_POSITIONS: u64 = 1 << 22;
 
 /// Tracks which changes of the queues the disk has yet to sync, and holds their acks back.
@@ -140,7 +141,8 @@ impl Journal {
         let ids = piece.ids().filter(|id| !stored.tasks.contains(id));
         changed.note_tasks(ids);
         if !piece.notes.is_empty() {
-            // A note without its task changes a task that the copy had before.
+            // Rewrite the rows of existing tasks for which the piece brings only a note, such as a
+            // delay or a report of progress.
             let new = HashSet::<_, FixedState>::from_iter(piece.ids());
             for (id, note) in piece.notes.iter().filter(|it| !new.contains(&it.0)) {
                 match note {

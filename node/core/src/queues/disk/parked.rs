@@ -20,7 +20,8 @@ use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, TaskId};
 /// **Invariant:** a task only leaves when its owner reports it as finished, or to be merged again.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Parked {
-    /// The tasks with their message ids. Without the ids, a resend would be a second task.
+    /// The parked tasks of each queue, with their idempotency keys. Without the keys, a resent push
+    /// would become a second task.
     queues: BTreeMap<Bytes, QueueCopy>,
     /// Queues with more finished tasks than one call could drop. Their owners are asked again soon.
     behind: BTreeSet<Bytes>,
@@ -43,7 +44,8 @@ impl Parked {
             .for_each(|it| it.store.clear_held());
     }
 
-    /// An owner asks this node to park what it hands off.
+    /// Turns parking on at an owner's request: tasks that this node hands off then stay on its
+    /// disk.
     pub(in crate::queues) fn require(&mut self) {
         self.parking.require();
     }
@@ -64,7 +66,7 @@ impl Parked {
         parked.add_from(store, ids, tasks, now);
     }
 
-    /// Returns the queues whose owners are asked for their finished ids now.
+    /// Returns the queues whose owners must now be asked which parked tasks are finished.
     pub(in crate::queues) fn check(&mut self, now: Time) -> Vec<Bytes> {
         if !self.parking.take_ask_due(PARKED_ASK_FINISHED_EVERY, now) {
             return Vec::from_iter(std::mem::take(&mut self.behind));

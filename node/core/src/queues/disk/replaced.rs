@@ -9,12 +9,14 @@ use crate::names::groups::GROUP;
 use crate::queues::copy::QueueCopy;
 use crate::wire::queues::TaskId;
 
-/// The origin of the messages that an owner moves between the queues of a group.
+/// The `origin` in the new task ids that `owner` gives to messages when it moves them between the
+/// queues of a group.
 pub(in crate::queues) fn origin_of_moved(owner: Instance) -> u64 {
     mix(owner.0)
 }
 
-/// The erased tasks of a batch, each with a task that may have taken its place.
+/// The tasks that a disk batch erases, each with a *successor*: a task that may carry the same
+/// message under another id.
 ///
 /// **Invariant:** a task stays listed while the batch has yet to add one of its successors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,12 +26,14 @@ pub(crate) struct Replaced(Vec<(TaskId, Successor)>);
 enum Successor {
     /// A task with the same message id.
     Task(TaskId),
-    /// Any task of this origin, because a replica does not learn the new id of a moved message.
+    /// Any task of this origin may be the successor. When a message moves to another queue of its
+    /// group, a replica knows only the origin of the new id.
     Origin(u64),
 }
 
 impl Replaced {
-    /// Notes the possible successors of unfinished tasks that leave a copy of an owner's queue.
+    /// For each unfinished task that leaves a copy of `owner`'s queue, notes which tasks may carry
+    /// its message under another id.
     pub(super) fn note(
         &mut self,
         owner: Instance,
@@ -51,14 +55,16 @@ impl Replaced {
         self.0.extend(later.0);
     }
 
-    /// The tasks that must not be erased ahead of `rows`, because these rows add their successors.
+    /// The tasks that must not be erased before `rows` are written, because these rows add the
+    /// tasks that replace them.
     pub(crate) fn waiting_for(&mut self, rows: &Rows) -> BTreeSet<(u64, u64)> {
         let forms = |id: TaskId| [Successor::Task(id), Successor::Origin(id.origin)];
         let tasks = rows.queues.values().flat_map(|it| &it.tasks);
         let added = tasks.filter(|it| it.1.is_some() && !self.0.is_empty());
         let added = added.map(|&((origin, number), _)| TaskId { origin, number });
         let mut unwritten = BTreeSet::from_iter(added.flat_map(forms));
-        // A successor can itself be replaced. That entry comes later in the list, so go backwards.
+        // Follow chains of replaced tasks, because a task's successor can itself be replaced. Later
+        // steps of a chain come later in the list, so go backwards.
         for (id, successor) in self.0.iter().rev() {
             if unwritten.contains(successor) {
                 unwritten.extend(forms(*id));

@@ -1,5 +1,6 @@
-//! Stored tasks whose attempts or notes have changed. No ack waits for their rows, and a broken
-//! worker changes a whole backlog within seconds. So each batch takes only a few.
+//! Tracks the tasks whose rows on the disk must be rewritten, for example after a failed attempt.
+//! Each disk batch takes only a few: no ack waits for them, and a broken worker can fail a whole
+//! backlog within seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ impl Rewrites {
         self.0.keys()
     }
 
-    /// The bytes for each queue in the next batch.
+    /// How many bytes of rewritten rows each queue may put into the next disk batch.
     pub(super) fn share(&self) -> usize {
         BATCH_BYTES.div_ceil(self.0.len().max(1))
     }

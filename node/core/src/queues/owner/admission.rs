@@ -17,25 +17,26 @@ use crate::queues::copy::Store;
 use crate::settings::Shares;
 use crate::wire::queues::{Message, Registration};
 
-/// How many refused queues are remembered, to ask for them later.
+/// How many refused queues are remembered, so that their senders can be asked to resend when there
+/// is room.
 pub(super) const MAX_REFUSED: usize = 100_000;
 
-/// An edge's acked messages take at most the tasks' budget divided by this. An offline edge must
-/// still have room for tasks and values.
+/// At an edge, the published messages that are stored for the hub take at most the tasks' budget
+/// divided by this. An offline edge must still have room for tasks and values.
 const OUTBOX_SHARE: usize = 2;
 
 /// Decides which queues and how many tasks this owner accepts.
 ///
-/// **Invariant:** refused tasks and registrations stay at their sender, which is asked again when
-/// there is room, for up to [`MAX_REFUSED`] queues. `shared` has one count for each share in the
-/// [`Context`].
+/// **Invariant:** refused tasks and registrations stay at their sender, which is asked to resend
+/// when there is room, for up to [`MAX_REFUSED`] queues. `shared` has one count for each entry of
+/// `shares` in the [`Context`].
 #[derive(Debug)]
 pub(super) struct Admission {
     /// Bytes that new tasks may still take. The room of removed tasks is only added at the next
     /// check.
     free_bytes: usize,
-    /// Bytes that the last tasks of draining nodes may still take. These tasks may exceed the
-    /// budget.
+    /// Bytes that are still free for tasks from draining nodes. These tasks may exceed the budget,
+    /// because their nodes cannot wait for room.
     reserve_bytes: usize,
     /// The effective budget for tasks. It can be above the configured budget while the node has
     /// taken over more than that: see [`Admission::note_eviction`].
@@ -47,7 +48,8 @@ pub(super) struct Admission {
     /// Queues that were refused, and the nodes that have tasks or workers for them.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
     strays: Strays,
-    /// How many queues belong to the share of each restricted client.
+    /// For each client with restricted rights, the number of queues whose names match its permitted
+    /// prefixes.
     shared: Vec<usize>,
 }
 
@@ -132,21 +134,23 @@ impl Admission {
         accepts
     }
 
-    /// Notes whether a queue that has come from another copy is stray. Such a queue is never
-    /// refused.
+    /// Notes whether a queue that has come from another copy is *stray*: all its tasks lack a body,
+    /// which suggests a misconfigured pusher. A queue from another copy is accepted either way.
     pub(super) fn note_arrived(&mut self, queue: &Bytes, store: &Store) {
         if store.len() > 0 && store.iter().all(|(_, it)| it.body.is_empty()) {
-            // The queue counts as stray until a worker registers with this owner.
+            // Count the queue as stray (created by mistake), because none of its tasks has a body.
+            // That ends when a worker registers with this owner.
             self.strays.insert(queue);
         }
     }
 
-    /// Tasks of a backup have taken these bytes.
+    /// Subtracts the bytes of tasks restored from a backup from the node's free bytes.
     pub(super) fn take(&mut self, bytes: usize) {
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
     }
 
-    /// A queue has committed tasks, and has left this much of its capacity.
+    /// Updates the node's free bytes after a queue has committed tasks. `capacity` is what the
+    /// queue has left unused.
     pub(super) fn note_left(&mut self, capacity: Capacity) {
         (self.free_bytes, self.reserve_bytes) = (capacity.free, capacity.reserve);
         self.new_bytes += capacity.taken;
@@ -159,13 +163,13 @@ impl Admission {
         queue: &[u8],
     ) -> Capacity {
         if context.mesh.stops_on_disk() {
-            // The whole mesh is stopping. No pusher is read any more, and tasks that wait for room
-            // would be lost.
+            // Lift all limits, because the whole mesh is stopping: no pusher is read any more, and
+            // tasks that wait for room would be lost.
             return Capacity::UNLIMITED;
         }
         let (rule, limits) = (context.rule(queue), &context.limits);
-        // When the budget is divided for an unrestricted queue, all queues of a restricted client
-        // count as one queue.
+        // The budget is divided by the number of queues. Count all queues of a client with
+        // restricted rights as one, so that it cannot shrink the shares of unrestricted queues.
         let extra = match context.shares.find(queue) {
             Some(_) => 0,
             None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
@@ -215,9 +219,9 @@ impl Admission {
         !self.refused.is_empty() && queues.free_slots(context) == 0
     }
 
-    /// An abandoned group's backlog is about to be dropped. New tasks get its room even if the node
-    /// still exceeds its budget then. Otherwise, one new task would cause evictions until all
-    /// excess from a failover is gone.
+    /// Called before a group without members loses its backlog to make room. New tasks get that
+    /// room even if the node still exceeds its budget, as it can after a failover. Otherwise, one
+    /// new task would cause evictions until the whole excess is gone.
     pub(super) fn note_eviction(&mut self, context: &Context, queues: &Registry) {
         self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes(context));
     }
@@ -276,15 +280,16 @@ impl Admission {
         false
     }
 
-    /// Whether there is room for another queue. The queues of a restricted client take no more
-    /// slots than they leave to others.
+    /// Whether the limit on the number of queues allows this new queue. A client with restricted
+    /// rights gets another queue only while it has fewer than the node can still add.
     pub(super) fn has_slot(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
         let share = context.shares.find(queue);
         let taken = share.map_or(0, |share| self.shared[share]);
         taken < queues.free_slots(context)
     }
 
-    /// Asks for refused queues again, as far as there is room now.
+    /// Asks the nodes whose queues were refused to resend their tasks and registrations, for as
+    /// many queues as now fit.
     pub(super) fn ask_refused(&mut self, context: &mut Context, queues: &Registry) {
         let is_active = |it: &Bytes| queues.get_active(it).is_some();
         self.strays.review(context, is_active);

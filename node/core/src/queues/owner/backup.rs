@@ -65,8 +65,9 @@ impl QueueOwner {
         None
     }
 
-    /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, finished tasks
-    /// get new ids. Returns the change that includes them.
+    /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, tasks that are
+    /// already finished are added under new ids. Returns the number of the queue's change that
+    /// includes the added tasks.
     pub(in crate::queues) fn add_backup(
         &mut self,
         context: &mut Context,
@@ -85,8 +86,8 @@ impl QueueOwner {
             || self.admission.has_slot(context, &self.queues, queue);
         for ((origin, number), row) in stored.take_tasks() {
             let is_finished = |id| copy.is_some_and(|it| it.finished.contains(id));
-            // The new ids are derived from the old ids, so that a repeated restore finds the tasks
-            // present.
+            // With `again`, a finished task needs a new id. Derive it from the old id, so that a
+            // repeated restore finds the task and does not add it twice.
             let mut ids = (0..MAX_REPEATS).map(|times| TaskId {
                 origin: origin ^ mix(times) ^ mix(0),
                 number,

@@ -11,11 +11,12 @@ pub(super) struct Capacity {
     pub(super) bytes: usize,
     /// Free bytes of the whole node.
     pub(super) free: usize,
-    /// The free bytes for the last tasks of draining nodes, to which no other limit applies.
+    /// The free bytes for tasks from draining nodes, which cannot wait for room. No other limit
+    /// applies to these tasks.
     pub(super) reserve: usize,
     /// Bytes that each queue may always have, so that queues without workers do not stop others.
     pub(super) share: usize,
-    /// The least bytes that a task takes of the node's free bytes.
+    /// The minimum that a task counts against the node's free bytes, however small the task is.
     pub(super) min_task_bytes: usize,
     /// How many of the node's free bytes new tasks have taken from this capacity.
     pub(super) taken: usize,

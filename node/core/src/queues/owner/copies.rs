@@ -112,8 +112,9 @@ impl QueueOwner {
         }
     }
 
-    /// Merges a piece of a replica without an owner, or of this node's disk. All its tasks are
-    /// marked as redelivered, because replicas and disks do not record deliveries.
+    /// Merges a piece from this node's disk, or from a local replica whose owner has gone. The
+    /// piece's tasks are marked as redelivered, because replicas and disks do not know which were
+    /// delivered.
     pub(in crate::queues) fn merge_own(
         &mut self,
         context: &mut Context,
@@ -158,7 +159,8 @@ impl QueueOwner {
         }
     }
 
-    /// See [`Queues::note_same_ring`](crate::queues::Queues::note_same_ring).
+    /// Notes that `peer` has the same ring as this node. See
+    /// [`Queues::note_same_ring`](crate::queues::Queues::note_same_ring).
     pub(in crate::queues) fn note_same_ring(&mut self, context: &Context, peer: Instance) {
         let delayed = self
             .queues

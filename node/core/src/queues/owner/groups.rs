@@ -21,8 +21,9 @@ use crate::queues::timers::{
 };
 use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
 
-/// An abandoned prefix with at most this many messages passes them on every [`GROUP_MOVE_EVERY`].
-/// It can go on getting new messages for a day, and these should not wait for long.
+/// If a group's queue has no members and at most this many messages, they move to the group's other
+/// queues every [`GROUP_MOVE_EVERY`]. Such a queue can go on getting new messages for a day, and
+/// these should not wait for long.
 const SHORT_BACKLOG: usize = 1000;
 
 /// Decides what becomes of the messages of groups without members.
@@ -38,7 +39,8 @@ pub(super) struct Groups {
     split_at: Option<Time>,
     /// Until this time, groups without members keep their messages.
     keep_until: Time,
-    /// See [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
+    /// The number of messages that groups without members have dropped. See
+    /// [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
     unclaimed: u64,
     reviews: BTreeMap<Bytes, Review>,
     /// The groups without members whose last members were durable subscribers.
@@ -54,12 +56,13 @@ pub(super) struct Review {
     /// Other queues wait for the room of the group's messages.
     pub(super) needs_room: bool,
     dropped: usize,
-    /// The change with which messages have last left the queue.
+    /// The number of the queue's last change that has removed messages. The next move waits until
+    /// the replica has that change.
     pub(super) change: ChangeSeq,
 }
 
-/// Messages of an abandoned prefix, by the queue of the same group that takes them over. `None` has
-/// the messages that no queue takes.
+/// The messages of a group's queue without members, by the other queue of that group that takes
+/// them over. The key `None` has the messages that no queue takes.
 type Fallbacks = BTreeMap<Option<Bytes>, Vec<TaskId>>;
 
 impl Groups {
@@ -111,7 +114,8 @@ impl Groups {
                 .is_some_and(|at| now < at + GROUP_ABANDONED_AFTER)
     }
 
-    /// The group that has been abandoned longest, if another queue waits for room.
+    /// Chooses the group whose backlog is dropped when another queue waits for room: the group that
+    /// has had no members for the longest time.
     pub(super) fn victim(
         &self,
         context: &Context,
@@ -243,8 +247,9 @@ impl Groups {
 }
 
 impl Review {
-    /// The next waiting messages to move or drop. If other prefixes have members, a call takes a
-    /// quarter of a window, and only after the replica has acked the previous move.
+    /// The next messages of a group's queue without members to move or drop. If other queues of the
+    /// group have members, moves are paced: a call returns about a quarter of `window_bytes`, and
+    /// nothing until the replica has acked the previous move.
     pub(super) fn next(
         &mut self,
         context: &Context,
@@ -298,7 +303,8 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
     let (queue, store) = (owned.name(), owned.store());
     let all = name(parts(queue).unwrap_or_default().0, b"");
     let others = Vec::from_iter(attended_siblings(queues, queue));
-    // An index avoids comparing each of many messages with each of many prefixes.
+    // Index the topic prefixes of the group's other queues, to avoid comparing each message with
+    // each prefix.
     let mut index = PrefixIndex::default();
     for (number, name) in (0..).zip(&others) {
         index.insert(&name[all.len()..], number);

@@ -1,4 +1,4 @@
-//! How the owner cancels tasks, and names the task of a push.
+//! How the owner cancels tasks, and tells a pusher which task id its push has got.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -41,7 +41,8 @@ impl QueueOwner {
         inquiry: Inquiry,
     ) {
         let owned = self.queues.get_mut(queue);
-        // While copies are moving, another copy may have the task, or know that it has run.
+        // Answer `Later` while the queue is moving between nodes, because another copy may have the
+        // task, or know that it has run.
         let is_unsure =
             !context.owns(queue) || context.mesh.expects_copies() || context.is_arriving(queue);
         let verdict = match (inquiry, owned) {
@@ -62,7 +63,8 @@ impl QueueOwner {
                 Err(verdict) => verdict,
             },
         };
-        // The task may be on the disk of an absent member.
+        // Answer `Later` instead of `Unknown` while data may be missing, because the task may be on
+        // the disk of an absent member.
         let is_absent = context.mesh.coverage() != Coverage::Complete;
         match verdict {
             Verdict::Unknown if is_absent => asker.answer(context, Verdict::Later),

@@ -12,8 +12,8 @@ use crate::queues::copy::{State, Store};
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
-/// The tasks that a [`Job::Find`] asks for. A reclaimed task has its redelivery mark, and a done
-/// task has `None`.
+/// The tasks that a [`Job::Find`] asks for. The value is `None` if the worker has done the task,
+/// and otherwise the redelivery mark with which the worker got it.
 type Sought = BTreeMap<TaskId, Option<u8>>;
 
 impl QueueOwner {
@@ -26,14 +26,15 @@ impl QueueOwner {
         reported: &[ReportedTask],
         waiting: &[TaskId],
     ) {
-        // A former owner ignores the report. Its tasks are moving to the next owner, which gets the
-        // worker's next report.
+        // Ignore the report if this node no longer owns the queue. The tasks are moving to the next
+        // owner, which gets the worker's next report.
         if let Some(owned) = self.queues.get_mut(queue).filter(|_| context.owns(queue)) {
             owned.handle_working(context, worker_id, reported, waiting);
         }
     }
 
-    /// A worker's node or a former owner names the redelivery marks of a worker's tasks.
+    /// Handles the list of a worker's tasks with their redelivery marks, which tell the deliveries
+    /// of one task apart. It comes from the worker's node, or through a former owner.
     pub(in crate::queues) fn handle_holding(
         &mut self,
         context: &mut Context,
@@ -44,8 +45,8 @@ impl QueueOwner {
         if let Some(owned) = self.queues.get_mut(&queue) {
             owned.handle_holding(context, worker, &tasks, from != worker.0);
         }
-        // A former owner passes the marks on, because the next owner needs them for any failure
-        // that follows.
+        // If the queue has moved, forward the redelivery marks to the next owner, which needs them
+        // if the worker then fails one of these tasks.
         let to = context.owner_of(&queue);
         if from == worker.0 && to != context.me {
             let holding = Job::Holding {
@@ -57,8 +58,9 @@ impl QueueOwner {
         }
     }
 
-    /// A worker has reported tasks that its connection does not have. Finishes or reassigns the
-    /// tasks that this owner has, and names them to the worker's node.
+    /// Searches all queues for tasks that a worker has reported but did not get over its current
+    /// connection. Finishes those that are `done`, gives the `reclaimed` ones back to the worker,
+    /// and tells the worker's node which were found.
     pub(in crate::queues) fn handle_find(
         &mut self,
         context: &mut Context,
@@ -79,8 +81,9 @@ impl QueueOwner {
         let (node, worker) = worker_id;
         for (queue, mut tasks) in found {
             let owned = self.queues.open(context, &queue);
-            // Workers repeat their last rejections after a reconnect. Their nodes must stop asking,
-            // because the marks of a retried task begin again.
+            // Set aside reports from before a dead letter was retried, which workers repeat after a
+            // reconnect. The worker's node must stop asking about them: the retried task reuses its
+            // redelivery marks, so an old report could match a new delivery.
             let notes = owned.store().notes();
             let is_old =
                 |id: &mut TaskId| sought[id].is_some_and(|it| notes.of(*id).precedes_retry(it));
@@ -107,7 +110,8 @@ impl QueueOwner {
         }
     }
 
-    /// Ends the reclaimed jobs that are beyond their time limit, if their tasks are gone or dead.
+    /// Tells a returning worker which of its jobs have exceeded their time limit, for the tasks
+    /// that have meanwhile been removed or become dead letters.
     fn expire_abandoned(&self, context: &mut Context, (node, worker): WorkerId, sought: &Sought) {
         let mut expired = Vec::new();
         for (task, queue) in context.abandoned.overdue(context.now) {

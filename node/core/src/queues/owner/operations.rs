@@ -146,8 +146,8 @@ impl QueueOwner {
         queues.map(|it| self.stats_of(context, it)).collect()
     }
 
-    /// The queues whose health this node judges: the active queues of which no task has moved to a
-    /// next owner.
+    /// The queues whose health this node reports: those that are in use, and of which no task has
+    /// been handed off yet.
     fn in_service(&self) -> impl Iterator<Item = &OwnedQueue> {
         self.queues.active().filter(|it| it.moved_tasks() == 0)
     }

@@ -143,8 +143,8 @@ impl OwnedQueue {
         self.store().len() == 0 && !waits && self.handoff.is_staying()
     }
 
-    /// Whether the queue has no workers and no tasks, and is not paused. Dead letters are ignored
-    /// if a new queue needs the slot, except during a hand-off.
+    /// Whether the queue has no workers and no tasks, and is not paused. `is_slot_needed` says that
+    /// the node is refusing new queues. Dead letters are then ignored, except during a hand-off.
     pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
         let store = self.store();
         let only_dead = is_slot_needed && self.handoff.is_staying() && store.len() == store.dead();
@@ -160,7 +160,8 @@ impl OwnedQueue {
     pub(super) fn is_drained(&self, context: &Context) -> bool {
         match context.owns(self.name()) {
             true => self.store().len() == 0,
-            // Workers' nodes may still report tasks of queues that were handed off.
+            // After a hand-off, also wait until all workers have unregistered, because their nodes
+            // may still send reports here.
             false => self.handoff.is_complete(&self.copy) && self.workers().is_empty(),
         }
     }
@@ -178,7 +179,8 @@ impl OwnedQueue {
             self.arrival.has_unacked() || context.incoming.contains(name) || !context.owns(name);
         let has_work = store.given() > 0
             || store.has_ready() && !self.workers().is_empty() && !self.is_paused();
-        // An edge learns from the checks which queues have tasks for its hub.
+        // Keep checking a queue that has tasks for the hub, because an edge finds such queues only
+        // through these checks.
         let is_outbox = store.len() > store.dead() && context.is_for_hub(name);
         !is_moving
             && !has_work
@@ -188,7 +190,8 @@ impl OwnedQueue {
             && !self.sweep.is_behind()
     }
 
-    /// The number of tasks, except those that `node` has pushed and still holds.
+    /// The number of tasks, except the unacked pushes of `node`, which that node still stores
+    /// itself.
     pub(super) fn tasks_beside(&self, node: Instance) -> usize {
         (self.store().len()).saturating_sub(self.commits.held_by(node))
     }
@@ -291,7 +294,8 @@ impl OwnedQueue {
         self.copy.finish(context, tasks);
     }
 
-    /// Puts tasks in flight without a worker, so that a failure from any sender applies to them.
+    /// Sets tasks to "in flight at an unknown worker", so that a report of their failure is
+    /// accepted whichever worker it names.
     pub(super) fn give_to_nobody(&mut self, tasks: &[TaskId], now: Awake) {
         tasks
             .iter()
@@ -394,7 +398,7 @@ impl OwnedQueue {
         dead_letters::evict(context, &mut self.copy, count);
     }
 
-    /// Drops the queue's dead letters, and takes its counts.
+    /// Drops the queue's dead letters. Returns its counters of task outcomes, and resets them.
     pub(super) fn clear(&mut self, context: &mut Context) -> Counts {
         let mut counts = std::mem::take(&mut self.counts);
         dead_letters::clear(context, &mut self.copy);

@@ -18,8 +18,8 @@ use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
 use crate::wire::queues::Message;
 
-/// Each check also visits this many idle queues in turn, for work that is not urgent, such as their
-/// `max-age`. It visits more of them while new queues wait for slots.
+/// Each periodic check also visits this many idle queues in turn, for work that is not urgent, such
+/// as their `max-age`. It visits more while the node refuses new queues because it has too many.
 const RESTING_VISITS: usize = 50;
 const RESTING_VISITS_IF_FULL: usize = 1000;
 
@@ -38,12 +38,13 @@ pub(super) struct Registry {
     /// Counts of queues that are no longer active.
     past: Counts,
     schedule: Schedule,
-    /// Where the round-robin visits of resting queues continue.
+    /// The name at which the periodic check continues its round-robin visits of idle queues.
     turn: Bytes,
 }
 
 impl Registry {
-    /// All queues, with the dormant ones.
+    /// All queues, including the dormant ones, which are unused and stay only for their finished
+    /// ids.
     pub(super) fn all(&self) -> &BTreeMap<Bytes, OwnedQueue> {
         &self.queues
     }
@@ -133,8 +134,8 @@ impl Registry {
         owned
     }
 
-    /// Merges pieces of another copy into a queue. A dormant or new queue that gets only old
-    /// finished ids is dormant afterwards.
+    /// Merges pieces of another copy into a queue. If the queue was not in use and gets only old
+    /// finished ids, it is dormant afterwards, so users do not see it.
     pub(super) fn merge(
         &mut self,
         context: &mut Context,
@@ -191,15 +192,16 @@ impl Registry {
             self.schedule.wake(owned.watch());
         }
         self.releases.repeat(context, peer);
-        // This must come after the new replicas above, so that the peer only reports those that it
-        // really lacks.
+        // List the peer's replicas only after new ones were begun above, so that the peer reports
+        // as missing only those that it really lacks.
         self.list_replicas(context, peer);
     }
 
     /// A peer has begun a new session to this node. Its acks may be lost, so this node repeats its
     /// list of replicas, its requests to remove replicas, and its unacked pieces.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
-        // The peer has dropped its acks if it considered this node dead.
+        // Repeat all that the peer must ack, because it has dropped its acks if it considered this
+        // node dead.
         self.releases.repeat(context, peer);
         self.list_replicas(context, peer);
         for owned in self.queues.values_mut() {
@@ -277,7 +279,8 @@ impl Registry {
             true => DORMANT_AFTER_IF_MANY,
             false => DORMANT_AFTER,
         };
-        // Dead letters do not keep a queue while others wait for its slot.
+        // Count a queue with only dead letters as empty while the node refuses new queues, so that
+        // it makes room for one.
         let is_full = refused > self.free_slots(context);
         let is_used = self.get_active(queue).is_some_and(|owned| {
             !owned.is_empty(is_full)
@@ -321,8 +324,8 @@ impl Registry {
         }
     }
 
-    /// Removes the oldest dormant queues if there are more than the node may have active ones, and
-    /// the oldest unused ones that do not fit its memory.
+    /// Removes the oldest idle queues beyond two limits: `queues` for the dormant queues, which
+    /// stay only for their finished ids, and `unused_queues` for all without tasks and workers.
     pub(super) fn limit_unused(&mut self, context: &mut Context) {
         let limits = context.limits;
         if let Some(excess @ 1..) = self.dormant.checked_sub(limits.queues) {

@@ -10,10 +10,10 @@ use crate::queues::replica::{FORGOTTEN, NO_REPLICA};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Message};
 
-/// Replicas that nodes must remove but have not acked. A stopping node waits for these acks,
-/// because another node would take over the tasks of a replica that is left.
+/// The unacked requests to other nodes to remove a replica. An owner waits for these acks before it
+/// stops, because a node with a leftover replica would take over its tasks.
 ///
-/// **Invariant:** each of these nodes is alive, and has no current replica of that queue.
+/// **Invariant:** each asked node is alive, and has no current replica of that queue.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
     unacked: BTreeSet<PeerQueue>,

@@ -19,8 +19,8 @@ impl QueueOwner {
         node: Instance,
         registration: Registration,
     ) {
-        // No task could reach the workers of a node that counts as dead. They register again when
-        // it returns.
+        // Ignore registrations from a node that counts as dead, because no task could reach its
+        // workers. The node registers them again when it returns.
         if !context.mesh.is_awaited(node) {
             return;
         }

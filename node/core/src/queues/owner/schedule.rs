@@ -13,7 +13,7 @@ use crate::mesh::Time;
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     awake: BTreeSet<Bytes>,
-    /// When the next delayed task of a resting queue is due.
+    /// For each idle queue that checks skip: when its next delayed task is due.
     alarms: BTreeSet<(Time, Bytes)>,
     usage: Usage,
 }
@@ -42,7 +42,7 @@ impl Schedule {
         &self.awake
     }
 
-    /// A resting queue in which a delayed task has become due.
+    /// An idle queue that checks must visit again, because one of its delayed tasks is due.
     pub(super) fn next_alarm(&self, now: Time) -> Option<Bytes> {
         self.alarms
             .first()

@@ -38,7 +38,8 @@ impl Strays {
         (context.limits.queues / 2).saturating_sub(self.names.len())
     }
 
-    /// Whether there is room for another stray queue. If not, the sender is asked again later.
+    /// Whether there is room for another stray queue, which has no worker and only tasks without a
+    /// body. If not, node `from` is later asked to resend.
     pub(super) fn admit(&mut self, context: &mut Context, queue: &Bytes, from: Instance) -> bool {
         let has_room = self.free(context) > 0;
         if !has_room || self.names.len() >= SUSPICIOUS {
@@ -64,7 +65,8 @@ impl Strays {
         );
     }
 
-    /// Forgets queues that are gone, and asks for refused ones as far as there is room now.
+    /// Forgets the stray queues that are gone. For as many refused queues as now fit, asks the
+    /// pushers' nodes to resend their tasks.
     pub(super) fn review(&mut self, context: &mut Context, is_active: impl Fn(&Bytes) -> bool) {
         self.names.retain(is_active);
         for _ in 0..self.free(context) {

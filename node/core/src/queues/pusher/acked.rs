@@ -14,7 +14,8 @@ const MAX_WAITERS: usize = 1000;
 #[derive(Debug)]
 pub(crate) struct AckedPush {
     pub(crate) id: PushId,
-    /// A hash of the pusher and its id.
+    /// The idempotency key: a hash of the pusher's identity and of the id that it chose for this
+    /// push.
     pub(crate) key: u128,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,

@@ -117,7 +117,7 @@ impl Budget {
         self.awaited > 0
     }
 
-    /// Whether as many acks are awaited as there are tasks.
+    /// Whether clients wait for at least as many acks as there are uncommitted tasks.
     pub(super) fn are_all_awaited(&self) -> bool {
         self.tasks <= self.awaited
     }
@@ -140,8 +140,8 @@ impl Budget {
         queues: usize,
         limits: &Limits,
     ) -> bool {
-        // Groups that were full earlier have more than their share, so the shares halve with each
-        // time that the limit is reached.
+        // Halve each group's share for each further multiple of the limit that all groups use. That
+        // bounds the total, although groups that filled up earlier exceed their share.
         let share = match self.grouped_bytes / limits.uncommitted_bytes {
             0 => MAX_GROUPED_BYTES,
             times => (limits.uncommitted_bytes / queues.max(1)) >> (times - 1).min(63),

@@ -16,8 +16,8 @@ pub(super) struct Numbers {
     last: u64,
     /// The number of the last task of each queue without uncommitted tasks.
     idle: HashMap<Bytes, u64>,
-    /// The lowest `previous` number of any new task. It rises when `idle` is cleared, because the
-    /// queues of lower numbers are then unknown.
+    /// The lowest number that a new task may name as the previous task of its queue. It rises when
+    /// `idle` is cleared, because it is then unknown to which queues the lower numbers belong.
     floor: u64,
 }
 

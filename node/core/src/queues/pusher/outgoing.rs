@@ -38,8 +38,8 @@ pub(super) enum Source {
     Pusher(ClientId),
     /// A DEALER or REQ socket.
     Acked(ClientId, Box<Acked>),
-    /// A publisher whose message is for a group. An acked message has a receipt. A patient message
-    /// waits for room in a full group.
+    /// A publisher whose message is for a group. `receipt` is set if the publisher waits for an
+    /// ack. With `is_patient`, the message waits for room in a full group.
     Publisher {
         receipt: Option<Receipt>,
         is_patient: bool,
@@ -49,7 +49,8 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct Push {
     pub(super) source: Source,
-    /// The client whose share this task uses, if a rule restricts that client.
+    /// The name of the pusher, if its rights are restricted. The task then counts against that
+    /// client's share of the budget.
     pub(super) share: Option<Name>,
     /// See [`NewEntry::previous`].
     pub(super) previous: u64,
@@ -121,7 +122,8 @@ impl Outgoing {
         self.is_full
     }
 
-    /// A node reports that the group is full. Takes the receipts of its acked messages.
+    /// Notes that the owner reports the group as full. Removes and returns the receipts of the
+    /// publishers that wait for acks, so that they can get an error.
     pub(super) fn note_full(&mut self, from: Instance) -> Vec<Receipt> {
         if from != self.owner || std::mem::replace(&mut self.is_full, true) {
             return Vec::new();
@@ -151,8 +153,8 @@ impl Outgoing {
         self.tasks.back().map(|it| it.task.number)
     }
 
-    /// The number of the last task that is not from an edge. Tasks from edges keep their own ids,
-    /// so this node's numbers for them never count as finished by themselves.
+    /// The number of the newest task that is not from an edge. A task from an edge keeps the edge's
+    /// id, so finishing it does not finish the number that this node gave it.
     pub(super) fn newest_own(&self) -> Option<u64> {
         self.tasks.back().map(|it| {
             it.previous_at_edge()
@@ -191,7 +193,7 @@ impl Outgoing {
         self.keys.contains_key(&key)
     }
 
-    /// The uncommitted task with this key.
+    /// The uncommitted push with this idempotency key.
     pub(super) fn find(&mut self, key: u128) -> Option<&mut Acked> {
         let number = self.keys.get(&key)?;
         let at = self.tasks.binary_search_by_key(number, |it| it.task.number);
@@ -250,7 +252,8 @@ impl Outgoing {
             if let Source::Acked(_, acked) = &mut push.source
                 && acked.previous.is_none()
             {
-                // The waiters are in the order of their arrival.
+                // Find the clients that have timed out by binary search: they are in the order of
+                // their arrival.
                 let old = acked
                     .waiters
                     .partition_point(|it| it.since + PUSH_TIMEOUT <= now);

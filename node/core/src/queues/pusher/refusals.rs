@@ -12,10 +12,11 @@ use crate::mesh::ClientId;
 /// from overtaking it. Beyond this, only the client itself keeps the order.
 const MAX_QUEUES: usize = 10_000;
 
-/// Keeps the order of pushes for clients that have asked for refusals.
+/// Keeps the pushes of a client in order if it gets errors, instead of back-pressure, at a full
+/// queue.
 ///
-/// Invariant: after a refusal, a client's next accepted push to that queue is the refused push,
-/// unless the client has given it up.
+/// Invariant: after a refusal, the client's next accepted push to that queue is the resend of the
+/// refused push, unless the client has given that push up.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     /// For each client, the id of the first refused push to each queue.

@@ -145,8 +145,9 @@ impl Spares {
             .for_each(Spare::clear_held);
     }
 
-    /// Drops tasks until there is a piece to merge, or the step is over. `replica_of` finds the
-    /// current replica of an owner's queue.
+    /// Continues to empty the copies that must be dropped or merged. Returns the next piece to
+    /// merge, or `None` if there is no more to do in this go. `replica_of` finds the current
+    /// replica of an owner's queue.
     pub(super) fn advance<'a>(
         &mut self,
         context: &mut Context,
@@ -227,8 +228,8 @@ impl Spare {
                 let tasks = copy.store.iter().take(context.steps.allowance());
                 let tasks = Vec::from_iter(tasks.map(|it| it.0));
                 context.steps.spend(tasks.len());
-                // Tasks from before a reset have left their finished ids and message ids in the
-                // current replica.
+                // If this copy has no idempotency keys, use the keys and finished ids of the
+                // current replica. They stay there when an owner restarts the replication.
                 let ids = replica_of(*owner, queue).filter(|_| copy.deduplication.is_empty());
                 let ids = ids.unwrap_or(copy);
                 let moved = tasks.iter().filter(|id| !ids.finished.contains(**id));

@@ -31,8 +31,9 @@ use crate::workers::Siblings;
 
 /// One connection of a worker.
 ///
-/// **Invariant:** a task is in flight from when it is given or reclaimed, even while it is held or
-/// unwritten. It ends when each of its deliveries is reported, or when it goes back undelivered.
+/// **Invariant:** a task is in flight from when the owner assigns it to this connection, even while
+/// it is held back or not yet written. That ends when the worker has reported each of its
+/// deliveries, or when it returns to the owner undelivered.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     credits: Credits,
@@ -190,7 +191,8 @@ impl Worker {
         self.is_stalled || is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
     }
 
-    /// An owner has sent tasks up to this sequence number. Returns whether the worker takes them.
+    /// Notes that an owner's deliveries up to number `seq` have arrived. Returns whether the worker
+    /// takes their tasks.
     pub(super) fn admit(
         &mut self,
         context: &Context,
@@ -198,8 +200,8 @@ impl Worker {
         queue: &Bytes,
         seq: DeliverySeq,
     ) -> bool {
-        // The sequence number is noted even if the worker takes no tasks: its registration may be
-        // lost, and it may take tasks again later.
+        // Note the delivery's number even if the worker refuses the tasks. It may take tasks again
+        // later, and its registration must then tell the owner which deliveries have arrived.
         self.credits.note_seq(queue, owner, seq);
         self.backlog.check(context.limits.client_bytes);
         self.credits.get(queue).is_some() && !self.is_blocked(queue)
@@ -237,15 +239,15 @@ impl Worker {
         self.backlog.enqueue(task, owner)
     }
 
-    /// Ends one delivery of a task to the worker. Returns the task's queue and number.
+    /// Ends one delivery of a task to the worker. Returns the task's queue and arrival number.
     pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
         in_flight.times = in_flight.times.saturating_sub(1);
         if in_flight.times == 0 {
             self.in_flight.remove(&id);
-            // The worker may have reported an earlier delivery of a task that it was about to get
-            // again.
+            // Drop any held-back redelivery of the task, because the worker has now reported the
+            // earlier delivery.
             self.isolation.cancel(id);
         }
         Some(ended)
@@ -336,7 +338,8 @@ impl Worker {
         self.isolation.is_active()
     }
 
-    /// The number of the first task that is held back from the worker: see `isolation`.
+    /// The arrival number of the first task that is held back from the worker, so that a task
+    /// suspected of crashing workers runs alone.
     pub(super) fn first_held(&self) -> Option<ArrivalSeq> {
         let held = self.in_flight.values().filter(|it| it.is_held);
         held.map(|it| it.number).min()
@@ -365,8 +368,8 @@ impl Worker {
         self.isolation.return_held(context, client, tasks, is_meant);
     }
 
-    /// The worker reports that it is working on a task. Returns the task's number, if it has the
-    /// task.
+    /// The worker reports that it is working on a task. Returns the task's arrival number, if the
+    /// worker has the task.
     pub(super) fn note_working(
         &mut self,
         context: &mut Context,
@@ -375,8 +378,8 @@ impl Worker {
     ) -> Option<ArrivalSeq> {
         let in_flight = self.in_flight.get_mut(&task.id)?;
         if in_flight.is_held {
-            // The worker still runs an earlier delivery, maybe from another connection, so it must
-            // not get the task again.
+            // Drop the held-back redelivery, because the worker is still running the task from an
+            // earlier delivery, maybe over another connection.
             (in_flight.is_held, in_flight.times) = (false, in_flight.times.max(1));
             self.isolation.cancel(task.id);
         }
@@ -416,8 +419,8 @@ impl Worker {
         }
     }
 
-    /// The worker has made a report about its task with this number. Returns whether the caller
-    /// must schedule a later [`Worker::send_progress`].
+    /// Notes that the worker has reported the task with this arrival number. Returns whether the
+    /// caller must schedule a later [`Worker::send_progress`].
     pub(super) fn note_progress(
         &mut self,
         context: &mut Context,
@@ -444,7 +447,8 @@ impl Worker {
     /// The worker has disconnected. Returns the tasks that it had in each of its queues, and their
     /// failure.
     pub(super) fn crash(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
-        // A worker without acks never received its unwritten tasks, so they are not to blame.
+        // Leave out the tasks that were never written to a worker without acks, because they cannot
+        // have crashed it.
         let unwritten = self.backlog.unwritten(&self.silent);
         let mut had = Vec::from_iter(&self.in_flight);
         had.sort_unstable_by_key(|(id, it)| (it.number, **id));

@@ -48,7 +48,8 @@ impl Workers {
         }
     }
 
-    /// Applies relayed reports, and confirms them, so that their node does not ask the owners.
+    /// Applies a worker's reports that another node has relayed. Confirms them to that node, so
+    /// that it does not ask all owners for the tasks.
     fn handle_ended(
         &mut self,
         context: &mut Context,
@@ -79,7 +80,8 @@ impl Workers {
             self.relay
                 .send(context, (node, by, Some(worker)), vec![ended]);
         } else if let Some(holder) = self.holder_of(&ended) {
-            // A socket may have two connections to one node, through different names of the host.
+            // Apply the report to the other local connection that has the task. A socket can
+            // connect to one node twice, through different host names.
             self.apply_report(context, holder, task, &ended.1);
         } else {
             self.unmatched.add(context, &by, ended.clone(), false);

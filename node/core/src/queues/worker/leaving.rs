@@ -60,7 +60,8 @@ impl Workers {
         self.clients.values().any(|it| it.silent().has_queues())
     }
 
-    /// Whether no outcome waits for a link.
+    /// Whether all task outcomes that this node's workers have reported have been passed to the
+    /// links.
     pub(in crate::queues) fn have_reported(&self) -> bool {
         !self.reports.has_done() && self.relay.is_empty()
     }

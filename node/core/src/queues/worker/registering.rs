@@ -39,7 +39,8 @@ impl Workers {
         );
         let worker = self.clients.entry(client).or_default();
         if worker.credits().get(&queue).is_none() {
-            // The registration was refused.
+            // The worker has no credit, so its registration was refused. Undo its settings for this
+            // group.
             worker.leave(&queue);
         } else if is_changed {
             self.reports.update(context, client, queue);
@@ -178,7 +179,8 @@ impl Workers {
         }
         for key in moved {
             self.reports.update(context, key.client, key.queue.clone());
-            // The former owner gives the worker no more tasks, and forgets those that it has.
+            // Unregister at the former owner, so that it gives the worker no more tasks and stops
+            // tracking the worker's current ones.
             let former = key.owner;
             let registration = Registration {
                 credit: 0,

@@ -28,7 +28,8 @@ pub(super) struct Relay {
     count: usize,
     /// The last tasks that were done.
     done: Recent<ReportedTask>,
-    /// The tasks of the relayed message being handled that a client of this node had.
+    /// While a message with relayed reports is handled: those of its tasks that a local client had.
+    /// They are then confirmed to the sender.
     applied: Vec<TaskId>,
 }
 

@@ -29,10 +29,11 @@ impl WorkerKey {
     }
 }
 
-/// Finished tasks and changed registrations.
+/// The finished tasks and changed registrations that this node has yet to report to the owners.
 ///
 /// **Invariant:** a finished task stays until it is sent, to the next owner if its owner has gone.
-/// It goes before its worker's registration: a task that is neither held nor done counts as lost.
+/// It is sent before its worker's registration, because the owner counts a task as lost if it is
+/// neither done nor listed there.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     /// Registrations that have changed. Their messages are built when the link is ready for them.
@@ -143,8 +144,8 @@ impl Reports {
     }
 
     fn done_message(&mut self, context: &Context, key: WorkerKey) -> Option<Message> {
-        // Keep the report for the next owner. A node learns of a death a little before it gets the
-        // new ring.
+        // If the owner is dead, keep the report for the next owner. The ring that names the next
+        // owner arrives a little after the news of the death.
         if !context.mesh.is_live(key.owner) {
             return None;
         }

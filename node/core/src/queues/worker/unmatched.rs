@@ -12,14 +12,16 @@ use crate::queues::timers::{FIRST_SEARCH_PAUSE, MAX_SEARCH_PAUSE, RECLAIM_TIMEOU
 use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
 use crate::workers::relay::Reporter;
 
-/// How many unconfirmed reports are remembered. Reclaims have twice this limit, because a repeated
-/// `done` is never confirmed and must not crowd them out. The tasks of further reports are
-/// redelivered.
+/// For how many reports this node searches the tasks at a time. The tasks of further reports are
+/// redelivered. Reports of progress have twice this limit, because the search for a repeated `done`
+/// never succeeds and must not crowd them out.
 const MAX_REPORTS: usize = 10_000;
 
-/// The reports about tasks that their connections do not have, and that no node has confirmed yet.
+/// The reports about tasks that the reporting connection was not given, and that no node has found
+/// yet.
 ///
-/// **Invariant:** there is one report for each client and task. Only a reclaim is ever replaced.
+/// **Invariant:** there is one report for each client and task. Only a report of progress is ever
+/// replaced.
 #[derive(Debug, Default)]
 pub(super) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
 
@@ -68,15 +70,16 @@ impl Unmatched {
             until: now + RECLAIM_TIMEOUT,
         };
         if !at_sibling {
-            // Ask at once, ahead of the worker's next registration. Otherwise, the owner could
-            // deliver the task to it again.
+            // Ask the owners for the task at once, ahead of the worker's next registration.
+            // Otherwise, the worker could get the same task again.
             ask(context, by, &[(task, report.outcome == Outcome::Done)]);
         }
         self.0.insert(key, report);
         context.start_ticking();
     }
 
-    /// Asks the owners again for the reported tasks whose pause is over, and gives up old reports.
+    /// Repeats each search for a reported task when it is due, and gives up searches that have
+    /// taken too long.
     pub(super) fn check(&mut self, context: &mut Context) {
         let now = context.now;
         self.0.retain(|_, it| now < it.until);
@@ -124,7 +127,8 @@ impl Unmatched {
         }
     }
 
-    /// A client has disconnected, so it reclaims nothing. Its outcomes still count.
+    /// Stops trying to get running tasks back for a client that has disconnected. Its reports of
+    /// done and failed tasks still count.
     pub(super) fn forget_reclaims(&mut self, client: ClientId) {
         let stays = |of: ClientId, it: &Report| of != client || it.outcome != Outcome::Working;
         self.0.retain(|key, it| stays(key.0, it));

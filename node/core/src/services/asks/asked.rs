@@ -144,7 +144,8 @@ impl Asked {
         self.change(service, |it| it.add(failed, now));
     }
 
-    /// A request has timed out before the deadline of its service, which may well be healthy.
+    /// Counts the timeout of a request whose requester chose a shorter deadline than the service
+    /// has. It does not count against the service's health.
     pub(super) fn count_hasty(&mut self, service: &Bytes, now: Time) {
         self.change(service, |it| it.count(Some(Code::Timeout), now));
     }
@@ -177,7 +178,8 @@ impl Asked {
         pending: &BTreeMap<&Bytes, Time>,
         now: Time,
     ) -> Vec<Failing> {
-        // Requests at an endpoint wait instead of failing.
+        // Also report a service as down if requests have long waited for a worker. Requests from an
+        // endpoint wait instead of failing, so the counts of failures miss them.
         let waiting = pending.iter().filter_map(|(name, since)| {
             let last = self.services.get(*name).map_or(*since, |it| it.last);
             let waited = now.saturating_sub(last.max(*since));

@@ -113,7 +113,8 @@ impl Breakers {
                 breaker.open = Some((now + wait, wait));
                 breaker.probe = None;
             }
-            // Too few requests have failed, or this request was sent before the breaker opened.
+            // Leave the breaker as it is: too few requests have failed, or this request was sent
+            // before the breaker opened.
             _ => {}
         }
     }

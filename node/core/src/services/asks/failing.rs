@@ -71,7 +71,8 @@ impl Streak {
     }
 }
 
-/// For how long failures with this gap between them are assumed to go on.
+/// For how long after its last failure a service still counts as failing, if its failures are `gap`
+/// apart.
 pub(super) fn hold(gap: Time) -> Time {
     (2 * gap).clamp(MIN_FINDING_HOLD, MAX_FINDING_HOLD)
 }

@@ -51,7 +51,8 @@ impl Asks {
     ) {
         let is_gone = |node: Option<Instance>| node.is_some_and(|it| gone.contains(&it));
         let lost = self.attempts(|ask| is_gone(ask.worker));
-        // If the owner has gone, nobody knows whether a worker has the request.
+        // Find the requests whose service's owner has gone, to retry them if allowed. They do not
+        // fail, because a worker may have them.
         let unsure = self
             .attempts(|ask| ask.retry_body.is_some() && ask.worker.is_none() && is_gone(ask.owner));
         for id in lost {
@@ -59,7 +60,8 @@ impl Asks {
             self.fail_attempt(context, id.number, id.attempt, Code::WorkerLost, text);
         }
         for id in unsure {
-            // If no time is left for a retry, the request soon ends at its deadline.
+            // Ignore the result: if no time is left for a retry, the request soon ends at its
+            // deadline.
             self.retry(context, id.number);
         }
         for number in BTreeSet::from_iter(self.surveys.keys().copied()) {

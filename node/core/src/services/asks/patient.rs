@@ -37,7 +37,8 @@ struct Line {
     /// The request number with which this node asks the owner whether the service has a worker.
     question: RequestSeq,
     requests: BTreeSet<RequestSeq>,
-    /// Requests beyond the share of their restricted client. Other requests do not wait for them.
+    /// The requests with which a client with restricted rights exceeds its share of the limits.
+    /// They wait separately, so that they delay no other requests.
     excess: BTreeSet<RequestSeq>,
 }
 
@@ -49,8 +50,8 @@ pub(super) struct Patient {
     reported_at: Option<Time>,
     /// Whether the service's owner may have forwarded the request to another node.
     pub(super) is_passed_on: bool,
-    /// Whether a worker may have run the request without a search finding it. It must not be resent
-    /// then.
+    /// Whether a worker may have run the request even if no node reports having it. The request
+    /// must not be resent then.
     pub(super) may_have_run: bool,
 }
 
@@ -64,7 +65,8 @@ impl Patient {
         }
     }
 
-    /// Resets the doubts about the previous attempt, because the request is sent anew.
+    /// Forgets that the previous attempt may have been forwarded or run, because the request is
+    /// sent anew.
     pub(super) fn note_sent(&mut self) {
         (self.is_passed_on, self.may_have_run) = (false, false);
     }
@@ -217,8 +219,8 @@ impl Asks {
         }
     }
 
-    /// Sends up to `most` pending requests of a service, and one request that exceeds its client's
-    /// share.
+    /// Sends up to `most` of the requests that wait at this node for a worker of `service`. Also
+    /// sends one of those that wait because their client has exceeded its share of the limits.
     pub(super) fn send_pending(&mut self, context: &mut Context, service: &Bytes, most: usize) {
         let Some(line) = self.pending.services.get_mut(service) else {
             return;
@@ -239,7 +241,8 @@ impl Asks {
         let Some(service) = self.open.get(&number).map(|it| &it.service) else {
             return;
         };
-        // The owner is dead, and the ring with its successor has not arrived yet.
+        // Keep the request at this node if the service's owner is dead, until a new ring names the
+        // next owner.
         if !context.mesh.is_live(context.owner_of(service)) {
             return self.add_pending(context, number, false);
         }
@@ -273,7 +276,8 @@ impl Asks {
         if ask.owner.is_none() {
             return true;
         }
-        // The request may still wait for a busy worker.
+        // Keep a request that was reported as possibly lost open for `MAX_DEADLINE`, because it may
+        // just be waiting for a busy worker.
         if let Some(at) = patient.reported_at {
             return context.now < at + MAX_DEADLINE;
         }

@@ -89,7 +89,8 @@ impl Asks {
         self.routes.held.values().map(BTreeMap::len).sum()
     }
 
-    /// Sends the held attempts that can go now, and then the new ones.
+    /// Sends requests to their owners or workers: first those that were held back and can go now,
+    /// and then the new ones.
     pub(in crate::services) fn route(&mut self, context: &mut Context, workers: &mut Workers) {
         for service in Vec::from_iter(self.routes.held.keys().cloned()) {
             while let Some(held) = self.routes.held.get(&service)
@@ -119,7 +120,8 @@ impl Asks {
     ) -> Route {
         let ask = &self.open[&number];
         let subject = management::subject(&ask.service, body);
-        // A request that has come from the hub never goes back.
+        // At an edge, consider forwarding to the hub, except for a request that has come from
+        // there.
         let forwarding = context
             .forwarding
             .as_ref()
@@ -133,8 +135,8 @@ impl Asks {
             return Route::Owner(owner);
         }
         if !workers.serves(subject) {
-            // These requests take no shortcut: searches for lost requests and the order of retries
-            // rely on the owner.
+            // Send retries and requests without a deadline through the owner. The order of retries
+            // and the search for lost requests rely on that.
             if ask.patient.is_some() || ask.id.attempt > 0 {
                 return Route::Owner(owner);
             }
@@ -246,7 +248,8 @@ impl Asks {
         }
     }
 
-    /// A fence has returned to this node, so the requests that were sent before it have arrived.
+    /// Handles the return of a fence: a marker that this node has sent behind its requests, to
+    /// learn when they have all arrived.
     pub(in crate::services) fn handle_fence(&mut self, fence: &Fence) {
         self.routes.shortcuts.handle_fence(fence);
     }
@@ -256,7 +259,8 @@ impl Asks {
         self.routes.shortcuts.close_all(context);
     }
 
-    /// No worker has got a direct request, so it goes to the owner.
+    /// Takes back a request that was sent directly to a worker's node but has reached no worker. It
+    /// then goes through the service's owner.
     pub(in crate::services) fn take_back(
         &mut self,
         context: &mut Context,

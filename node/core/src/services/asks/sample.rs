@@ -63,8 +63,9 @@ impl Sample {
         if self.sum(of, now) < least || self.share(of, now) <= share {
             return false;
         }
-        // The finding lasts longer if failures are far apart. The second longest gap is used, so
-        // that one old failure does not make the burst of a deployment look regular.
+        // Keep reporting for longer after the last failure if failures are far apart. Use the
+        // second longest gap, so that one old failure does not prolong the report of a short burst,
+        // as in a deployment.
         let times = Vec::from_iter(self.seconds(now).filter(|it| of(it) > 0).map(|it| it.at));
         let mut gaps = Vec::from_iter(times.windows(2).map(|it| it[0] - it[1]));
         gaps.sort_unstable();

@@ -59,7 +59,8 @@ impl Asks {
         if let Some(search) = open.get_mut(&service) {
             search.missing.remove(&id);
         }
-        // As in plain ZeroMQ, the request of a program that has left still runs.
+        // Allow only the current attempt of an open request. If the requester has left, the request
+        // still runs, as in plain ZeroMQ, unless a search may have resent it.
         let ask = self.open.get(&id.number);
         let (is_granted, fence) = (ask.map_or(id.number > *fence, |it| it.id == id), *fence);
         context.tell(
@@ -85,8 +86,8 @@ impl Asks {
         if let Some(ask) = self.attempt(id.number, id.attempt)
             && let Some(patient) = &mut ask.patient
         {
-            // If the worker's node has returned the request, the death of that node no longer
-            // matters.
+            // Forget the worker's node if that node has returned the request, so that its death
+            // does not fail the request.
             ask.worker.take_if(|it| *it == from);
             patient.is_passed_on = true;
             if !context.mesh.is_live(to) {
@@ -119,7 +120,8 @@ impl Asks {
                 patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
                 let mut way = ask.owner.iter().chain(&ask.worker);
                 if patient.is_passed_on || way.any(|it| lost.contains(it)) {
-                    // The report that the request was forwarded may be among the lost messages.
+                    // Assume that the request was forwarded to another node, because the report of
+                    // that may be among the lost messages.
                     patient.is_passed_on = true;
                     numbers.insert(*number);
                 }
@@ -160,8 +162,8 @@ impl Asks {
             let search = searches.open.entry(service.clone()).or_default();
             (searches.fence, search.fence) = (fence, fence);
             search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();
-            // This node is asked because local requests run without a clearance. The owner is asked
-            // so that requests that wait there keep their turn.
+            // Also ask this node, whose workers run its requests without asking first. And ask the
+            // owner, so that requests that wait there are not resent and keep their turn.
             search
                 .awaited
                 .extend([context.me, context.owner_of(&service)]);

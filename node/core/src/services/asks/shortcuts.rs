@@ -22,7 +22,8 @@ use crate::wire::services::{Fence, Message, Shortcut};
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
     services: BTreeMap<Bytes, Paths>,
-    /// The counter from which series of direct requests and fences get their numbers.
+    /// The last number that was given to a series of direct requests, or to a fence (the marker
+    /// that follows requests before their path changes).
     last: u64,
     /// The earliest time at which the opening or closing of a shortcut can time out.
     next_check: Option<Time>,
@@ -31,8 +32,8 @@ pub(super) struct Shortcuts {
 /// Where the next request goes.
 pub(super) enum Way {
     Owner,
-    /// Directly to this node. If no other node has workers, the request is part of a numbered
-    /// series.
+    /// Directly to the given node with workers. If no other node has any, the number names a series
+    /// of requests that must stay in order.
     Host(Instance, Option<u64>),
     /// The request waits until the shortcut has opened or closed, so that it overtakes no earlier
     /// request.
@@ -47,7 +48,8 @@ pub(super) enum Way {
 struct Paths {
     phase: Phase,
     hosts: Vec<Host>,
-    /// If a single node has all workers: that node, and the number of the series of requests to it.
+    /// If a single node has all workers: that node, and the number that identifies the current
+    /// series of ordered requests to it.
     only: Option<(Instance, u64)>,
 }
 
@@ -56,11 +58,12 @@ enum Phase {
     /// The owner has granted the shortcut, but earlier requests may still be on their way through
     /// the owner.
     Granted,
-    /// New requests wait until a fence has followed the earlier requests through the owner.
+    /// New requests wait until a marker, the fence, has followed the earlier requests through the
+    /// owner and returned.
     Opening(Wait),
     Open,
-    /// New requests wait until a fence has followed the direct requests, which the worker's node
-    /// may still decline.
+    /// New requests wait until a marker, the fence, has followed the direct requests and returned.
+    /// Until then, the worker's node may still send some of them back.
     Closing(Wait),
     Closed,
 }
@@ -156,7 +159,8 @@ impl Shortcuts {
         }
     }
 
-    /// Finishes opening or closing a shortcut, because its fence has returned.
+    /// Finishes opening or closing a shortcut. The returned `fence` shows that all requests on the
+    /// former path have arrived.
     pub(super) fn handle_fence(&mut self, fence: &Fence) {
         if let Some(paths) = self.services.get_mut(&fence.service) {
             match paths.phase {
@@ -171,7 +175,8 @@ impl Shortcuts {
         self.next_check
     }
 
-    /// Gives up the fences that have not returned in time.
+    /// Closes the shortcuts whose fence, the marker sent behind the earlier requests, has not
+    /// returned in time.
     pub(super) fn handle_timeout(&mut self, context: &mut Context) {
         if self.next_check.take_if(|at| *at <= context.now).is_none() {
             return;
@@ -204,8 +209,8 @@ impl Shortcuts {
         }
     }
 
-    /// Closes all shortcuts. A shortcut that is already closing sends a new fence, because the
-    /// first may be lost.
+    /// Closes all shortcuts. One that is already closing repeats its fence (the marker behind its
+    /// last requests), because the first may be lost.
     pub(super) fn close_all(&mut self, context: &mut Context) {
         let open = self
             .services
@@ -224,8 +229,8 @@ impl Shortcuts {
             && !paths.is_unused()
             && context.mesh.is_live(host)
         {
-            // The fence returns through the owner, so that the owner first learns the load of the
-            // workers.
+            // Send the marker that closes the shortcut back through the owner, so that the owner
+            // learns the workers' load before it gets new requests.
             let path = [host, context.owner_of(service)];
             let wait = self.send_fence(context, service, path, SHORTCUT_CLOSING_TIMEOUT);
             self.set_phase(service, Phase::Closing(wait));
@@ -235,8 +240,8 @@ impl Shortcuts {
         false
     }
 
-    /// Sends a fence through `first` and `next` back to this node, behind all earlier requests on
-    /// that path.
+    /// Sends a marker, the fence, through `first` and `next` back to this node. Its return shows
+    /// that all earlier requests on that path have arrived.
     fn send_fence(
         &mut self,
         context: &mut Context,

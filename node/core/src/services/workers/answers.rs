@@ -48,8 +48,8 @@ impl Workers {
         }
     }
 
-    /// A worker has answered a request. Another node may have given it, or the client has
-    /// reconnected since.
+    /// Sends a worker's final reply to the requester's node, and frees the worker's credit. The
+    /// worker may have got the request from another node, or over an earlier connection.
     pub(in crate::services) fn finish(
         &mut self,
         context: &mut Context,
@@ -110,8 +110,8 @@ impl Workers {
         let body = match answer {
             Ok(body) => body.into(),
             Err(text) => {
-                // A restricted worker must not fail a request that may be outside its scope. That
-                // request ends at its deadline.
+                // Fail the request only if the worker is known to have the right to serve it.
+                // Otherwise, the request ends at its deadline.
                 if scope.is_none() {
                     context.fail(id, Code::WorkerLost, text);
                 }

@@ -17,8 +17,9 @@ type Served = (Instance, Bytes, ClientId);
 #[derive(Debug, Default)]
 pub(super) struct FreeCredit {
     done: BTreeMap<Served, u32>,
-    /// The workers that have got requests without the owner. They are reported after the freed
-    /// credit, so that local requests cannot starve the requests that wait at the owner.
+    /// The workers that have got requests which skipped the service's owner. The owner is told of
+    /// them after the freed credit, so that local requests cannot starve the requests that wait at
+    /// the owner.
     used: BTreeSet<Served>,
 }
 

@@ -18,10 +18,10 @@ use crate::wire::services::{Caller, Code, RequestId};
 /// The most idle connections to one ROUTER socket. Each costs the program a file descriptor.
 const MAX_IDLE: usize = 100;
 
-/// The connections to one ROUTER socket.
+/// The connections to one ROUTER socket, which together count as one worker.
 ///
-/// Invariant: a connection carries one request at a time, and those of one requester in its whole
-/// life. The worker is registered while one of them is usable.
+/// Invariant: a connection carries one request at a time, and serves only one requester in its
+/// whole life. The worker is registered while any connection is usable.
 #[derive(Debug)]
 pub(super) struct Dialed {
     service: Bytes,
@@ -179,7 +179,8 @@ impl Workers {
         };
         dialed.connections.remove(&client);
         if lost.is_some() {
-            // The program has probably ended, so its other connections would lose the next request.
+            // Close the program's connections that carry no request, too. It has probably ended, so
+            // they would lose the next request.
             dialed.connections.retain(|client, it| {
                 let stays = matches!(it.state, State::Busy(_));
                 context

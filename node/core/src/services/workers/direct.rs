@@ -13,9 +13,10 @@ use crate::services::context::Context;
 use crate::services::timers::REPORT_DIRECT_AFTER;
 use crate::wire::services::{Direct, Message};
 
-/// The direct requests of one worker and service.
+/// Tracks the requests of one service that have reached a worker directly, skipping the owner.
 ///
-/// Invariant: the owner never assumes less free credit than there is, unless a message is due.
+/// Invariant: the owner never underestimates the worker's free credit, unless a report to the owner
+/// is still to be sent.
 #[derive(Debug, Default)]
 pub(super) struct DirectLoad {
     /// The number of the worker's direct requests that the owner does not know about.
@@ -41,7 +42,8 @@ impl DirectLoad {
 }
 
 impl Workers {
-    /// A requester's node sends a request without the owner.
+    /// Handles a request that has skipped the service's owner. Gives it to a local worker, or
+    /// returns it to the requester's node if none can take it.
     pub(in crate::services) fn handle_direct(&mut self, context: &mut Context, direct: Direct) {
         let (id, requester) = (direct.id, Instance(direct.id.requester));
         let Some((client, has_rivals)) = self.pick_for(context, &direct) else {
@@ -74,7 +76,8 @@ impl Workers {
     /// The worker for a direct request, and whether the service has others.
     fn pick_for(&mut self, context: &Context, direct: &Direct) -> Option<(ClientId, bool)> {
         let (service, requester) = (&direct.service, Instance(direct.id.requester));
-        // The reply to a dead node would be dropped.
+        // Decline if this node is about to stop, or the owner must count the request. Also decline
+        // if the requester's node is dead, because the reply would be dropped.
         if self.is_retiring || context.needs_owner(service) || !context.mesh.is_live(requester) {
             return None;
         }
@@ -88,8 +91,9 @@ impl Workers {
         Some((worker?, has_rivals))
     }
 
-    /// Accepts a request of the owner. If a direct request has taken its worker, the owner picks
-    /// again: that worker may be slow, while others are idle.
+    /// Accepts a request for which the owner has picked a local worker. If that worker has
+    /// meanwhile got a request that skipped the owner, the owner must pick again: the worker may be
+    /// slow, while others are idle.
     pub(super) fn accept_unless_taken(&mut self, context: &mut Context, work: Work) {
         let served = self.service(work.worker, &work.service);
         if !served.is_some_and(|it| std::mem::take(&mut it.direct.is_contested)) {

@@ -14,10 +14,10 @@ use crate::wire::services::{RequestId, Waiting};
 /// The requests that wait for permission to run, by requester's node and service.
 pub(super) type Gates = BTreeMap<(Instance, Bytes), Gate>;
 
-/// Holds the requests of one node and service until they may run.
+/// Holds back one node's requests to one service until that node permits them to run.
 ///
-/// Invariant: requests pass in order, and clearance has been asked for the first held request. Each
-/// uses a worker's credit at the owner, which limits their number.
+/// Invariant: requests pass in order, and permission has been asked for the first one that waits.
+/// Each waiting request uses a worker's credit at the owner, which limits their number.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     /// Requests with higher numbers run without asking their requester's node. `None` until that
@@ -40,8 +40,8 @@ impl Workers {
         }
     }
 
-    /// Passes held requests to their workers. Stops at the first that needs a clearance, and asks
-    /// the requester's node.
+    /// Passes held-back requests to their workers. Stops at the first that needs permission to run,
+    /// and asks the requester's node for it.
     fn advance(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
         while let Some(gate) = self.gates.get_mut(key)
             && let Some(work) = gate.held.pop_front()
@@ -64,7 +64,8 @@ impl Workers {
         }
     }
 
-    /// The requester's node has said whether a held request may run.
+    /// The requester's node has said whether a held-back request may run. Requests with numbers
+    /// above `fence` need no such permission.
     pub(in crate::services) fn handle_clearance(
         &mut self,
         context: &mut Context,
@@ -87,9 +88,9 @@ impl Workers {
         }
     }
 
-    /// Answers a search for lost requests with the service's requests at this node. Later arrivals
-    /// up to `fence` need a clearance. Returns `None` if a worker replies through other nodes,
-    /// because the answer could overtake a reply.
+    /// Lists a service's requests at this node, for node `from`, which searches for lost requests.
+    /// Those with numbers up to `fence` that arrive later need its permission to run. Returns
+    /// `None` if a worker replies through other nodes, because the list could overtake a reply.
     pub(in crate::services) fn handle_search(
         &mut self,
         context: &Context,
@@ -119,8 +120,8 @@ impl Workers {
         Some(found)
     }
 
-    /// Makes the requests of `node` ask for clearance again, because messages to or from it may be
-    /// lost.
+    /// Makes requests from `node` wait for its permission to run again, because messages to or from
+    /// that node may be lost.
     pub(in crate::services) fn reset_gates(&mut self, context: &mut Context, node: Instance) {
         for key in Vec::from_iter(self.gates.keys().filter(|it| it.0 == node).cloned()) {
             self.gates.entry(key.clone()).or_default().fence = None;

@@ -27,8 +27,9 @@ pub(super) struct LocalPools(HashMap<Bytes, LocalPool, FixedState>);
 pub(super) struct LocalPool {
     all: BTreeSet<ClientId>,
     idle: VecDeque<ClientId>,
-    /// For each requester's node: the last series in which a direct request was declined. The rest
-    /// of that series is declined, too, to keep the order.
+    /// For each requester's node: the number of its last series of ordered, direct requests of
+    /// which this node has returned one. The rest of that series is returned, too, to keep the
+    /// order.
     pub(super) declined: BTreeMap<Instance, u64>,
 }
 

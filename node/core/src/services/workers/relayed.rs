@@ -62,7 +62,8 @@ impl Workers {
         client: ClientId,
         id: RequestId,
     ) {
-        // A socket may have two connections to one node, through different names of the host.
+        // If another local connection has the request, free its credit. A socket can connect to one
+        // node twice, through different host names.
         if let Some(holder) = self.holder(id) {
             self.release(context, holder, id);
             return;
@@ -78,9 +79,9 @@ impl Workers {
         }
     }
 
-    /// A worker registers again. If it had another connection to a node that has gone, it may have
-    /// answered there, and the report may be lost. So this frees the credit of its expired
-    /// requests.
+    /// Frees the credit of a worker's expired requests when it registers again, if it was also
+    /// connected to a node that has gone. The worker may have replied there, and that node's report
+    /// may be lost.
     pub(super) fn release_late(
         &mut self,
         context: &mut Context,
@@ -99,8 +100,9 @@ impl Workers {
         }
     }
 
-    /// A session to a node begins. Earlier reports may be lost, so they are sent again. Otherwise
-    /// their requests would use the worker's credit until its connection ends.
+    /// Tells a peer again, in a new session, which requests workers have answered here. If the
+    /// first report was lost, these requests would use a worker's credit at the peer until the
+    /// worker disconnects.
     pub(in crate::services) fn release_again(&mut self, context: &mut Context, peer: Instance) {
         let mut connections: BTreeMap<Reporter, Vec<RequestId>> = BTreeMap::new();
         for (by, id) in self.answered.for_peer(peer) {

@@ -17,12 +17,13 @@ use crate::wire::edges::offers::date_in;
 use crate::wire::values::Record;
 use crate::wire::{PartitionId, Stamp};
 
-/// The lowest stamp that is a time. Lower stamps mark values from before an edge's first contact,
-/// and values that only replace lost ones.
+/// The lowest stamp that stands for a real time. Lower stamps are placeholders: for values written
+/// before an edge first reached its hub, and for values that only replace those that the hub has
+/// lost.
 const FIRST_DATE: Stamp = Stamp::new(1_000_000);
 
-/// Stamps an edge's write, and empties the record if the write loses or must wait. Returns `None`
-/// if the record has no acked message.
+/// Stamps an edge's write. Empties the record if the topic has a later value, or the write has
+/// expired or must be resent later. Returns `None` if the record has no idempotency key.
 pub(super) fn place(
     context: &Context,
     record: &Record,
@@ -38,7 +39,8 @@ pub(super) fn place(
     let incomplete_since = context.mesh.incomplete_since();
     let stamp = if stated.is_if_lost() {
         let may_be_deleted = values.has_lost_names(PartitionId::of_topic(name));
-        // The time is only an estimate, and must not beat a value that an absent node still has.
+        // Use the time of the original write only if no data may be missing. That time is an
+        // estimate, and must not win against a value that an absent node still has.
         let time = date_in(key, name).filter(|_| incomplete_since.is_none());
         (last == Stamp::ZERO && !may_be_deleted)
             .then(|| time.unwrap_or_default().min(entered).max(Stamp::OLDEST))
@@ -52,7 +54,8 @@ pub(super) fn place(
     let age = values.clock().read(now).since(written);
     let may_have_lost = last == Stamp::ZERO && incomplete_since.is_some_and(|it| it + age > now);
     if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
-        // The write fails like a client's record, so that the edge sends it again.
+        // Fail the write, so that the edge resends it. Clear `publisher` for that, because an
+        // emptied record of an edge would be acked.
         let mut failed = record.clone().emptied();
         failed.header.publisher = 0;
         return Some((failed, entered));
@@ -60,7 +63,8 @@ pub(super) fn place(
     Some((record.clone(), values.give_stamp(record, stamp, now)))
 }
 
-/// For how long a write with this stamp has waited. A value without a date counts as new.
+/// The age of an edge's write with this stamp. It is zero if the stamp is below [`FIRST_DATE`], and
+/// so is no real time.
 pub(in crate::values) fn age_of_write(stamp: Stamp, present: Stamp) -> Time {
     match stamp < FIRST_DATE {
         true => Time::ZERO,
@@ -68,7 +72,7 @@ pub(in crate::values) fn age_of_write(stamp: Stamp, present: Stamp) -> Time {
     }
 }
 
-/// Whether a write has waited for longer than its topic keeps it. Deletions do not expire.
+/// Whether an edge's write is already older than its topic's `keep-for`. Deletions do not expire.
 fn has_expired(record: &Record, name: &[u8], stamp: Stamp, values: &mut Store, now: Time) -> bool {
     let age = age_of_write(stamp, values.clock().read(now));
     values.keep_for(name).is_some_and(|most| age >= most) && {

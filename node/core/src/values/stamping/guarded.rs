@@ -17,8 +17,9 @@ use crate::wire::Stamp;
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
 
-/// Checks a record's guard, if it has one. Returns the record without the guard, or emptied if the
-/// topic has an unexpected value, together with its stamp.
+/// Stamps a record from the hub that has a guard, which names the values that it may replace.
+/// Returns the record without the guard, or emptied if the topic has another value. Returns `None`
+/// if there is no guard.
 pub(super) fn place(
     record: &Record,
     entered: Stamp,
@@ -60,7 +61,7 @@ fn last_unpublished(name: &[u8], log: &Log) -> Option<(Stamp, Bytes)> {
     entries.find_map(|entry| {
         let body = unmarked_body(&entry.logged.record);
         let (mut stamp, mut last) = (entry.stamp, None);
-        // If another node has sent broken bytes, only the messages before them count.
+        // Ignore a framing error in a peer's record: only the messages before it count.
         let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
             if name_of(&span, &body) == name {
                 last = Some((stamp, span.range()));

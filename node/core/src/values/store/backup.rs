@@ -10,8 +10,9 @@ use crate::wire::values::{Contents, TopicEntries};
 use crate::wire::{PartitionId, Stamp};
 
 impl Store {
-    /// Adds a topic, and counts the outcome. With `again`, its messages return under new ids if the
-    /// topic has none now. Returns whether the copy has changed.
+    /// Adds a topic from a backup, and counts the outcome. With `again`, a topic that has since
+    /// been deleted, evicted or expired gets the messages back under new ids. Returns whether the
+    /// copy has changed.
     pub(in crate::values) fn add_topic(
         &mut self,
         mut theirs: TopicEntries,
@@ -49,7 +50,8 @@ impl Store {
         };
         let mut is_changed = self.merge(partition, of(theirs.clone()), now);
         if again && current(self).is_none() {
-            // A deletion goes first, so that the evicted or expired messages cannot appear twice.
+            // Put a deletion before the restored messages. Otherwise, another copy could bring back
+            // their originals, and they would appear twice.
             let mut deletion = last.clone();
             deletion.message = topic::deletion_of(&last.message);
             theirs.entries.insert(0, deletion.into());
@@ -74,8 +76,9 @@ impl Store {
     }
 }
 
-/// If a topic was stamped by a clock that is ahead of this mesh's, nobody knows which value is the
-/// later one. Halving its stamp puts it before all values here, and keeps two backups in order.
+/// Lowers the stamps of a backup's topic if they are ahead of this mesh's clock, and so cannot be
+/// compared with local stamps. Halving puts them before all values here, and keeps two backups in
+/// order.
 fn backdate(topic: &mut TopicEntries, present: Stamp) {
     let last = topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp);
     let age = Time::from_millis(topic.silent_ms).saturating_sub(BACKUP_CLOCK_TOLERANCE);

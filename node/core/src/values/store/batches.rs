@@ -13,7 +13,8 @@ use crate::mesh::Time;
 use crate::wire::values::TopicEntries;
 use crate::wire::{PartitionId, PartitionSet, Stamp};
 
-/// Acked messages may take this much of a batch, and other changes as much: about 3000 small rows.
+/// A disk batch has this many bytes for changes that publishers' acks wait for, and as many for
+/// other changes. That is about 3000 small rows each.
 const SHARE_BYTES: usize = 2 << 20;
 
 /// The size that a batch counts for a row, without its message.
@@ -21,13 +22,13 @@ const ROW_BYTES: usize = 512;
 /// The size that a batch counts for an idempotency key.
 const KEY_BYTES: usize = 128;
 
-/// A disk writes whole pages. So a batch also counts up to this many unchanged rows before a
-/// change.
+/// Up to this many unchanged rows before each changed row count towards a batch's size, because the
+/// database rewrites whole pages.
 const PAGE_ROWS: usize = 16;
 const SKIPPED_BYTES: usize = 256;
 
-/// While copies arrive or leave, the unchanged rows between changes count this many times. They are
-/// about to change, too, and their page would be written again.
+/// While copies arrive or leave, unchanged rows between two changes count this many times towards a
+/// batch's size. Such rows are about to change, too, so their database page would be written twice.
 const MOVING_WEIGHT: usize = 8;
 
 /// A batch that is being built.
@@ -57,7 +58,8 @@ impl Store {
         self.index.changed.as_ref().is_some_and(|it| it.has_left)
     }
 
-    /// The partitions with acked messages or merged copies that are in no batch yet.
+    /// The partitions with changes that are in no disk batch yet, although a publisher or the
+    /// sender of a copy waits for them.
     pub(in crate::values) fn lagging(&self) -> PartitionSet {
         let changed = self.index.changed.as_ref();
         changed.map(Changed::awaited).unwrap_or_default()
@@ -153,7 +155,8 @@ impl Store {
         {
             let copy = self.copies.get(&partition);
             let topic = copy.and_then(|it| it.topics.get(&name));
-            // A topic that is removed completely leaves its stamp in the partition's row.
+            // If the topic was removed completely, also write the partition's row, which has the
+            // highest stamp of the removed topics.
             needs_seen |= topic.is_none() && copy.is_some();
             let right = match written {
                 Written::UpTo(stamp) => Some(stamp),
@@ -161,7 +164,8 @@ impl Store {
             };
             let rows = topic.map(|it| topic_rows(it, right, batch.clocks, batch.now));
             let mut rows = rows.unwrap_or_default();
-            // Rows that replace all earlier ones must be written together.
+            // Leave rows that do not fit for the next batch, unless they replace all stored rows of
+            // the topic. Such rows must be written together.
             if may_split
                 && written != Written::Outdated
                 && let Some(last) = truncate(&mut rows, batch.room)
@@ -188,7 +192,8 @@ impl Store {
         if !rest.topics.is_empty() {
             return changed.put_back(partition, rest);
         }
-        // Keys go last. Without its message, a key would make a resend look like a duplicate.
+        // Write idempotency keys only after all topics. If the disk had a key without its message,
+        // a resend would be dropped as a duplicate.
         let keys = self.take_keys(partition, batch.clocks, batch.now);
         batch.spend(SKIPPED_BYTES + keys.len() * KEY_BYTES);
         batch.keys.extend(keys);

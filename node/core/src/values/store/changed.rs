@@ -22,7 +22,8 @@ type Position = (u64, Bytes);
 pub(in crate::values) struct Changed {
     partitions: BTreeMap<PartitionId, Unwritten>,
     acked: VecDeque<PartitionId>,
-    /// The first change of each partition after the cursor.
+    /// The partitions in the order of writing, each at the position of its next changed topic after
+    /// `cursor`.
     heads: BTreeSet<(Position, PartitionId)>,
     unplaced: BTreeSet<PartitionId>,
     cursor: Position,
@@ -38,11 +39,13 @@ pub(in crate::values) struct Changed {
 #[derive(Debug, Default)]
 pub(super) struct Unwritten {
     pub(super) topics: BTreeMap<Bytes, Written>,
-    /// The bytes that a merge has brought, which may be spread over batches. New messages do not
-    /// count, because acks would wait for ever if they arrived faster than they are written.
+    /// The unwritten bytes that a merge has brought. Many such bytes allow the partition's changes
+    /// to be split over batches. New messages do not count, because acks would wait for ever if
+    /// messages arrived faster than they are written.
     pub(super) bulk: usize,
     is_acked: bool,
-    /// The round of writing in which a copy was merged whose sender still waits for the disk.
+    /// Set if the sender of a merged copy waits for the disk: the writer's pass through all topic
+    /// names in which that copy was merged.
     merged_in: Option<u64>,
     head: Option<Position>,
 }
@@ -92,15 +95,16 @@ impl Changed {
         if after == before {
             return;
         }
-        // A lower `keep` must only erase, so that it frees a full disk. The entries that stay are
-        // later than the forgotten stamp, so that can wait for the next row.
+        // Do not rewrite a topic that has only lost old entries, so that a lower `keep` frees a
+        // full disk. Its `forgotten` stamp can wait for the next row, because the remaining entries
+        // are later.
         let is_trimmed = after.last == before.last && after.entries < before.entries;
         let is_appended =
             after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
         let topics = &mut self.changes_of(partition).topics;
         match topics.get_mut(&topic.name) {
-            // A topic that ends before it is written leaves no change. Otherwise, short-lived
-            // topics would fill the memory while the disk is stuck.
+            // Drop the pending change of a topic that is removed before it was ever written.
+            // Otherwise, short-lived topics would fill the memory while the disk is stuck.
             Some(Written::Nothing) if topic.is_void() => _ = topics.remove(&topic.name),
             Some(written @ Written::UpTo(_)) if !is_appended => *written = Written::Outdated,
             Some(_) => {}
@@ -162,9 +166,9 @@ impl Changed {
         self.partitions.remove_entry(&self.acked.pop_front()?)
     }
 
-    /// Takes the partition whose changed topic is next in the order of names, and that name.
-    /// Without a name, all its changes are due, because the sender of a copy has waited for a whole
-    /// round.
+    /// Takes the partition with the next changed topic in the order of names, and returns that
+    /// name, too. The name is `None` if all the partition's changes must be written now, because
+    /// the sender of a copy has waited for a whole pass through the names.
     pub(super) fn take_next(&mut self) -> Option<(PartitionId, Unwritten, Option<Bytes>)> {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);

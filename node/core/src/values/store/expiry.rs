@@ -32,15 +32,16 @@ impl Store {
         }
     }
 
-    /// Plans a search of a partition, if any of its topics can expire.
+    /// Schedules a search of a partition for expired topics, if any of its topics can expire.
     pub(crate) fn plan_search(&mut self, partition: PartitionId) {
         if self.copies.get(&partition).is_some_and(|it| !it.is_lasting) {
             self.unsearched.insert(partition);
         }
     }
 
-    /// Forgets what is due, as far as the budget allows. Returns the partitions that have lost a
-    /// value with `notify-expiry` since the last call, also by eviction.
+    /// Removes expired values, old deletions and old idempotency keys, as far as the budget allows.
+    /// Returns the partitions that have lost a value with `notify-expiry` since the last call, also
+    /// by eviction.
     pub(in crate::values) fn sweep(&mut self, budget: &mut Budget, now: Time) -> PartitionSet {
         self.expire_history(budget, now);
         self.apply_rules(budget, now);
@@ -63,7 +64,8 @@ impl Store {
         std::mem::take(&mut self.unannounced)
     }
 
-    /// Forgets the topics of a partition that have been silent for too long.
+    /// Removes a partition's values that have exceeded their `keep-for`, or have had no rule for
+    /// [`RULE_GRACE`].
     pub(super) fn expire(&mut self, partition: PartitionId, now: Time) {
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;

@@ -20,7 +20,8 @@ use crate::values::topic::Topic;
 use crate::wire::PartitionId;
 use crate::wire::values::Record;
 
-/// Remembered deletions may take `kept-size` divided by this in addition, or [`LEAST_BYTES`].
+/// Remembered deletions get extra memory: `kept-size` divided by this, but at least
+/// [`LEAST_BYTES`].
 const HISTORY_SHARE: usize = 4;
 const LEAST_BYTES: usize = 1 << 20;
 
@@ -68,7 +69,7 @@ impl Store {
         }
         let room = budget.saturating_sub(self.index.protected.bytes);
         let body = unmarked_body(record);
-        // Nothing after broken bytes was stored.
+        // Ignore a framing error, because no message after it was stored.
         let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
             let name = name_of(&span, &body);
             let is_oversized = |it: &Topic| it.messages() > 0 && it.cost() > room;
@@ -79,7 +80,7 @@ impl Store {
         });
     }
 
-    /// Makes room for new messages: forgets the topics that have been silent longest.
+    /// Evicts the least recently written topics until the store is within its memory limit.
     pub(super) fn enforce_limits(&mut self, now: Time) {
         while let Some(limit) = self.limit
             && self.index.bytes() > limit.max(self.taken_over)
@@ -130,8 +131,9 @@ impl Store {
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
         let topic = copy.topics.get(name).expect("it is listed");
-        // A disk from before the topic's last write may have an older value, so it becomes stale.
-        // With `keep-for`, that value expires anyway.
+        // Note when the topic was last written, so that an older disk is not merged and brings no
+        // older value back. After an expiry or eviction with `keep-for`, skip the note, because
+        // that value expires anyway.
         let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
         let start = self.stamps.start().as_time();
         let written = match topic.entries().is_empty() {
@@ -157,11 +159,12 @@ impl Store {
         self.keys.are_held()
     }
 
-    /// Forgets old deletions. Also forgets old keys and hidden entries, unless the keys are held.
+    /// Forgets old deletions. Unless nodes are or were recently apart, also forgets old idempotency
+    /// keys, and the overwritten entries that topics retain for a merge.
     pub(super) fn expire_history(&mut self, budget: &mut Budget, now: Time) {
         while let Some((since, name)) = self.index.ended.oldest() {
-            // Even deletions beyond their share of memory stay a while, for a node that is cut off
-            // or restarts.
+            // Forget deletions sooner if they exceed their share of memory. They still stay for
+            // `KEY_LIFETIME`, because a node that is cut off or restarts needs them.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
             let end = since
                 + if is_excess {

@@ -122,19 +122,21 @@ impl Index {
         }
     }
 
-    /// How many overwritten entries a topic may retain: none without a need, or without memory.
+    /// How many overwritten entries a topic may retain for a later merge. It is 0 unless
+    /// `is_needed`, and 0 once such entries fill [`HIDDEN_BYTES`].
     pub(super) fn room_to_hide(&self, is_needed: bool) -> usize {
         usize::from(is_needed && self.hidden_bytes < HIDDEN_BYTES) * MOST_HIDDEN
     }
 
-    /// Marks a partition's row for the disk, because the numbers of its origins have changed.
+    /// Schedules a write of a partition's row, because its origins' sequence numbers have changed.
     pub(super) fn note_numbers(&mut self, partition: PartitionId) {
         if let Some(changed) = &mut self.changed {
             changed.note_numbers(partition);
         }
     }
 
-    /// Replaces the names of restricted clients. `topics` are all topics.
+    /// Sets which topics belong to each restricted client, and rebuilds the lists for eviction.
+    /// `topics` must be all stored topics.
     pub(super) fn set_shares<'a>(
         &mut self,
         shares: Shares,
@@ -216,7 +218,7 @@ impl List {
         }
     }
 
-    /// The topic that has been silent longest, and since when.
+    /// The time and the name of the least recently written topic.
     pub(super) fn oldest(&self) -> Option<(Time, Bytes)> {
         self.by_silence.first().cloned()
     }

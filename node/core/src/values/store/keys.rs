@@ -16,20 +16,21 @@ use crate::wire::{PartitionId, Stamp};
 pub(super) struct Attempt {
     pub(super) stamp: Stamp,
     pub(super) id: Id,
-    /// The stamp of the entry that this attempt has overwritten for good, or 0.
+    /// The stamp of the entry that this attempt has overwritten, if that entry was not retained for
+    /// a merge. Otherwise 0.
     pub(super) displaced: Stamp,
     /// When the attempt was stored.
     pub(super) at: Time,
 }
 
-/// The first attempt of each message, by partition and key.
+/// The first attempt to publish each message, by partition and idempotency key.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     attempts: HashMap<PartitionId, HashMap<u128, Attempt, FixedState>, FixedState>,
     order: KeyOrder<(PartitionId, u128)>,
     /// Until when no key expires, because a copy with other attempts may still arrive.
     held_until: Option<Time>,
-    /// The keys that the disk lacks, if this node has one.
+    /// The idempotency keys that are not written yet; `None` if this node has no disk.
     pub(super) new: Option<BTreeSet<(PartitionId, u128)>>,
 }
 
@@ -43,8 +44,9 @@ pub(super) struct Noted {
 }
 
 impl Keys {
-    /// Notes an attempt that is about to be stored, unless its key is known. Returns the attempt
-    /// that counts. A known attempt wins regardless of stamps, because it may have been published.
+    /// Returns the first attempt to publish with this idempotency key, and stores `attempt` as the
+    /// first if the key is new. A known attempt wins regardless of stamps, because subscribers may
+    /// have got it.
     pub(super) fn admit(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Attempt {
         let known = self.get(partition, key).copied();
         let known = known.filter(|it| attempt.at < it.at + KEY_LIFETIME);
@@ -54,13 +56,15 @@ impl Keys {
         known.unwrap_or(attempt)
     }
 
-    /// Notes an attempt from any copy. Of two attempts, the one with the earlier stamp counts.
+    /// Merges an attempt to publish with this idempotency key. Of two attempts, the one with the
+    /// earlier stamp counts as the original, and the other as a resend.
     pub(super) fn note(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Noted {
         let attempts = self.attempts.entry(partition).or_default();
         let rank = |it: &Attempt| (it.stamp, it.id);
         let (is_new, resend) = match attempts.get(&key) {
             None => (true, None),
-            // Once a key's lifetime is over, a publisher may use its id for another message.
+            // Attempts this far apart are different messages, because a publisher may reuse an
+            // expired key. Remember the newer one.
             Some(known) if known.at.abs_diff(attempt.at) >= KEY_LIFETIME => {
                 (attempt.at > known.at, None)
             }
@@ -97,8 +101,8 @@ impl Keys {
         self.attempts.remove(&partition);
     }
 
-    /// Suspends the expiry of keys. Attempts on two sides of a split can be compared only
-    /// afterwards.
+    /// Suspends the expiry of idempotency keys. They are needed after a network partition, to find
+    /// the messages that were published on both sides.
     pub(super) fn hold(&mut self, clock: Time) {
         self.held_until = Some(clock + KEY_LIFETIME);
     }

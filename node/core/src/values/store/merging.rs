@@ -19,7 +19,8 @@ use crate::wire::pubsub::Restored;
 use crate::wire::values::{Contents, FinishedIds, Id, Key, TopicEntries};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The resends that a merge has found, by id: the stamp that each overwrote, and its first attempt.
+/// The resent messages that a merge has found, by id. Each has the stamp of the entry that it
+/// overwrote, and the first attempt to publish it.
 type Resends = BTreeMap<Id, (Stamp, Attempt)>;
 
 pub(super) fn age_ms(since: Time, now: Time) -> u64 {
@@ -119,14 +120,16 @@ impl Store {
     ) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
         let listed = other.topics.chunk_by(|one, other| one.name == other.name);
-        // The other node has hidden entries, so it still expects resends.
+        // A topic that is listed twice has hidden entries, so the sender's mesh was recently split.
+        // Retain idempotency keys and overwritten entries here, too.
         if listed.clone().any(|it| it.len() > 1) {
             self.note_split(now);
         }
         let (resends, mut is_new) = self.merge_keys(partition, &other.keys, now);
         let copy = self.copies.get_or_default(partition);
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
-        // The other copy's keys can also reveal resends in topics that only this node has.
+        // Also merge each local topic with an entry that the other copy's idempotency keys reveal
+        // as a resend, even if that copy lacks the topic.
         let is_hit = |it: &&Topic| it.all().any(|it| resends.contains_key(&it.id()));
         let hit = copy
             .topics
@@ -137,7 +140,8 @@ impl Store {
         for parts in listed.chain(hit.chunks(1)) {
             let theirs = &parts[parts.len() - 1];
             if let Some(last) = theirs.entries.last() {
-                // After a restart, stamps and ages are all that a node knows of the mesh's clock.
+                // Estimate the stamp clock from the value's stamp plus its age. After a restart,
+                // the node has no other trace of the mesh's clock.
                 let age = nanos(Time::from_millis(theirs.silent_ms));
                 self.stamps.estimate(last.stamp.saturating_add(age), now);
             }
@@ -177,7 +181,8 @@ impl Store {
         is_new
     }
 
-    /// Returns the resends that the keys of a copy reveal, and whether any key is new.
+    /// Merges another copy's idempotency keys. Returns the messages that turn out to be resends,
+    /// and whether any key is new.
     fn merge_keys(&mut self, partition: PartitionId, keys: &[Key], now: Time) -> (Resends, bool) {
         let (mut resends, mut is_new) = (Vec::new(), false);
         for it in keys {
@@ -197,7 +202,8 @@ impl Store {
         (resends.into_iter().filter_map(first).collect(), is_new)
     }
 
-    /// The next resend that a merge has undone.
+    /// The next report for the router that a merge has restored a value, which a resent older
+    /// message had overwritten.
     pub(crate) fn take_restored(&mut self) -> Option<Output> {
         Some(Output::Inner(Inner::Restored(self.restored.pop()?)))
     }
@@ -258,13 +264,15 @@ fn merge_topic(
     lower_resends(&mut united, resends);
     let is_later = other.forgotten > topic.forgotten;
     topic.forgotten = topic.forgotten.max(other.forgotten);
-    // A later message must not bring back a history that has expired, or was deleted before that.
+    // If either copy has expired, drop the entries up to the `forgotten` stamp. Otherwise, a later
+    // message would bring expired or deleted messages back.
     let is_expired = has_expired(topic, keep_for, now)
         || keep_for.is_some_and(|most| Time::from_millis(other.silent_ms) >= most);
     if is_expired && united.iter().any(|it| it.stamp > topic.forgotten) {
         united.retain(|it| it.stamp > topic.forgotten);
     }
-    // Another member's rule may keep more, and not have arrived yet.
+    // Retain as many entries as either copy has, because a rule with a higher `keep` may not have
+    // arrived yet.
     length.keep = length.keep.max(before.len()).max(other.entries.len());
     let hidden = parts.iter().rev().nth(1).map_or(0, |it| it.entries.len());
     length.hidden = length
@@ -281,8 +289,8 @@ fn merge_topic(
     if is_replaced && !(other.entries.is_empty() && other.forgotten == Stamp::ZERO) {
         topic.touched = touched;
     }
-    // Each disk estimates its own downtime, so ages can differ. The lower age wins, because an
-    // expired value is gone for good.
+    // If both copies have the same value, adopt a clearly lower age, because an early expiry cannot
+    // be undone. Ages can differ, because each disk estimates its own downtime.
     let is_same = last == other.entries.last().map(|it| (it.origin, it.number));
     if topic.messages() > 0 && is_same && touched > topic.touched + AGE_ERROR {
         topic.correct_age(touched);
@@ -291,7 +299,7 @@ fn merge_topic(
     is_replaced || !topic.entries().iter().map(Entry::rank).eq(before)
 }
 
-/// A resend that a copy shows as its value.
+/// A resent message that was a topic's current value in one of the copies before a merge.
 struct Shown {
     stamp: Stamp,
     /// The id of the resend, and the id of its first attempt.
@@ -318,8 +326,9 @@ fn restored(topic: &Topic, resend: Shown) -> Option<Restored> {
     })
 }
 
-/// Gives resends the id and the stamp of their first attempt. A resend that has overwritten a later
-/// entry for good takes that entry's place instead, or the topic would go back to an older value.
+/// Gives resent messages the id and the stamp of their first attempt. The exception is a resend
+/// that has overwritten a newer entry which neither copy still has. It is stamped just above that
+/// entry, or the topic would go back to an even older value.
 fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     let is_resend = |it: &Entry| resends.contains_key(&it.id());
     if !entries.iter().any(is_resend) {

@@ -22,7 +22,8 @@ impl Store {
         prefix: &'a [u8],
         after: Bound<&'a [u8]>,
     ) -> impl Iterator<Item = (&'a Bytes, PartitionId)> {
-        // A prefix can reach into the body of a one-frame message, whose name ends at a space.
+        // Search only for the prefix up to its first space. In a one-frame message, the topic's
+        // name ends there, and the rest of the prefix matches the body.
         let stem = stem(prefix);
         let from = match after {
             Bound::Unbounded => Bound::Included(stem),
@@ -47,7 +48,7 @@ impl Store {
         prefix: &[u8],
         among: &PartitionSet,
     ) -> (PartitionSet, usize) {
-        // With both bounds, the search reads none of the names between them.
+        // Give the range an upper bound, so that no name in it must be compared with the prefix.
         let (start, end) = (stem(prefix), end_of(stem(prefix)));
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut names = self

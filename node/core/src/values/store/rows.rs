@@ -13,7 +13,7 @@ use crate::wire::values::{Contents, FinishedIds, Key, StoredEntry, TopicEntries}
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 impl Store {
-    /// The least age of the deletions that were forgotten since the last call, by partition.
+    /// For each partition, the age of the youngest deletion that was forgotten since the last call.
     pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
         let touched = std::mem::take(&mut self.forgotten_at).into_iter();
         touched
@@ -21,7 +21,7 @@ impl Store {
             .collect()
     }
 
-    /// The keys of a partition that the disk lacks.
+    /// Takes a partition's idempotency keys that are not yet written to the disk.
     pub(super) fn take_keys(
         &mut self,
         partition: PartitionId,
@@ -70,7 +70,8 @@ impl Store {
             age_ms: clocks.elapsed.saturating_sub(it.at),
             follows: it.follows,
         };
-        // Stored keys must not expire yet: nodes with other attempts may still be absent.
+        // Suspend the expiry of the loaded idempotency keys, because absent nodes may have resends
+        // of the same messages.
         if !keys.is_empty() {
             self.note_split(now);
         }
@@ -107,7 +108,8 @@ impl Store {
     }
 }
 
-/// Converts the store's time `at` to a disk's clock, which shows `stored` now.
+/// Converts the store's time `at` to one of the disk's clocks. `stored` is that clock's current
+/// time.
 fn before(stored: u64, at: Time, now: Time) -> u64 {
     stored.saturating_sub(millis(clock(now).saturating_sub(at)))
 }
@@ -155,7 +157,7 @@ pub(super) fn topic_rows(
     TopicRows { stay_from, entries }
 }
 
-/// A stored topic, as part of a copy.
+/// Converts a topic's rows from a disk or a backup into the form that a merge takes.
 pub(in crate::values) fn topic_entries(
     name: &[u8],
     rows: TopicRows,

@@ -28,7 +28,8 @@ impl Store {
         let mut before = std::mem::replace(&mut self.rules, new);
         let both = before.rules().iter().chain(self.rules.rules());
         let mut dropped = PartitionSet::default();
-        // A topic has the same old and new rule as the longest of these prefixes that it matches.
+        // Compare the old and new rules only at their prefixes. That covers all topics, because
+        // each has the same rules as its longest matching prefix.
         for prefix in Vec::from_iter(both.map(|it| it.prefix.as_bytes().to_vec())) {
             let is_dropped = has_keep(&mut before, &prefix) && !has_keep(&mut self.rules, &prefix);
             if is_dropped || keep_of(&mut self.rules, &prefix) < keep_of(&mut before, &prefix) {

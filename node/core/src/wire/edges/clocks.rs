@@ -9,17 +9,17 @@ use crate::mesh::Time;
 /// A reading of any clock, or the difference of two.
 pub(crate) type Nanos = Saturating<i128>;
 
-/// A period in which the hub's clock has not stepped, for one process of an edge.
+/// A measurement of the hub's clock by one process of an edge. It is valid until that clock jumps.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Era {
     pub(crate) node: u64,
     /// The offset that converts the uptime of the edge's process to the hub's time.
     pub(crate) start: Nanos,
-    /// The hub's time when this era began.
+    /// The hub's time from which this measurement applies.
     pub(crate) since: Nanos,
 }
 
-/// The clocks that a node knows.
+/// What an edge's node knows about its own uptime, its peers' uptimes and the hub's clock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Readings {
     /// The sender's monotonic clock at the moment when the link takes the notice.

@@ -14,11 +14,12 @@ pub(crate) type Key = [u8; 4];
 /// The hash of a message, or the XOR of several.
 pub(crate) type Digest = [u8; 8];
 
-/// A step of a comparison. The edge's steps precede a `Subscribe`, and apply until its answer.
+/// A message in the exchange that finds out which of the hub's values an edge already has. The edge
+/// sends its hashes before a `Subscribe`, and they apply until the hub confirms that subscription.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Compare {
-    /// Edge → hub: the number of the edge's values with these prefixes, and the XOR of their
-    /// digests in each bucket.
+    /// Edge → hub: checksums of the edge's `count` values with these prefixes. The topics are
+    /// hashed into buckets, and each sum is the XOR of the digests in one bucket.
     Sums {
         salt: Salt,
         #[serde(deserialize_with = "list")]

@@ -9,7 +9,8 @@ use crate::mesh::Time;
 pub(crate) struct Custody {
     /// The edge may have acked data that the hub lacks, now or later.
     pub(crate) is_open: bool,
-    /// The sending process, if the edge remembers no earlier contact.
+    /// The id of the sending process, if the edge has started without any data of an earlier
+    /// contact. From that, the hub can tell that a known edge has lost its data.
     pub(crate) founder: Option<u64>,
     /// The edge cannot store further acked messages.
     pub(crate) is_outbox_full: bool,
@@ -18,7 +19,7 @@ pub(crate) struct Custody {
 /// An edge's last statement about its data, as the members of the hub share it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KnownCustody {
-    /// The names of the edge and of its rule.
+    /// The names of the edge and of its `[[client]]` rule.
     pub(crate) edge: (String, String),
     pub(crate) version: u64,
     pub(crate) custody: Custody,

@@ -2,8 +2,8 @@
 
 use super::write_stamp::{GUARDED, stamp_in, stamped_key};
 
-/// The digests of the two values at an edge that a value from the hub may replace. The guard
-/// travels as the key of a record's first message.
+/// A condition for a value from the hub, as in compare-and-swap: the edge's current value must have
+/// one of these two digests. It travels as the idempotency key of a record's first message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Guard([u32; 2]);
 

@@ -36,12 +36,13 @@ pub(crate) struct Profile {
     /// The prefixes whose last values the edge has read from the hub.
     pub(crate) mirrored: Prefixes,
     pub(crate) written: Prefixes,
-    /// Some topics that the edge has written, but not yet read from the hub. They are never
-    /// shortened to prefixes.
+    /// Some topics that the edge has written, but not yet read from the hub. If the list grows too
+    /// long, names are left out instead of being shortened to prefixes.
     pub(crate) unconfirmed: Prefixes,
     /// How far the hub's clock was ahead of the edge's at the last measurement, in nanoseconds.
     pub(crate) offset: Option<i64>,
-    /// Whether the values from before the first contact have entered the outbox.
+    /// Whether the values that the edge had before its first contact with the hub have been queued
+    /// for the hub.
     pub(crate) has_contributed: bool,
     /// The edge's clock when the prefixes read from the hub last changed. It rises with each
     /// change.
@@ -65,18 +66,18 @@ pub(crate) enum Notice {
     Gap(Prefixes),
     Edges(Vec<KnownEdge>),
     Forget(String),
-    /// Asks the node with the outbox of values to answer `Flushed` with this number, once the hub
-    /// has the current writes.
+    /// Asks the edge's node that queues values for the hub to answer `Flushed` with this number,
+    /// once the hub has all writes so far.
     Flush(u64),
     /// Answers the `Flush` with this number. The flag says whether the hub has deferred some
     /// writes.
     Flushed(u64, bool),
     Carriers(Vec<Carrier>),
     Contacts(Vec<Contact>),
-    /// The receiver's sessions up to this number are at a node of the hub that leaves.
+    /// The receiver's uplink sessions up to this number lead to a hub node that is draining.
     Former(u64),
-    /// The items that wait for the uplink at the sender. The node with the uplink adds the items
-    /// that wait at the hub.
+    /// Statistics on the data that waits for the uplink at the sender. The node with the uplink
+    /// includes the data that waits at the hub.
     Waits(Vec<Wait>),
     EdgeWaits(Vec<EdgeWaits>),
     Published(Vec<Published>),
@@ -84,12 +85,13 @@ pub(crate) enum Notice {
     /// are left out.
     Subscribers(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Custodies(Vec<KnownCustody>),
-    /// The news of the hub's next groups was delayed on the uplink, so these groups may have missed
-    /// recent messages.
+    /// The edge has learned of new groups at the hub with a delay. So those groups may have missed
+    /// messages that the receiver has recently published.
     LateGroups,
 }
 
-/// The hub has published the stored messages of an edge's process above `after`, up to `last`.
+/// A range of stored messages from one process of an edge that the hub has published: the numbers
+/// above `after`, up to `last`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Published {
     pub(crate) rule: String,
@@ -100,14 +102,14 @@ pub(crate) struct Published {
     pub(crate) left: Time,
 }
 
-/// The items that wait for one edge's uplink, after the names of the edge and its rule, and the
-/// instance of the hub's node.
+/// Statistics on the data that waits for one edge's uplink: `((edge's name, client rule's name),
+/// instance of the hub's node, statistics)`.
 pub(crate) type EdgeWaits = ((String, String), u64, Vec<Wait>);
 
 /// A part of the state of an edge's node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Fact {
-    /// Set if the sender holds the uplink: the edge's name, and the hub's terms.
+    /// Set if the sender has the uplink: the edge's name, and the hub's rules and limits for it.
     Uplink(Option<Box<(String, Terms)>>),
     /// The prefixes to which the sender's programs subscribe.
     Wanted(Prefixes),
@@ -119,8 +121,8 @@ pub(crate) enum Fact {
     Profile(Option<Profile>),
     /// The name that the sender would give the edge, and the sender's setting `local`.
     Settings(String, Prefixes),
-    /// The prefixes, groups and subscribers for which the hub wants stored messages. Only the list
-    /// of the node with the outbox counts.
+    /// The hub's prefixes, groups and subscribers for which the edge must store messages. All nodes
+    /// share this list, but follow that of the node which queues the messages for the hub.
     Demand(BTreeSet<Bytes>),
     OutboxFull(bool),
 }

@@ -8,8 +8,8 @@ use crate::wire::Stamp;
 
 const CHECK: u64 = (1 << 20) - 1;
 
-/// Encodes the time of an offered value and a checksum of its topic as a key. The bits for the
-/// stamp stay 0.
+/// Builds the idempotency key for a value that an edge sends again in case the hub has lost it. The
+/// key has the time of the write and a checksum of the topic. Its bits for the stamp stay 0.
 pub(crate) fn dated_key(time: Stamp, name: &[u8]) -> u128 {
     let bits = time.get() & !CHECK | check_of(name);
     u128::from(bits >> 32) << 96 | u128::from(bits as u32)

@@ -8,9 +8,10 @@ use super::TaskId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 pub enum Inquiry {
-    /// For the owner: finishes a task if it waits.
+    /// Asks the owner to cancel a task, if the task is still waiting.
     Cancel(TaskId),
-    /// Asks the owner for the id of the task that a committed push has created or duplicated.
+    /// Asks the owner which task a committed push has created. For a duplicate push, that is the
+    /// task of the first push.
     Identify {
         /// The deduplication key of the push.
         key: u128,
@@ -30,11 +31,12 @@ pub enum Verdict {
     /// The node does not have the task. To [`Inquiry::Leftovers`]: it has no tasks that the owner
     /// may lack.
     Unknown,
-    /// The id of the task that the push has created or duplicated.
+    /// The id of the task that the push has created, or of the earlier task if the push was a
+    /// duplicate.
     Task(TaskId),
-    /// The task is finished, and no worker has had it.
+    /// The task is now cancelled, and no worker has had it.
     Cancelled,
-    /// The task is finished, but a worker may have had it.
+    /// The task is now cancelled, but a worker may have had it before.
     Removed,
     /// The task is in flight, and stays so.
     Running,

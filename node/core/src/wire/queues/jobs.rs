@@ -9,7 +9,7 @@ use super::{ReportedTask, TaskId};
 use crate::mesh::{ClientId, Time, WorkerId};
 use crate::settings::Scope;
 
-/// The id and the delay of a task from an acked push.
+/// The idempotency key and the delay of a task whose pusher wants an ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct AckedTask {
     /// The number of the task at its pusher's node.
@@ -21,8 +21,8 @@ pub struct AckedTask {
 }
 
 impl AckedTask {
-    /// This bit of `delay_ms` marks a task from an edge. The key is then the task's id, and
-    /// `previous` refers to the edge's numbers.
+    /// This bit of `delay_ms` marks a task from an edge. The field `key` then holds the task's id,
+    /// and the task's `NewEntry::previous` is a number that the edge has assigned.
     const OF_EDGE: u64 = 1 << 63;
 
     /// This bit of `number` marks an extra entry, whose `delay_ms` is the age of the task.
@@ -63,12 +63,13 @@ impl AckedTask {
     }
 }
 
-/// The first byte of the origin of an edge's tasks at the hub.
+/// At a hub, the highest byte of `TaskId::origin` in all tasks that come from edges.
 const EDGE_TAG: u64 = 0xED;
 
 impl TaskId {
-    /// The id at the hub of a task with this id at an edge. Workers see only the hash, so another
-    /// edge cannot suppress tasks by using their ids first.
+    /// Converts a task's id at an edge to its id at the hub, by hashing the origin. Workers see
+    /// only the hash. So another edge cannot learn the original ids, and use them first to have
+    /// these tasks dropped as duplicates.
     pub(crate) fn of_edge((origin, number): (u64, u64)) -> Self {
         let hash = blake3::derive_key("zmesh v1 origin of an edge", &origin.to_le_bytes());
         let origin = hash[..7]
@@ -92,18 +93,20 @@ impl TaskId {
 pub enum Note {
     /// The task is delayed for this many more milliseconds.
     Delay(u64),
-    /// The task's worker reports progress, with this redelivery mark, or no longer does.
+    /// The redelivery mark of the delivery whose worker reports progress, or `None` if such reports
+    /// have ended.
     Progress(Option<u8>),
     /// A worker has crashed while it had the task, so the next worker gets no other task with it.
     Suspect,
     /// Why the task has last failed, for a dead letter or a delayed retry.
     Reason(#[bincode(with_serde)] Bytes),
-    /// The lowest redelivery mark that no worker has.
+    /// The lowest redelivery mark with which the task has not been given to a worker.
     FreeMark(u8),
-    /// How often the task was retried as a dead letter. A copy with fewer retries has outdated
-    /// attempts.
+    /// How often the task was revived after it had become a dead letter. In a merge, the copy with
+    /// the lower number has an outdated count of attempts.
     Retries(u8),
-    /// Follows [`Note::Progress`]: the first report was this many milliseconds ago.
+    /// The task's worker first reported progress this many milliseconds ago. Sent after
+    /// [`Note::Progress`].
     Running(u64),
     /// Deliveries with a lower redelivery mark are over, because one has exceeded the job's time
     /// limit.
@@ -125,7 +128,8 @@ pub enum Job {
         /// The tasks that wait at the worker behind a task whose progress it has reported.
         waiting: Vec<TaskId>,
     },
-    /// Worker's node → all nodes: a worker has reported tasks that no connection has.
+    /// Worker's node → all nodes: asks the owners to look for tasks that a worker has reported, but
+    /// that are not assigned to any connection of the sender.
     Find {
         /// The worker, a client of the sender.
         worker: ClientId,
@@ -166,8 +170,8 @@ pub enum Job {
         /// The worker's tasks, with their redelivery marks.
         tasks: Vec<ReportedTask>,
     },
-    /// Owner → worker's node: asks for the tasks back that are not yet written to a worker that
-    /// reports no outcomes.
+    /// Owner → worker's node: asks to return the tasks that are not yet written to a worker. Only
+    /// for workers that report no outcomes.
     Recall {
         /// The name of the queue.
         #[bincode(with_serde)]
@@ -179,7 +183,7 @@ pub enum Job {
     Expired {
         /// The worker's connection at its node.
         worker: ClientId,
-        /// The task, with the mark that the worker has reported.
+        /// The task's id, and the redelivery mark with which the worker has reported it.
         task: ReportedTask,
     },
 }

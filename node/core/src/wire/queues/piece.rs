@@ -8,13 +8,13 @@ use bincode::{Decode, Encode};
 use super::{Carried, Note, Pushed, TaskId};
 use crate::wire::{Frame, Trailing};
 
-/// Some of the finished ids, message ids and tasks of a queue.
+/// A part of a queue's copy: some of its finished ids, idempotency keys and tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Piece {
     /// Tasks that are done.
     pub finished: Vec<FinishedIds>,
-    /// Ids of the acked messages and pushes that the queue has received.
+    /// The idempotency keys of the messages and pushes that the queue has received.
     pub message_ids: Vec<MessageId>,
     /// Tasks that are not done, in order.
     pub tasks: Vec<Entry>,
@@ -59,11 +59,11 @@ pub struct IdRange {
     pub last: u64,
 }
 
-/// The deduplication key of an acked message or push, and the tasks that its attempts have created.
+/// The idempotency key of a message or push, and the tasks that it and its resends have created.
 /// These tasks count as one task.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct MessageId {
-    /// A hash of the publisher and its id.
+    /// The idempotency key: a hash of the publisher and the id that it gave the message.
     pub key: u128,
     /// How long ago the first task with this key arrived.
     pub age_ms: u32,
@@ -171,7 +171,8 @@ impl Piece {
 }
 
 impl Entry {
-    /// An entry whose end finishes only the task's own number, and no skipped numbers before it.
+    /// Wraps a task so that finishing it finishes only its own number, and no earlier numbers of
+    /// its origin. See [`Entry::previous`].
     pub(crate) fn alone(task: Carried) -> Self {
         let previous = task.id.number.saturating_sub(1);
         Self { previous, task }

@@ -16,13 +16,14 @@ pub enum Relayed {
     Ended {
         /// The connection over which the worker reported the outcomes.
         at: WorkerId,
-        /// The connection over which the tasks were probably given. Its node relays tasks that it
-        /// has not given. Without a connection, this message goes to all nodes.
+        /// The receiver's connection that probably has the tasks. The receiver passes on reports
+        /// for tasks that it does not have. `None` if this message goes to all nodes.
         worker: Option<ClientId>,
         /// Each task with its reported outcome.
         tasks: Vec<(ReportedTask, Outcome)>,
     },
-    /// The answer to [`Relayed::Ended`]: both connections belong to one socket.
+    /// Answers [`Relayed::Ended`]: the connection that got the tasks and the one that reported them
+    /// belong to the same socket.
     Sibling {
         /// The connection over which the worker reported the tasks.
         client: ClientId,

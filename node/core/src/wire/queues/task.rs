@@ -27,12 +27,12 @@ impl TaskId {
         id::show((self.origin, self.number, mark))
     }
 
-    /// Reads what [`TaskId::shown`] writes, with or without the mark.
+    /// Parses the text from [`TaskId::shown`], with or without the redelivery mark.
     pub fn parse(text: &[u8]) -> Option<Self> {
         Self::parse_reported(text).map(|task| task.id)
     }
 
-    /// Like [`TaskId::parse`], but also returns the mark.
+    /// Like [`TaskId::parse`], but also returns the redelivery mark.
     pub(crate) fn parse_reported(text: &[u8]) -> Option<ReportedTask> {
         let (origin, number, mark) = id::parse(text)?;
         let id = Self { origin, number };

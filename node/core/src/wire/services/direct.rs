@@ -35,9 +35,9 @@ pub struct Direct {
     pub id: RequestId,
     /// The socket that has sent the request.
     pub caller: Caller,
-    /// Set if the receiver is the only node with workers. Then free credit is enough, and the
-    /// worker need not be idle. Once a request of a series is declined, all later ones are, so that
-    /// none overtakes it.
+    /// Numbers a run of requests that must stay in order: once the receiver declines one, it
+    /// declines all later ones with this number. Set only if the receiver is the only node with
+    /// workers. A worker then needs only free credit, and need not be idle.
     pub series: Option<u64>,
     /// The time left until the request's deadline.
     pub patience: Patience,

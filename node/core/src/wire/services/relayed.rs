@@ -16,13 +16,14 @@ pub enum Relayed {
     Answered {
         /// The connection over which the replies came.
         at: WorkerId,
-        /// The connection over which the requests were probably given. Its node relays those that
-        /// it has not given. Without a connection, this message goes to all nodes.
+        /// The receiver's connection that probably has the requests. The receiver passes on the ids
+        /// of requests that it does not have. `None` if this message goes to all nodes.
         worker: Option<ClientId>,
         /// The ids of the answered requests.
         requests: Vec<RequestId>,
     },
-    /// The answer to [`Relayed::Answered`]: both connections belong to one socket.
+    /// Answers [`Relayed::Answered`]: the connection that got the requests and the one that
+    /// answered them belong to the same socket.
     Sibling {
         /// The connection over which the replies came.
         client: ClientId,

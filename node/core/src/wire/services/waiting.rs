@@ -39,7 +39,8 @@ pub enum Waiting {
         service: Bytes,
         /// Whether the request may run.
         is_granted: bool,
-        /// The service's requests with higher numbers may run without asking.
+        /// The receiver may run the sender's requests for this service without asking, if their
+        /// numbers are above this one.
         fence: RequestSeq,
     },
     /// Requester's node → owner and workers' nodes: asks which of its requests they have.
@@ -47,7 +48,8 @@ pub enum Waiting {
         /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// From now on, the receiver must ask before it runs a request up to this number.
+        /// From now on, the receiver must send [`Waiting::AskClearance`] before it runs a request
+        /// of the sender up to this number.
         fence: RequestSeq,
     },
     /// Answers [`Waiting::Search`].
@@ -55,7 +57,7 @@ pub enum Waiting {
         /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// The fence of the search that is answered.
+        /// The `fence` of the [`Waiting::Search`] that is answered.
         fence: RequestSeq,
         /// The requests that the sender has, or `None` if it cannot tell which requests have run
         /// there.

@@ -12,7 +12,7 @@ pub struct Contents {
     /// The topics. A topic that hides overwritten entries for a later merge is listed twice, first
     /// with the hidden entries.
     pub topics: Vec<TopicEntries>,
-    /// The [highest](FinishedIds::highest) number of each origin.
+    /// The highest stored sequence number of each origin: see [`FinishedIds::highest`].
     pub finished: Vec<FinishedIds>,
     /// The idempotency keys of the acked messages that publishers may still resend.
     pub keys: Vec<Key>,
@@ -63,7 +63,7 @@ pub struct FinishedIds {
     pub age_ms: u64,
 }
 
-/// The first attempt to publish an acked message.
+/// An idempotency key, with the first attempt to publish its message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Key {
     /// The idempotency key.
@@ -76,13 +76,14 @@ pub struct Key {
     pub stamp: Stamp,
     /// How long ago the first attempt was stored.
     pub age_ms: u64,
-    /// The stamp of the entry that this message has overwritten for good, or 0.
+    /// The stamp of the entry that this message has overwritten, if that entry was not retained for
+    /// a merge. Otherwise 0.
     pub follows: Stamp,
 }
 
 impl FinishedIds {
-    /// Names the highest number of an origin. The range is empty, because version 0.2.0 would drop
-    /// the entries in it.
+    /// Encodes an origin's highest sequence number as an empty range. Version 0.2.0 would drop the
+    /// entries within a real range.
     pub(crate) fn highest(origin: Instance, last: MessageSeq, age_ms: u64) -> Self {
         Self {
             origin,

@@ -11,8 +11,8 @@ use crate::wire::partitions::PartitionSet;
 use crate::wire::values::FetchId;
 use crate::wire::{Flag, MessageSeq, PartitionId, Stamp, Trailing};
 
-/// In place of a number in [`Page::heard`]: the origin has gone so long ago that the page names it
-/// in no other partition.
+/// Replaces a sequence number in [`Page::heard`] if the origin has long gone. The page lists such
+/// an origin only once, instead of in each partition.
 pub(crate) const RETIRED: MessageSeq = MessageSeq::MAX;
 
 /// Last values in whole partitions, for a subscriber or for a client's `$zmesh.get`.
@@ -28,8 +28,8 @@ pub struct Page {
     pub batch: Batch,
     /// The last published messages in these partitions, for each origin.
     pub heard: Vec<LastHeard>,
-    /// Partitions in which topics may be absent because they were evicted or have expired. Only for
-    /// values that subscribers may have missed.
+    /// Partitions in which a missing topic may have been evicted or have expired. Only filled in if
+    /// the fetch looks for values that subscribers may have missed.
     pub pruned: Trailing<PartitionId>,
     /// The stamp of each topic's last message, in the order of the batch. The list can end early,
     /// and is empty for a get.
@@ -68,7 +68,7 @@ impl Encode for Page {
 
 impl Page {
     /// An empty page that warns a get or a watcher that values may be missing. It precedes the
-    /// answer. No other page has `more` without a partition.
+    /// answer. It is recognised by having `more` set and no partitions.
     pub(crate) fn warning(owner: Instance, id: FetchId) -> Self {
         Self {
             id,
@@ -82,7 +82,8 @@ impl Page {
         }
     }
 
-    /// An empty page that tells a peer at which positions of the owner's logs a new session begins.
+    /// A page without values that tells a peer the last stored sequence number of each partition
+    /// and origin, when a session to that peer begins.
     pub(crate) fn session_start(owner: Instance, heard: Vec<LastHeard>) -> Self {
         Self {
             more: false,

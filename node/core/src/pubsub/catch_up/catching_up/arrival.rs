@@ -87,7 +87,8 @@ fn take_page(
         return Ok(());
     }
     if reading.is_repeated && !is_valid {
-        // The watcher may have later values than this page.
+        // This repeated snapshot can no longer become complete. End it without the page, because
+        // the watcher may already have later values.
         context.snapshots.doubt(client);
         finish(context, client, &prefix, true);
         return Ok(());
@@ -99,8 +100,8 @@ fn take_page(
     if context.snapshots.is_watcher(client) {
         stale.unite(&foreign);
     }
-    // The page of a former owner may lack a message that this node has withheld from the client
-    // during the read.
+    // Treat a partition as outdated if its page lacks a message that this node has received. The
+    // client may not have been given that message, because the page was expected to include it.
     let heard = Heard::of(page);
     let left_out = page.partitions.and(&reading.left_out);
     let is_ahead = |it: &PartitionId| received.is_ahead_of(&heard, *it);
@@ -109,7 +110,8 @@ fn take_page(
     let read = reader.take(from, page, &stale, context.now);
     let (is_complete, is_repeated) = (reader.pending.is_empty(), reading.is_repeated);
     deliver_page(context, client, &prefix, page, &read, is_repeated)?;
-    // A former owner may not know yet that another one has newer values.
+    // Read the partitions again that the page's sender does not own. A former owner may not know
+    // yet that its successor has newer values.
     let moved = read.and(&foreign);
     snapshots::handle_page(context, client, moved.is_empty());
     context.refresh.doubt(moved.iter());
@@ -123,7 +125,7 @@ fn take_page(
     Ok(())
 }
 
-/// Queues the topics of the partitions that are `read` with a page.
+/// Puts the last values of a page into a client's queue, but only for the partitions in `read`.
 fn deliver_page(
     context: &mut Context,
     client: ClientId,
@@ -145,7 +147,8 @@ fn deliver_page(
                 if topic.value().is_some() {
                     deliver(context, client, prefix, &topic, &queued, is_repeated);
                 } else if may_be_ahead(context, client) {
-                    // The deleted topic counts as unread, so that the watcher gets the deletion.
+                    // Leave the deleted topic out of `got`, so that it can be noted as missed
+                    // below. The watcher may have a value of it, and then needs the deletion.
                     continue;
                 }
                 refresh::note_first_read(context, client, prefix, &topic);
@@ -158,11 +161,11 @@ fn deliver_page(
     Ok(())
 }
 
-/// Advances a named client's stream positions past the messages that a page includes for the `read`
-/// partitions.
+/// Notes that a named client needs none of the published messages that a page of last values
+/// already includes. Applies only to the partitions in `read`.
 fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
-    // A withdrawn node gets no new messages for the client's other subscriptions, so it must not
-    // report them as received.
+    // Skip this if the node has removed its subscriptions in order to stop. It then lacks the
+    // messages for the client's other prefixes, and must not report them as received.
     if !context.clients.is_withdrawn()
         && let Some(progress) = context.clients.progress_mut(client)
     {
@@ -184,8 +187,8 @@ fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: b
     snapshots::handle_end(context, client);
 }
 
-/// The last message of each topic that waits for a named client. The client gets new messages
-/// before it has read the last values, if another node has delivered.
+/// The digest of the last message of each topic in a named client's queue. New messages can be
+/// queued there before the last values are read, if another node has served the client before.
 fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     let mut queued = BTreeMap::new();
     if let Some(client) = context.clients.get(client)
@@ -223,13 +226,14 @@ fn deliver(
         .or(state.queue().missed.written(key));
     let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
     let (is_watcher, last) = (context.snapshots.is_watcher(client), topic.spans.len() - 1);
-    // A watcher deletes the topics that its snapshot lacks, so it gets even a value that it has.
+    // Send a watcher the topic's last message even if it has that message already, because a
+    // watcher deletes the topics that its snapshot lacks.
     let first = match is_repeated || is_watcher && first > last {
         true => last,
         false => first,
     };
-    // Values from a page have no stream position. They count as received with the next message that
-    // has a position.
+    // Queue the values without sequence numbers, because they come from a page. For a named client,
+    // they count as received together with the next numbered message.
     context.clients.set_record(None);
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
         let subject = span.topic(topic.chunk);

@@ -57,7 +57,8 @@ pub(crate) struct Topic<'a> {
 #[derive(Debug, Default)]
 struct Pass {
     is_calm: bool,
-    /// If the page is complete: the version of the subscribers' values when it was requested.
+    /// The version of this node's table of subscribers' values at the time when the page was
+    /// requested. `None` unless the page is complete.
     complete_at: Option<u64>,
     /// Whether a subscriber had room when the page arrived.
     has_room: BTreeMap<ClientId, bool>,
@@ -150,12 +151,15 @@ impl<'page> Topic<'page> {
         known.is_none_or(|it| it.time.is_known_before(self.stamp.time))
     }
 
-    /// The position of the first message that fills a gap. It is past the last one if none does.
+    /// The index of the first of this topic's messages to send to a subscriber that has missed
+    /// messages from `start` on. It is past the end if there is nothing to send.
     fn first_of(&self, start: Start) -> usize {
         match start {
-            // If the owner no longer has the first missed message, all its messages are newer.
+            // Send all messages if the owner no longer has the first missed one: they are all
+            // newer.
             Start::At(first) => self.find(first).unwrap_or(0),
-            // After a merge, earlier messages may be some that the subscriber has received.
+            // Send only the last message, unless the subscriber has it. After a merge, the earlier
+            // messages may include some that the subscriber has already received.
             Start::After(value @ Some(_)) => self.last() + usize::from(value == self.value()),
             Start::After(None) => usize::from(deletes(&self.spans[0], self.chunk)),
         }
@@ -237,7 +241,8 @@ pub(crate) fn handle_page(
     for client in pass.served {
         choose(context, client);
     }
-    // Without progress, the owner would send the same page again.
+    // Request more at once only if this page has completed a partition. Otherwise, the owner would
+    // send the same page again.
     if !read.is_empty() {
         ask(context);
     }
@@ -291,8 +296,8 @@ impl Pass {
             refill(context, &topic, &clients, whole);
         }
         for name in evicted {
-            // A subscriber that has missed an evicted value must get it if it returns. So the value
-            // no longer counts as known.
+            // Forget an evicted value that a subscriber has missed. If the value returns, it then
+            // counts as new, and the subscriber gets it.
             let key = (partition, Digest::of(name));
             let mut clients = waiting.iter().filter_map(|it| context.clients.get(*it));
             if clients.any(|it| it.queue().missed.contains(key)) {
@@ -372,7 +377,8 @@ pub(super) fn pass_on(
         context.clients.get_mut(*id).is_some_and(|client| {
             let (start, end) = (client.queue().start(), client.queue().end());
             let missed = client.missed_mut();
-            // A merge has undone the last changes. A subscriber that has missed them is up to date.
+            // Send nothing if a merge has undone the changes that the subscriber has missed,
+            // because the subscriber's old value is current again.
             if !is_unknown && missed.cancel(key, value, start) {
                 return false;
             }

@@ -20,7 +20,8 @@ pub(crate) fn note_first_read(
     topic: &Topic<'_>,
 ) {
     let (name, latest) = (topic.name().bytes(), &context.refresh.latest);
-    // A longer prefix matches only some messages of the topic, and maybe not the last one.
+    // Skip the comparison if the prefix is longer than the topic's name. Such a prefix matches only
+    // some messages of the topic, and maybe not the last one.
     if of_names(prefix).len() > name.len() && latest.get(name).is_some() {
         return;
     }
@@ -45,8 +46,8 @@ pub(crate) fn note_unread(
     let latest = &context.refresh.latest;
     let all = latest.with_prefix(start).map(|it| (it.1.partition, it.0));
     let mut topics = Vec::from_iter(all.take(partitions.len()));
-    // A prefix with many topics has many pages, and each page must visit only the topics of its own
-    // partitions.
+    // If the prefix has many topics, look them up by partition instead. Otherwise, each of its many
+    // pages would visit all of its topics.
     if topics.len() == partitions.len() {
         let of = |partition| {
             latest
@@ -64,7 +65,8 @@ pub(crate) fn note_unread(
         let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
         (is_meant && !got.contains(&key) && !has_read()).then_some(key)
     });
-    // No message has this digest, so the client gets whatever the owner has.
+    // If a watcher may have a value that the page lacks, note that value under a digest that no
+    // message has. So the watcher gets the owner's value or deletion in any case.
     let value = catching_up::may_be_ahead(context, client).then_some(Digest::MIN);
     for key in Vec::from_iter(unread) {
         note_missed(context, client, key, value);

@@ -36,13 +36,13 @@ pub(super) fn values(
             }
             // Without `notify-expiry`, subscribers keep what was evicted or has expired.
             None if is_pruned => evicted.push(name.to_vec()),
-            // After a deletion, the edge would fetch the value from its hub again, and evict
-            // another value.
+            // At an edge, send no deletion for an evicted value. It would make the edge fetch the
+            // value from its hub again, and evict another one.
             Some(_) if is_pruned && context.refresh.is_cache => evicted.push(name.to_vec()),
             _ => add(&mut lost),
         }
     }
-    // A deletion has the stamp of its value, so it supersedes no later message.
+    // Give each deletion the stamp of the deleted value, so that any later message still wins.
     let [lost, expired] = [lost, expired].map(|it| topics(partition, it.0).stamped(it.1.iter()));
     ([lost, expired.into_notices()], evicted)
 }

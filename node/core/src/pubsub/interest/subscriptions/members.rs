@@ -102,10 +102,11 @@ impl Subscriptions {
 
     fn inherit(&mut self, context: &mut Context, name: &[u8], how: Departure, has_credit: bool) {
         let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
-        // Inherited groups get half of the room. The other half is for this node's own clients.
+        // Inherit a group only while less than half of the limit on groups with absent members is
+        // used. The other half is reserved for this node's own clients.
         if has_room && self.absent.has_room_for(name, MOST_ABSENT / 2) {
-            // An unsubscription here wins: the other node may only have seen the member disconnect
-            // when it moved here.
+            // If the group's member has unsubscribed here, keep that as the reason for its absence.
+            // The other node may only have seen a disconnect, when the member moved here.
             let own = self.absent.departure(name);
             let own = own.filter(|it| *it == Departure::Unsubscribed);
             if self.absent.begin(name, own.unwrap_or(how), has_credit) {
@@ -221,7 +222,8 @@ impl Subscriptions {
     }
 }
 
-/// A restricted client leaves half of the room for absent members to others.
+/// The limit on groups that wait for absent members, as it applies to this client. A client with
+/// restricted rights gets half of the limit, so that room is left for others.
 pub(super) fn most_absent(context: &Context, client: ClientId) -> usize {
     match context.clients.get(client) {
         Some(state) if state.share().is_some() => MOST_ABSENT / 2,

@@ -1,23 +1,26 @@
-//! The marks by which a named client's nodes report on its last values. A mark travels as a
-//! position in a pseudo-stream, which has no messages.
+//! The flags and counters, called marks, by which a named client's nodes tell each other about its
+//! last values. A mark is reported like the client's position in a stream of messages, under a
+//! reserved stream id.
 
 use super::Progress;
 use crate::mesh::Instance;
 use crate::wire::pubsub::{OriginStream, Position};
 use crate::wire::{MessageSeq, PartitionId, StreamId, StreamKind};
 
-/// A pseudo-stream whose position is odd while the client lacks values that the delivering node has
-/// dropped.
+/// The id of a counter that a named client's nodes share. The counter is odd while the client lacks
+/// last values that the delivering node has dropped.
 const BEHIND: OriginStream = (Instance(0), StreamId::MARKS);
 
-/// A pseudo-stream whose position is the last term in which the delivering node was about to stop.
+/// The id under which a named client's nodes share the last term whose delivering node was about to
+/// stop.
 const LEAVING: OriginStream = (Instance(1), StreamId::MARKS);
 
-/// For each partition, a pseudo-stream counts the values that reached the client late. Its origin
-/// is this number plus the partition.
+/// For each partition, a named client's nodes share a counter of the values that reached the client
+/// late. The counter's id has this number plus the partition in place of an origin.
 const FIRST_LATE: u64 = 2;
 
-/// The stream in which a node reports that a client has received all last values of a subscription.
+/// The id of the flag by which a node tells a named client's other nodes that the client has
+/// received all last values of this prefix.
 fn read_mark(prefix: &[u8]) -> OriginStream {
     let hash = blake3::hash(prefix);
     let number = hash.as_bytes().first_chunk().copied();
@@ -133,8 +136,9 @@ impl Progress {
         self.mark(stream, self.marked(stream).saturating_add(1));
     }
 
-    /// The partition in which another node's values may have arrived after this node's later
-    /// values, according to a reported position. The client must get the current values again.
+    /// Checks another node's report of what the client has received. If an older value from that
+    /// node may have arrived after a newer one from this node, returns the value's partition, whose
+    /// current values the client must get again.
     pub(crate) fn crossed(&self, stream: OriginStream, position: Position) -> Option<PartitionId> {
         let partition = match stream.1.kind() {
             StreamKind::Marks => {

@@ -1,13 +1,13 @@
-//! The terms in which this node delivers, as a client learns them. It reads its connections in the
-//! order of their terms, so that no message overtakes those of the node before.
+//! Tells a named client when this node begins and stops delivering to it. Such a period is a term.
+//! The client reads its connections in the order of their terms, so that messages stay in order.
 
 use super::Progress;
 use crate::mesh::Instance;
 use crate::wire::pubsub::OriginStream;
 use crate::wire::{Stamp, StreamId};
 
-/// A pseudo-stream whose position is the number of the client's last term. Its origin is above
-/// those of the pseudo-streams for partitions.
+/// The id under which a named client's nodes share the number of the last term in which one of them
+/// delivered. It lies above the ids of the counters for partitions.
 const TERMS: OriginStream = (Instance(1 << 32), StreamId::MARKS);
 
 #[derive(Debug, Default)]
@@ -15,21 +15,22 @@ pub(super) struct Terms {
     /// The number of this node's last term.
     number: u64,
     has_tenure: bool,
-    /// The term whose start the client has been told, until it is told the end.
+    /// The term of delivering whose start was announced to the client, and whose end was not yet.
     told: Option<u64>,
 }
 
 impl Progress {
-    /// Begins a term in which this node delivers. Its number comes from the nodes' shared clock,
-    /// because tenures restart at 0 when no node knows the client, which may still have unread
-    /// messages.
+    /// Begins a term in which this node delivers to the client. Its number comes from the nodes'
+    /// shared clock. A counter would restart when no node knows the client, although the client may
+    /// still have unread messages of earlier terms.
     pub(crate) fn begin_term(&mut self, clock: Stamp) {
         let number = clock.get().max(self.marked(TERMS).saturating_add(1));
         self.mark(TERMS, number);
         (self.terms.number, self.terms.has_tenure) = (number, true);
     }
 
-    /// Whether this node delivers, or will continue when it has confirmed its tenure.
+    /// Whether this node has the right to deliver to the client, even if it is still checking that
+    /// no other node has taken over.
     pub(crate) fn has_tenure(&self) -> bool {
         self.terms.has_tenure
     }

@@ -1,4 +1,4 @@
-//! Chooses the owners that this node's streams go to.
+//! Chooses, for each partition, the owner that gets this node's messages on topics with one order.
 
 use super::InFlight;
 use crate::mesh::{Instance, Ring};
@@ -25,14 +25,15 @@ impl InFlight {
         }
     }
 
-    /// A member has switched to the new owners. If it was the last, releases the held records.
+    /// A member has switched to the new owners. If it was the last, releases the messages that were
+    /// held back for the hand-off.
     pub(crate) fn handle_switched(&mut self, context: &mut Context) {
         if self.hand_off.end_if_due(context) {
             self.revise_all(context);
         }
     }
 
-    /// Reconsiders the owner of every stream with unfinished records.
+    /// Chooses the owner again for every partition with unfinished messages from this node.
     pub(crate) fn revise_all(&mut self, context: &mut Context) {
         self.ring_version += 1;
         self.hand_off.end_if_due(context);
@@ -47,8 +48,8 @@ impl InFlight {
     pub(super) fn revise(&mut self, context: &mut Context, stream: StreamId) {
         let desired = desired(context, &self.hand_off, stream);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
-        // A stream leaves an old owner that waits only for dead nodes. If those nodes have
-        // returned, the stream waits instead, so that they get the old owner's order.
+        // Switch to the new owner at once if the old one waits only for dead nodes. If those nodes
+        // have returned, let the old owner finish, so that they get the messages in its order.
         let is_stuck = self.outbox.target(stream) != Some(desired.owner)
             && self.outbox.is_reached(stream)
             && mesh.current().any(|it| !mesh.is_awaited(it));
@@ -63,7 +64,8 @@ impl InFlight {
         }
     }
 
-    /// A session to a node has begun. This node may now be the preferred owner of some partitions.
+    /// A session to `node` has begun. Resends the unfinished records that went to it, and has the
+    /// owners looked up again, because `node` may now be preferred for some partitions.
     pub(crate) fn handle_session(&mut self, node: Instance) {
         self.give_again(node);
         self.ring_version += 1;

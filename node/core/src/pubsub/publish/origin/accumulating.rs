@@ -52,8 +52,9 @@ impl Origin {
         None
     }
 
-    /// Sends the gathered messages of a read. If most of the read has formed small records, and the
-    /// client has a backlog, its next messages are accumulated.
+    /// Sends the messages on topics with one order from one read of a client's socket. If they form
+    /// mostly small records and the client has a backlog, its next messages wait to form larger
+    /// records.
     pub(super) fn send_gathered(
         &mut self,
         context: &mut Context,
@@ -94,8 +95,8 @@ impl Origin {
         }
     }
 
-    /// Sends a client's overdue accumulated messages, and more until its window is full. Drops the
-    /// accumulator if it runs empty.
+    /// Sends a client's accumulated messages that are overdue, and then more until enough are in
+    /// flight to keep all nodes busy. Drops the accumulator if it runs empty.
     pub(super) fn fill_window(
         &mut self,
         context: &mut Context,
@@ -104,8 +105,8 @@ impl Origin {
         client: ClientId,
         mut accumulator: Accumulator,
     ) {
-        // If less than a window has arrived during the longest wait, the processor is not the
-        // bottleneck, so accumulating ends.
+        // Send everything and stop accumulating if only little has collected by the time that the
+        // oldest message is overdue. At such a low rate, the processor is not the bottleneck.
         let ends = is_late(context, &accumulator) && accumulator.cost() < window(context);
         while ends || is_late(context, &accumulator) || has_room(context, client, &accumulator) {
             let Some(bucket) = accumulator.take_oldest() else {
@@ -204,7 +205,8 @@ impl Origin {
     }
 }
 
-/// Whether a client has at most a window of records in flight. Always true for a closed connection.
+/// Whether a client has so few bytes in flight that more of its accumulated messages should be
+/// sent. Always true for a closed connection.
 fn has_room(context: &Context, client: ClientId, accumulator: &Accumulator) -> bool {
     context.publishers.of(client).undone <= accumulator.cost() + window(context)
 }

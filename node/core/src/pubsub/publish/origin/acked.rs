@@ -1,4 +1,4 @@
-//! How the origin admits and sends an acked message.
+//! How the origin admits and sends a message whose publisher asks for an ack.
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system;
 use crate::wire::{MessageSeq, PartitionId, StreamId};
 
-/// An acked message as it is sent.
+/// A message that asks for an ack, encoded for other nodes.
 #[derive(Debug)]
 struct Encoded<'a> {
     topic: &'a [u8],
@@ -26,7 +26,7 @@ struct Encoded<'a> {
     bytes: &'a Bytes,
 }
 
-/// An acked message.
+/// A message whose publisher asks for an ack.
 #[derive(Clone, Debug)]
 pub(crate) struct Acked {
     pub(crate) id: Bytes,

@@ -11,7 +11,7 @@ use crate::wire::Stamp;
 pub(crate) enum Waiting {
     /// Plain messages from a publisher.
     Published(ClientId, Bytes, Vec<Span>),
-    /// An acked message from a publisher.
+    /// A message whose publisher asks for an ack.
     Acked(ClientId, Acked),
     /// A batch that another node has sent to this node as the owner, with the stamps of its
     /// records.
@@ -32,8 +32,8 @@ impl Origin {
         receiver: &mut Receiver,
         was_paused: bool,
     ) {
-        // Another node may have acked a resend of a value during the pause. With a new stamp, the
-        // copy that waited here would replace later values.
+        // For one tick after a pause, refuse last values that ask for an ack. Their publishers may
+        // have resent them through another node, and the old copy here would replace later values.
         if was_paused && (!context.mesh.live().is_empty() || context.mesh.is_split()) {
             self.stale_until = context.now + TICK;
         }
@@ -46,7 +46,8 @@ impl Origin {
                     self.handle_acked_publish(context, owner, receiver, client, acked);
                 }
                 Waiting::Given(batch, stamps) => {
-                    // An error has no link to close: the batch was acked already.
+                    // Ignore a malformed batch. That error normally closes the link, but this batch
+                    // was received and acked earlier.
                     let _ =
                         owner.handle_batch(context, receiver, &mut self.in_flight, &batch, &stamps);
                 }

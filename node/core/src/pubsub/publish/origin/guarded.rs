@@ -1,4 +1,5 @@
-//! Sends the values of a hub to their owner at an edge, with a condition.
+//! At an edge, sends last values from the hub to their owner. Each has a guard, which names the
+//! values that it may replace.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;

@@ -26,7 +26,8 @@ pub(crate) struct Storing {
 }
 
 impl Storing {
-    /// Whether a message enters the outbox. `value_of` has its groups if its topic has `keep`.
+    /// Whether an edge stores a message in its outbox for the hub. If the topic has `keep`,
+    /// `value_of` lists the groups that match it.
     pub(super) fn takes(
         &mut self,
         client: ClientId,

@@ -12,12 +12,15 @@ const MAX_TOPIC_BYTES: usize = 64;
 /// A disk stores at most this many prefixes, so that the list soon stops changing.
 const MAX_STORED: usize = 32;
 
-/// Invariant: a key of the greatest length stands for all topics that begin with it.
+/// Counts messages and their bytes by topic. Topics are truncated to limit the memory.
+///
+/// Invariant: an entry of the maximum length stands for all topics that begin with it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TopicCounts {
     topics: BTreeMap<Vec<u8>, Amount>,
     shortened_by: usize,
-    /// The prefixes from the disk. Each counts as one message.
+    /// The topic prefixes that an earlier process has stored on the disk. They have no counts, so
+    /// each counts as one message.
     earlier: Prefixes,
 }
 
@@ -47,7 +50,8 @@ impl TopicCounts {
         self.shorten(other.shortened_by);
     }
 
-    /// Cuts the keys until they are few enough, and by at least this many bytes.
+    /// Truncates the topics and merges their counts, until few enough are left and their maximum
+    /// length is reduced by `at_least` bytes in total.
     fn shorten(&mut self, at_least: usize) {
         while self.topics.len() > MAX_TOPICS || self.shortened_by < at_least {
             self.shortened_by = at_least.max(self.shortened_by + 1);

@@ -19,10 +19,13 @@ use crate::pubsub::context::SELF;
 use crate::pubsub::interest::absent::has_credit;
 use crate::stats::Amount;
 
-/// Forgetting the name of a group can only raise a count.
+/// How many groups are remembered that no longer exist. Forgetting one can only make the count of
+/// missed messages too high.
 const MAX_FORMER_GROUPS: usize = 4096;
 
-/// Invariant: `known` has the groups of the last review for as long as messages are counted.
+/// The messages that this node has acked while it was cut off, and the groups that it knew of.
+///
+/// Invariant: while messages are counted, `known` includes all groups of the last review.
 #[derive(Debug, Default)]
 pub(crate) struct Unheard {
     is_cut_off: bool,
@@ -46,8 +49,9 @@ impl Unheard {
         }
     }
 
-    /// Returns the amount of messages that the new groups of other nodes have missed. The record
-    /// ends when this node `has_met_all` members, because it then knows their groups.
+    /// Returns how many of the messages acked during a cut were missed by groups that this node has
+    /// only now heard of. Counting ends when this node `has_met_all` members, and so knows all
+    /// groups.
     pub(crate) fn review(
         &mut self,
         nodes: &PrefixIndex,
@@ -75,7 +79,8 @@ impl Unheard {
             let prefixes = prefixes.collect();
             missed = self.acked.take(&prefixes, &prefixes);
             self.stored.take_if(|_| missed.messages > 0);
-            // Earlier names stay, because a restarted node hears of the groups on its disk late.
+            // Keep the groups that seem to have gone, up to a limit. A restarted node learns of the
+            // groups on its disk late, and must not mistake them for new ones.
             if self.known.len() > groups.len() + MAX_FORMER_GROUPS {
                 self.known.clear();
             }
@@ -105,7 +110,8 @@ impl Unheard {
         self.had_hidden_group || !self.unaware_peers.is_empty()
     }
 
-    /// Continues the record of an earlier process, which knew these groups.
+    /// Restores from the disk the topics on which an earlier process has acked messages while it
+    /// was cut off, and the groups that it knew.
     pub(crate) fn restore(&mut self, acked: Prefixes, known: &[Vec<u8>], had_hidden_group: bool) {
         self.had_hidden_group = had_hidden_group;
         self.acked.restore(acked);

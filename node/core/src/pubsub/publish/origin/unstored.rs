@@ -8,13 +8,16 @@ use crate::mesh::Time;
 use crate::names::Prefixes;
 use crate::stats::Amount;
 
-/// Invariant: a message is counted either as recent or as doubtful.
+/// Counts the messages that an edge has acked without storing them for its hub.
+///
+/// Invariant: each message is counted either in `recent` or in `doubtful`.
 #[derive(Debug, Default)]
 pub(crate) struct Unstored {
     /// The messages of the current period, and those of the previous one.
     recent: [TopicCounts; 2],
     period_end: Time,
-    /// The messages from around a break or stall. A group that the hub reports has missed them.
+    /// The messages from around a break or stall of the uplink. If the hub then reports a new group
+    /// for their topics, that group has missed them.
     doubtful: TopicCounts,
     doubt_end: Time,
 }
@@ -47,8 +50,9 @@ impl Unstored {
         }
     }
 
-    /// Forgets the messages with the prefixes of the hub's groups, and returns the missed amount.
-    /// Recent messages are not missed, because their group did not exist yet.
+    /// Forgets the messages that match the `prefixes` of the hub's groups, and returns how many of
+    /// them the groups have missed. Only those from around a break of the uplink count: the others
+    /// were published before their group existed.
     pub(crate) fn take_missed(&mut self, prefixes: &Prefixes, new: &Prefixes) -> Amount {
         self.recent
             .iter_mut()
@@ -56,8 +60,8 @@ impl Unstored {
         self.doubtful.take(prefixes, new)
     }
 
-    /// The prefixes for the disk. They cover the recent messages, because the edge may restart
-    /// before it notices a break.
+    /// The topic prefixes of all counted messages, to be stored on the disk. Recent messages are
+    /// included, because the edge may restart before it notices that its uplink was broken.
     pub(crate) fn to_stored(&self) -> Prefixes {
         let mut all = self.doubtful.clone();
         self.recent.iter().for_each(|it| all.absorb(it));

@@ -156,8 +156,8 @@ impl Members {
             let instance = member.instance;
             let has_left = context.mesh.state_of(instance).standing() == Standing::Left;
             let is_known = instance == context.me || context.peers.find(instance).is_some();
-            // A node of the previous release can have members that are too old for this node to
-            // link to.
+            // Skip members that share no protocol version with this node. A peer of the previous
+            // release can list members that are older still.
             let is_refused = |it: Member| !it.supports_any((OLDEST, PROTOCOL));
             if has_left || is_known || Member::decode(&member.record).is_ok_and(is_refused) {
                 continue;

@@ -6,8 +6,8 @@ use crate::pubsub::subscribers::lane::LaneId;
 use crate::pubsub::{Stats, system};
 
 impl Client {
-    /// The `$zmesh.term` message for a term that begins or ends now, if the client subscribes to
-    /// it. The message bypasses the queue, which could drop it.
+    /// The `$zmesh.term` message that says that this node now begins or stops delivering, if the
+    /// client subscribes to it. The message bypasses the queue, which could drop it.
     pub(super) fn take_mark(&mut self, stats: &mut Stats) -> Option<Taken> {
         let progress = self.progress.as_mut();
         let progress = progress.filter(|_| self.subscribed.wants_terms())?;
@@ -42,8 +42,8 @@ impl Client {
         progress.is_some_and(|it| it.is_only_here(self.queue.first()))
     }
 
-    /// If the client's queue is empty and its host has acked everything: the version of the
-    /// positions that it has received.
+    /// Returns `Some` if the client's queue is empty and its host has acked everything. The number
+    /// is the version of the client's progress, to compare with what its other nodes were told.
     pub(crate) fn has_delivered_all(&self) -> Option<u64> {
         let progress = self.progress().filter(|it| it.has_acked_all())?;
         self.queue.is_empty().then(|| progress.received.version())
@@ -61,8 +61,8 @@ impl Client {
         };
         let late = progress.handle_acked(number, now);
         if !progress.is_active() {
-            // The late values may have overwritten newer values, and this node may take over again
-            // before another node has repaired that.
+            // Note the partitions as missed whose values reached the client late, and may have
+            // overwritten newer ones. This node may deliver again before another has repaired that.
             self.queue.missed.add_whole(late);
         }
         progress.confirm_read(self.queue.first());
@@ -102,7 +102,8 @@ impl Client {
         for prefix in self.subscribed.prefixes() {
             if progress.has_read(prefix) && !progress.has_read_here(prefix) {
                 progress.forget_read(prefix);
-                // The new read includes the values that the other connection had missed.
+                // Accept another node's report that the client has missed values without resending
+                // them, because reading the prefix again includes them.
                 progress.take_over_missed();
                 self.queue.missed.record_written();
                 unread.push(prefix.clone());
@@ -118,7 +119,8 @@ impl Client {
         let Some(progress) = &mut self.progress else {
             return freed;
         };
-        // While this node confirms its tenure, the parts of a snapshot would count as delivered.
+        // Remove nothing from a watcher's queue while this node checks that it still delivers.
+        // Queued parts of a snapshot would wrongly count as delivered by another node.
         if progress.has_tenure() && !progress.is_active() && self.subscribed.wants_snapshots() {
             return freed;
         }

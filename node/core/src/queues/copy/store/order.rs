@@ -1,4 +1,5 @@
-//! Moves merged tasks to their places. Each origin's tasks must follow their numbers.
+//! Reorders tasks after a merge, so that the tasks of each origin are in the order of their
+//! numbers.
 
 use super::Store;
 use crate::queues::copy::State;

@@ -2,9 +2,10 @@
 
 use crate::mesh::{Awake, Time};
 
-/// How much a queue is in use.
+/// Tracks when a queue was last used, and when it last had a worker.
 ///
-/// **Invariant:** the time in which a queue is dormant does not count as time without workers.
+/// **Invariant:** the time in which a queue is dormant (unused and hidden) does not count as time
+/// without workers.
 #[derive(Debug)]
 pub(in crate::queues::owner) struct Activity {
     /// The queue is no longer used, and stays only for its finished ids. Users do not see it.
@@ -85,8 +86,9 @@ impl Activity {
         self.attended_at = now;
     }
 
-    /// Notes whether the queue has a worker. If it had a worker at the last call, it counts as
-    /// attended until now: checks skip a resting queue, but the loss of a worker wakes it.
+    /// Notes whether the queue has a worker. If it had one at the last call, it counts as having
+    /// had one until now: calls can be far apart for an idle queue, but the loss of a worker causes
+    /// one soon.
     pub(super) fn observe(&mut self, is_attended: bool, now: Awake) {
         if std::mem::replace(&mut self.is_attended, is_attended) {
             self.attend(now);

@@ -60,7 +60,8 @@ impl Arrival {
         now >= first.at + HANDOFF_STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 
-    /// Whether a node has just sent a piece, and so may have a newer ring.
+    /// Whether `node` may have a newer ring than this node: it has just handed off a piece to here,
+    /// and has not stated since that the rings are equal.
     pub(super) fn may_be_ahead(&self, node: Instance, now: Time) -> bool {
         let mut pieces = self.unacked.iter();
         pieces.any(|it| it.from == node && !it.has_same_ring && now < it.at + HANDOFF_RETURN_DELAY)
@@ -72,8 +73,9 @@ impl Arrival {
             .for_each(|it| it.has_same_ring |= it.from == node);
     }
 
-    /// This node has passed tasks on, so it can no longer vouch for the pieces that it has
-    /// received. Their senders repeat them, to whichever node owns the queue by then.
+    /// Gives up acking the received pieces, because this node has itself handed the queue off and
+    /// forgets their tasks. The senders repeat the pieces, to whichever node owns the queue by
+    /// then.
     pub(super) fn abandon(&mut self) {
         self.unacked.clear();
     }
@@ -97,12 +99,14 @@ impl Arrival {
         });
     }
 
-    /// Makes the acks of all pieces wait for this change, with which a new replica has their tasks.
+    /// Delays the acks of all received pieces until `change` is replicated. That change brings
+    /// their tasks to a new replica.
     pub(super) fn wait_for(&mut self, change: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = change);
     }
 
-    /// Acks the pieces up to the change that the replica has acked.
+    /// Acks to the former owners each piece whose merge is replicated. `acked` is the last
+    /// replicated change.
     pub(super) fn ack(
         &mut self,
         context: &mut Context,

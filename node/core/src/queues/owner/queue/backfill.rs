@@ -1,5 +1,5 @@
-//! The part of a queue that its replica still lacks. It follows through a window, between the
-//! current changes.
+//! The backfill sends a replica the existing tasks that it lacks. Its pieces go between the queue's
+//! current changes, and a window limits how many bytes are unacked.
 
 use std::collections::VecDeque;
 
@@ -52,7 +52,8 @@ impl Backfill {
         }
     }
 
-    /// Counts tasks as acked that were sent ahead of the reader, outside the window.
+    /// Counts tasks that were sent to the replica out of turn as acked, so that the estimate of the
+    /// remaining backfill leaves them out.
     pub(super) fn note_early(&mut self, amount: Amount) {
         self.acked = self.acked + amount;
     }

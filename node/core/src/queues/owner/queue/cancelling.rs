@@ -17,7 +17,8 @@ pub(in crate::queues::owner) struct Cancellation {
     task: TaskId,
     verdict: Verdict,
     change: ChangeSeq,
-    /// Identifies the replica at the time of the cancellation, by the change with which it began.
+    /// The number of the first change that the queue's replica got, as of the cancellation. It
+    /// shows later whether the replica was replaced meanwhile.
     replica: Option<ChangeSeq>,
 }
 
@@ -42,8 +43,8 @@ impl OwnedQueue {
         id: TaskId,
     ) -> Result<Cancellation, Verdict> {
         let copy = self.copy.content();
-        // Two owners may have made two tasks of one push, and a merge keeps only one. So also look
-        // for tasks with the same message id.
+        // Also look for tasks with the same idempotency key. Two owners may have made two tasks of
+        // one push, and a merge keeps only one of them.
         let twins = copy.keys_of([id].into_iter());
         let twins = twins.flat_map(|key| copy.deduplication.tasks(key)).copied();
         let mut candidates = [id].into_iter().chain(twins);
@@ -87,7 +88,8 @@ impl OwnedQueue {
             }
             return None;
         }
-        // A replica that has missed the change may have taken over, and delivered the task.
+        // Answer only `Removed` if the replica was replaced meanwhile. The former replica may have
+        // missed the cancellation, taken over the queue, and delivered the task.
         let is_same_replica = cancellation.replica == self.feeds().first_change();
         let verdict = match cancellation.verdict {
             Verdict::Cancelled if !is_same_replica => Verdict::Removed,
@@ -112,7 +114,8 @@ impl OwnedQueue {
         let copy = self.copy();
         let twins = copy.deduplication.tasks(key).iter().copied();
         let is_listed = twins.clone().any(|it| it == own);
-        // The key may have expired, and belong to a later task by now.
+        // Try `own` first if the idempotency key does not list it, because the key may have
+        // expired, and belong to a later task by now.
         let mut all = Vec::from_iter((!is_listed).then_some(own));
         all.extend(twins.filter(|it| *it != own));
         all.push(own);
@@ -130,8 +133,8 @@ impl OwnedQueue {
     }
 }
 
-/// Whether no worker has had a waiting task. A failover or a restart marks all tasks, but a task
-/// that is still held back by its pusher's delay cannot have been delivered.
+/// Whether this waiting task has certainly never been delivered. A failover or a restart marks all
+/// tasks as redelivered, but that is ignored for a task whose initial delay has not ended.
 fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
     let is_held_back = matches!(task.state(), State::Delayed(until) if until > now);
     !task.may_be_delivered() || is_held_back && task.attempt.failures() == 0 && notes.free_mark == 0

@@ -10,16 +10,17 @@ use crate::wire::queues::{IdRange, TaskId};
 /// Marking this many tasks as redelivered takes as long as moving one task.
 const MARKS_PER_TASK: usize = 8;
 
-/// The tasks that must still be marked, dropped, indexed or put in order.
+/// The pending bulk work of a queue: tasks that must still be marked as redelivered, dropped,
+/// indexed by topic or sorted.
 ///
-/// **Invariant:** the queue delivers and hands off nothing while any chore is due.
+/// **Invariant:** the queue delivers and hands off nothing while any of this work is due.
 #[derive(Debug, Default)]
 pub(super) struct Chores {
     /// For each origin, the range of tasks that must still be marked as redelivered.
     unmarked: BTreeMap<u64, IdRange>,
     /// Ranges of tasks that another copy has finished, and that this copy must still drop.
     finished: VecDeque<IdRange>,
-    /// From which number on the tasks of an origin may be out of order.
+    /// For each origin, the task number from which its tasks may be out of order in the queue.
     misplaced: BTreeMap<u64, u64>,
     /// The index by topic is still being built, for a member that wants the messages of a topic
     /// together.
@@ -49,7 +50,8 @@ impl Chores {
             .extend(ranges.filter(|it| store.within(*it).next().is_some()));
     }
 
-    /// Notes that a task is ahead of a lower number of its origin, so that a later step sorts them.
+    /// Notes that a task stands in the queue before an earlier task of the same origin, so that
+    /// they get sorted later.
     pub(super) fn note_misplaced(&mut self, id: TaskId) {
         let first = self.misplaced.entry(id.origin).or_insert(id.number);
         *first = id.number.min(*first);
@@ -76,7 +78,7 @@ impl Chores {
         !self.misplaced.is_empty() && !is_arriving()
     }
 
-    /// Does as many chores as this step allows.
+    /// Marks, drops, indexes and sorts as many pending tasks as the node may handle in one go.
     pub(super) fn advance(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         if !self.are_due(context, copy.name()) {
             return;

@@ -47,7 +47,8 @@ struct Origin {
     /// committed.
     received: u64,
     committed: u64,
-    /// The last number that was reported as [`Message::Unreplicated`].
+    /// The last task number that was reported as [`Message::Unreplicated`], which lets a draining
+    /// node leave its tasks here without a replica.
     released: u64,
     /// The draining node's tasks up to this number may exceed the limits: see
     /// [`Message::LastTasks`].
@@ -84,12 +85,14 @@ impl Commits {
         origins.filter_map(|(node, it)| (it.committed < it.received).then_some(*node))
     }
 
-    /// Makes the acks of all tasks wait for this change, with which a new replica has these tasks.
+    /// Delays the acks of all pushed tasks until change `seq` is replicated. That change brings
+    /// these tasks to a new replica.
     pub(super) fn wait_for(&mut self, seq: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = seq);
     }
 
-    /// Repeats the last answers to a node, because its new link may have missed them.
+    /// Repeats the last ack, and any open request to resend, to a pusher's node. They may have been
+    /// lost with the previous session.
     pub(super) fn answer_again(&mut self, context: &mut Context, peer: Instance, queue: &Bytes) {
         if let Some(origin) = self.origins.get_mut(&peer) {
             origin.released = 0;
@@ -113,8 +116,8 @@ impl Commits {
         self.unacked.iter().map(|it| it.id)
     }
 
-    /// The last tasks of nodes that are cut off. These nodes may have missed the acks, and then
-    /// send the tasks to the next owner.
+    /// The ranges of tasks whose acks may not have reached their pushers' nodes, because those
+    /// nodes are cut off from this one. Such a node may send the tasks to another owner, too.
     pub(super) fn unconfirmed(&self, context: &Context) -> impl Iterator<Item = IdRange> {
         let origins = self
             .origins
@@ -141,7 +144,7 @@ impl Commits {
         let Some(tasks) = self.receive(context, from, copy.name(), after, tasks) else {
             return false;
         };
-        // If the pusher's node has lost contact, it may have sent the tasks to another owner, too.
+        // Mark tasks from a node that was cut off as redelivered: another owner may have them, too.
         let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = copy.name().starts_with(GROUP)
             || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
@@ -162,8 +165,8 @@ impl Commits {
             }
             let mut is_again = task.again || is_in_doubt;
 
-            // Only published messages carry a message id in their body. A pusher's body may just
-            // look like one.
+            // Read an idempotency key from the body only for published messages. The body of a
+            // pushed task may contain similar bytes by chance.
             let key = is_group.then(|| key_in(&task.body)).flatten();
             if let Some(key) = key.or(acked.filter(|_| id == pushed).map(|it| it.key)) {
                 if copy.has_message(key) || !keys.insert(key) {
@@ -185,8 +188,8 @@ impl Commits {
             };
             piece.tasks.push(Entry { previous, task });
         }
-        // A resend is acked for the task that the queue already has, and a new replica may still
-        // lack that task.
+        // Send a new replica those of the pushed tasks that the queue already had. The ack of a
+        // resend promises two copies, and the replica may still lack the original task.
         copy.send_early(
             context,
             self.unacked.range(first..).map(|it| it.id),
@@ -214,7 +217,8 @@ impl Commits {
         }
     }
 
-    /// Commits the tasks up to the `acked` change, as far as there is capacity.
+    /// Commits the pushed tasks that are replicated, as far as `capacity` allows. `acked` is the
+    /// last change that the replica and the disk have.
     pub(super) fn commit(
         &mut self,
         context: &mut Context,
@@ -249,8 +253,8 @@ impl Commits {
         while unacked.front().is_some_and(|it| try_commit(it, false)) {
             unacked.pop_front();
         }
-        // The last tasks of draining nodes overtake the tasks of the nodes that stay, whose pushers
-        // must go on waiting.
+        // Commit the tasks of draining nodes even if the queue is full, because these nodes cannot
+        // wait. They overtake the tasks of other nodes, which go on waiting for room.
         for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
             let mut is_open = true;
             unacked.retain(|it| {
@@ -277,8 +281,9 @@ impl Commits {
         copy: &ReplicatedCopy,
         synced: ChangeSeq,
     ) {
-        // The clients of draining nodes go on pushing, so a limit is necessary. It is twice the
-        // queue's size, because the queue may already be full.
+        // Accept tasks without a replica only up to a limit, because the clients of draining nodes
+        // go on pushing. The limit is twice the queue's size, because the queue may already be
+        // full.
         let is_full = copy.store().bytes() / 2 > context.limits.queue_bytes;
         if is_full || synced < copy.feeds().last_change() {
             return;
@@ -305,8 +310,8 @@ impl Commits {
     ) -> Option<Vec<NewEntry>> {
         let origin = self.origins.entry(from).or_default();
         if after > origin.received {
-            // An ack includes all earlier tasks, so none may be missing. The node is asked for them
-            // once, since more messages may be on their way.
+            // Refuse tasks after a gap, because an ack would cover the missing tasks, too. Ask for
+            // a resend only once, since more batches from after the gap may be on their way.
             if !std::mem::replace(&mut origin.is_asked, true) {
                 let queue = queue.clone();
                 context.send(from, Message::PushAgain { queue });
@@ -316,7 +321,8 @@ impl Commits {
         origin.is_asked = false;
         let first = tasks.first();
         if first.is_some_and(|it| it.task.number <= origin.committed) {
-            // The node resends a committed task, so it has missed the ack.
+            // Repeat the ack. The pusher's node has resent a committed task, so it has missed the
+            // first.
             context.ack_committed(from, queue.clone(), origin.committed);
         }
         tasks.retain(|it| it.task.number > origin.received);

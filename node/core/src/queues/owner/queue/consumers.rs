@@ -49,7 +49,8 @@ pub(super) struct Lost {
     pub(super) worker_id: WorkerId,
     /// The lost tasks, sorted by their ids.
     pub(super) tasks: Vec<TaskId>,
-    /// The task that the worker has had longest, unless a link or a node was lost.
+    /// The task that the worker has had longest. `None` if the tasks were lost with a link or a
+    /// node.
     pub(super) first: Option<TaskId>,
 }
 
@@ -121,8 +122,8 @@ impl Consumers {
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
             match before.is_link_new || number <= DeliverySeq(registration.heard) {
                 true => lost.push(id),
-                // The task is still on its way to the worker's node, so the registration cannot
-                // list it yet.
+                // Leave the task with the worker. It is still on its way to the worker's node, so
+                // the registration cannot list it yet.
                 false => worker.give(id, number, Load::of(copy.store(), id)),
             }
         }
@@ -132,16 +133,17 @@ impl Consumers {
             let number = before.number(id).unwrap_or(DeliverySeq::ZERO);
             worker.give(id, number, Load::of(copy.store(), id));
             let Some(task) = copy.store().get(id) else {
-                // The task is unknown here, but a former owner may still hand it off.
+                // The task is unknown here, so it has no state to set. It still counts as this
+                // worker's, because a former owner may yet hand it off.
                 continue;
             };
             let is_reported = copy.store().notes().of(id).progress.is_some();
             let since = match task.state() {
                 State::Given(Some(by), since) if by == worker_id => since,
-                // A task with reports of progress belongs to the worker with its redelivery mark.
-                // The marks arrive after the registration, so such a task is not assigned here.
+                // Assign a task whose worker is unknown, unless progress was reported on it. In
+                // that case the redelivery marks, which follow the registration, show whose it is.
                 State::Given(None, since) if !is_reported => since,
-                // A worker that has had the task for too long does not get it back.
+                // Assign a waiting task, unless it has already failed or timed out at this worker.
                 State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => {
                     context.awake_time()
                 }
@@ -187,8 +189,8 @@ impl Consumers {
         }
     }
 
-    /// A worker's node sends its tasks back, so the worker gets no more tasks until it registers
-    /// again.
+    /// Gives a worker no more tasks until it registers again, because its node is returning them
+    /// undelivered.
     pub(super) fn suspend(&mut self, worker_id: &WorkerId) {
         self.pool.remove(worker_id);
     }
@@ -233,7 +235,8 @@ impl Consumers {
         self.pool.note_late(worker_id, false);
     }
 
-    /// A worker has had a task for too long. The task still uses its credit, if it has one.
+    /// Notes that a task has timed out at a worker. The task keeps using the worker's credit,
+    /// unless the worker takes no more tasks anyway.
     pub(super) fn note_late(&mut self, worker_id: &WorkerId, id: TaskId) {
         self.pool.note_late(worker_id, true);
         self.take_from_leaving(worker_id, &[id]);
@@ -253,7 +256,8 @@ impl Consumers {
             self.pool.change(&worker_id, |worker| worker.end(id));
             self.take_from_leaving(&worker_id, &[id]);
         } else {
-            // The task may have been given by a former owner, so the worker is not known.
+            // Remove the task from all workers. A former owner may have delivered it, so its worker
+            // is unknown.
             let workers = self.pool.iter().map(|(worker_id, _)| *worker_id);
             for worker_id in workers.collect::<Vec<_>>() {
                 self.pool.change(&worker_id, |worker| worker.end(id));

@@ -10,8 +10,8 @@ use crate::queues::context::Context;
 use crate::queues::copy::Store;
 use crate::queues::owner::capacity::Capacity;
 
-/// Dead letters beyond the allowance get their reasons cut to this length, because the budget
-/// counts only the task itself.
+/// When a queue has more dead letters than its limits set aside for them, the failure reasons of
+/// further ones are cut to this length. The memory budget does not count reasons.
 const SHORT_REASON_BYTES: usize = 128;
 
 /// The part of its reason that a new dead letter keeps.

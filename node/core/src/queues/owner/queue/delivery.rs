@@ -48,8 +48,8 @@ pub(super) fn give(
             dropped += 1;
             continue;
         }
-        // Sequence numbers never repeat, so no earlier registration can seem to confirm this
-        // delivery.
+        // Give the delivery a number that this node has never used. A registration names the last
+        // delivery that has arrived, so an old one must not seem to cover this delivery.
         let (number, load) = (DeliverySeq(context.next_seq()), Load::of(copy.store(), id));
         invariant("only a ready task is delivered", || {
             copy.store().state(id) == Some(State::Ready)
@@ -80,7 +80,8 @@ pub(super) fn give(
             let message = Message::Give {
                 queue: copy.name().clone(),
                 worker: worker_id.1,
-                // The number of the last task stands for all, because deliveries arrive in order.
+                // Send only the delivery number of the batch's last task. It covers the others,
+                // because deliveries arrive in order.
                 seq: seq.unwrap_or(DeliverySeq::ZERO).0,
                 tasks,
             };

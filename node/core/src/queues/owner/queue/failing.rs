@@ -59,8 +59,9 @@ impl Failing {
         }
     }
 
-    /// Reports the failures, if the first was at least `limit` ago. They must span half of that
-    /// time, so that a long delay or a long job after a single failure does not count.
+    /// Describes the failures since the last success, if the first was at least `limit` ago. The
+    /// first and the latest must be half of `limit` apart, so that a single failure followed by a
+    /// long delay or a long job does not count.
     pub(super) fn beyond(&self, limit: Time, store: &Store, now: Time) -> Option<FailingTasks> {
         let time = self.span + now.saturating_sub(self.failed_at);
         let reason = self.latest(store)?.reason();

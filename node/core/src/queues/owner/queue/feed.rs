@@ -36,8 +36,9 @@ struct Feed {
     acked: ChangeSeq,
     /// The change with which the replica is complete.
     begun: ChangeSeq,
-    /// Acks below this change commit no tasks. A node of link version 14 drops an incomplete
-    /// replica at the next reset, so its acks count only once the replica is complete.
+    /// The replica's acks commit tasks only from this change on. A peer with link protocol version
+    /// 14 drops an incomplete replica when the owner restarts the replication. So its acks count
+    /// only once its replica is complete.
     trusted_from: ChangeSeq,
     backfill: Option<Box<Backfill>>,
     /// The tasks whose bodies the replica's node already has.
@@ -56,7 +57,7 @@ impl Feeds {
         self.replica().into_iter().chain(former)
     }
 
-    /// Begins a replica with the next change.
+    /// Makes node `to` the current replica, which gets all changes from the next one on.
     pub(super) fn begin(&mut self, context: &Context, to: Instance) {
         invariant("a queue has one current replica", || self.current.is_none());
         self.former.remove(&to);
@@ -143,7 +144,8 @@ impl Feeds {
         self.backfill().is_some_and(|it| it.reader.is_some())
     }
 
-    /// Starts a backfill: the replica is incomplete until it has all that `reader` reads.
+    /// Starts to send the replica the existing tasks, which `reader` reads. The replica counts as
+    /// incomplete until it has them all.
     pub(super) fn fill_from(&mut self, reader: Reader) {
         if let Some(feed) = &mut self.current {
             feed.backfill.get_or_insert_default().reader = Some(reader);
@@ -167,13 +169,15 @@ impl Feeds {
         self.fill_from(reader);
     }
 
-    /// Sends as many pieces as the window admits.
+    /// Sends the replica further pieces of the tasks that it lacks, up to the limit of unacked
+    /// bytes.
     pub(super) fn fill(&mut self, context: &mut Context, queue: &Bytes, copy: &QueueCopy) {
         while let Some(route) = self.replica().map(Route::Replica)
             && let Some(reader) = self.backfill_mut().and_then(|it| it.reader.as_mut())
             && context.windows.admits(route, queue)
         {
-            // Later tasks reach the replica as they are pushed.
+            // Stop the reader at the current end of the queue, because later tasks are replicated
+            // as they are pushed.
             reader.limit(&copy.store);
             let read = reader.read(copy, context.limits.piece_bytes(), context.now);
             self.send(context, queue, Change::Backlog(read.piece));
@@ -221,7 +225,7 @@ impl Feeds {
         self.missing_since
     }
 
-    /// The change with which the current replica has begun.
+    /// The number of the first change for the current replica.
     pub(super) fn first_change(&self) -> Option<ChangeSeq> {
         self.current.as_ref().map(|feed| feed.first)
     }
@@ -255,7 +259,8 @@ impl Feeds {
 }
 
 impl Feed {
-    /// Omits the bodies that the replica's node has, if its version allows that.
+    /// Removes from a change the task bodies that the replica's node already has, if that node's
+    /// protocol version allows it.
     fn adapt(&mut self, context: &Context, mut change: Change) -> Change {
         match &mut change {
             Change::Backlog(piece) if !context.knows_backlogs(self.to) => {

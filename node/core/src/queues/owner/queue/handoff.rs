@@ -19,7 +19,8 @@ use crate::queues::copy::Reader;
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     phase: Phase,
-    /// [`ReplicatedCopy::merges`] when the hand-off began. Later merges need another hand-off.
+    /// The count of [`ReplicatedCopy::merges`] when the hand-off began. If the count rises, the
+    /// copy has gained data that needs another hand-off.
     merges: u64,
 }
 
@@ -75,8 +76,8 @@ impl Handoff {
             && copy.store().len() == 0
     }
 
-    /// Hands the queue off if it has another owner. Unless the copy `is_ready`, the next owner only
-    /// gets an announcement.
+    /// Begins or continues the hand-off, if the queue now belongs to another node. Until the copy
+    /// `is_ready` to be sent, that node is only told that tasks will follow.
     pub(super) fn advance(
         &mut self,
         context: &mut Context,

@@ -60,8 +60,8 @@ pub(super) fn merge_piece(
             && copy.store().state(*id).is_some_and(|it| it != State::Dead)
     });
     let reasons = Vec::from_iter(reasons.cloned());
-    // For tasks that this copy already has, its own notes win. The exceptions are redelivery marks
-    // that the other copy has used, and newer delays.
+    // Drop the piece's notes about tasks that this copy already has, because the local notes win.
+    // Keep only newer delays, and redelivery marks that the other copy has used up.
     let store = copy.store();
     piece.notes.retain(|(id, note)| match note {
         Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
@@ -155,9 +155,9 @@ fn follow_retries(
     is_revived
 }
 
-/// Handles a task that waits in this copy, while a worker reports progress on it to the other copy.
-/// Unless this copy may have seen that job end, the task is reset, so that it takes the other
-/// copy's state. Returns whether it was reset.
+/// Resets a task that waits in this copy but is running according to the other copy, so that it
+/// takes the other copy's state. This requires that its worker reports progress, and that this copy
+/// cannot have seen the job end. Returns whether the task was reset.
 fn follow_job(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -225,8 +225,8 @@ fn take_over(
         return;
     };
     let (mut state, attempt) = (task.state(), task.attempt);
-    // The pusher's node has resent the task to this owner, while the former owner gave it to a
-    // worker.
+    // Let a ready task take the other copy's state if the former owner has already given it to a
+    // worker. It is only ready here because the pusher's node has resent it to this owner.
     let is_resent =
         theirs.standing == Standing::Given && state == State::Ready && attempt.failures() == 0;
     if is_resent && (context.is_new_owner(copy.name()) || context.incoming.precedes(copy.name())) {
@@ -250,14 +250,16 @@ fn take_over(
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.awake_time());
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
-        // `follow_retries` has already handled a dead letter that only one copy has retried.
+        // A dead letter in the other copy wins, unless the task is running here. This undoes no
+        // operator's retry, because `follow_retries` has already handled those.
         (_, Standing::Dead) if !is_running => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.awake_time()),
         (State::Uncommitted, Standing::Given) if !has_failed => {
             reserved.unwrap_or(State::Given(None, context.awake_time()))
         }
         (State::Uncommitted, _) => reserved.unwrap_or(State::Ready),
-        // The task's delay may have changed. Making the task ready applies the current delay.
+        // Set a delayed task to `Ready`, which makes the store apply its delay anew. The merge may
+        // have changed that delay.
         (State::Delayed(_), _) => State::Ready,
         (state, _) => state,
     };
@@ -273,12 +275,14 @@ fn take_over(
     copy.states().set_attempt(id, merged);
     copy.states().set(id, next);
     if merged.failures() > 0 {
-        // The task's retry delays so far must not count as time spent waiting for a worker.
+        // Count the wait of a failed task from now, so that its past retry delays do not show as
+        // time spent waiting for a worker.
         copy.states().note_due(id, context.now);
     }
 }
 
-/// Leaves one task of each of these message ids, or none if one of them is done.
+/// Keeps only one task for each of these idempotency keys. If any task with a key is done, all
+/// tasks with that key are finished.
 fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<u128>) {
     let (mut done, mut duplicates) = (Vec::new(), Vec::new());
     for key in keys {
@@ -304,13 +308,15 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
         }
     }
     copy.finish(context, done);
-    // The replica must have the task that stays before it forgets the others.
+    // First send the replica the tasks that replace the duplicates, so that it always has one task
+    // for each message.
     copy.send_early(context, duplicates.iter().copied(), Change::Merge);
     copy.forget(context, &duplicates);
 }
 
-/// For an arriving task that is already finished here: the range of earlier numbers that are
-/// finished together with it, if this copy lacks that range.
+/// The range of ids that counts as finished together with an arriving task, which is already
+/// finished here. It reaches back to the previous task of the same origin in this queue. `None` if
+/// this copy has that range.
 fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
     let (origin, first) = (entry.task.id.origin, entry.first());
     let is_known = copy.finished.contains(TaskId {

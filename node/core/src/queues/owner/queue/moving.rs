@@ -12,13 +12,13 @@ use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::wire::queues::{Change, Piece, TaskId};
 
 impl OwnedQueue {
-    /// Whether some tasks must still be marked, dropped or put in order.
+    /// Whether some tasks must still be marked as redelivered, dropped or put in order.
     pub(in crate::queues::owner) fn has_chores(&self, context: &Context) -> bool {
         self.chores.are_due(context, self.name())
     }
 
-    /// Whether no earlier tasks are on their way to the queue, and its tasks are marked and in
-    /// order.
+    /// Whether no earlier tasks are on their way to the queue, and none of its tasks must still be
+    /// marked as redelivered, dropped or put in order.
     pub(in crate::queues::owner) fn is_whole(&self, context: &Context) -> bool {
         !context.awaits_tasks(self.name()) && !self.has_chores(context)
     }
@@ -68,7 +68,8 @@ impl OwnedQueue {
         self.activity.attend(context.awake_time());
     }
 
-    /// A node hands off a piece. If it is the replica's node, it need not get the bodies back.
+    /// If the sender of a piece also has the queue's replica, notes that it has the bodies of these
+    /// tasks. Replication then does not send them back.
     pub(in crate::queues::owner) fn note_sender(&mut self, from: Instance, piece: &Piece) {
         if let Some(held) = self.copy.held_by(from) {
             piece.tasks.iter().for_each(|it| held.add(it));
@@ -222,7 +223,8 @@ impl OwnedQueue {
         seq: ChangeSeq,
     ) -> bool {
         if seq == NO_REPLICA && self.feeds().replica() == Some(from) {
-            // The replica's node has taken over the queue, and may have delivered the tasks.
+            // The replica's node no longer has the replica: it may have taken over the queue and
+            // delivered the tasks. So mark them all as redelivered, and replicate them anew.
             self.mark_all(context);
             self.begin_replica(context, releases);
             return false;

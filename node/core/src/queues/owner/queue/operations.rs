@@ -47,7 +47,8 @@ impl OwnedQueue {
     /// Gives these dead letters to workers again.
     pub(in crate::queues::owner) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
         if !dead.is_empty() {
-            // A group without members keeps retried dead letters for a while, like new messages.
+            // Restart the time without workers, so that a group without members does not drop the
+            // retried messages at once.
             self.activity.attend(context.awake_time());
         }
         revive(context, &mut self.copy, dead);

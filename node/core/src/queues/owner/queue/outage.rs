@@ -24,9 +24,9 @@ const MIN_TASKS: usize = 10;
 /// [`OUTAGE_BEGINS_AFTER`]. Further failed tasks are not remembered.
 const MAX_TASKS: usize = 10_000;
 
-/// Many bad tasks look like an outage that returns after each good task. After this many relapses,
-/// the first failure of each task counts even in an outage, so that the task causes no further
-/// relapse.
+/// How often an outage may return soon after a success before the tasks are blamed instead of the
+/// workers: many bad tasks among good ones look like that. From then on, each task's first failure
+/// counts even in an outage, so that the task cannot start another.
 const MAX_RELAPSES: u8 = 2;
 
 /// When a task was given to its worker, and its place in the queue. Together they order deliveries.
@@ -66,7 +66,8 @@ struct FailedTask {
     is_exhausted: bool,
 }
 
-/// An outage with its relapses. They share one time limit.
+/// An outage, together with further outages that begin soon after it ends. They share one time
+/// limit.
 #[derive(Clone, Copy, Debug)]
 struct Episode {
     began_at: Time,
@@ -113,8 +114,8 @@ impl Outage {
         let failed = self.streak.deliveries.iter().max();
         let is_earlier = |id: &TaskId| delivery(store, *id).is_some_and(|it| Some(&it) < failed);
         if failed.is_some() && tasks.iter().all(is_earlier) {
-            // These jobs began before the failures, so they end no outage. But the count of
-            // failures in a row restarts, because bad tasks fail sooner than good tasks finish.
+            // Do not end the outage, because the done jobs began before the failures. But restart
+            // the count of failures in a row, because bad tasks fail sooner than good tasks finish.
             (self.streak.in_a_row, self.streak.began_at) = Default::default();
             return;
         }
@@ -124,8 +125,8 @@ impl Outage {
             episode.recovered_at.get_or_insert(now);
             let has_failed = |id: &TaskId| store.get(*id).is_some_and(|it| it.tried.is_some());
             if tasks.iter().any(has_failed) {
-                // A task that had failed is done. So the workers were at fault, and their relapses
-                // do not count against the tasks.
+                // Reset the count of repeated outages, which would put the blame on the tasks. A
+                // task that had failed is now done, so the workers were at fault.
                 episode.relapses = 0;
             }
         }
@@ -138,7 +139,8 @@ impl Outage {
         }
     }
 
-    /// A task fails. Returns its failures from now on, and whether it becomes a dead letter.
+    /// Handles the failure of a task. Returns the task's new count of failures, and whether it
+    /// becomes a dead letter.
     pub(super) fn count(
         &mut self,
         context: &mut Context,
@@ -182,8 +184,8 @@ impl Outage {
         });
         let (rule, now) = (context.rule(copy.name()), context.now);
         if copy.content().finished.is_paused() {
-            // A pause restarts the time limit of the outage, so all of it is left when the queue is
-            // resumed.
+            // Keep restarting the outage's time limit while an operator has paused the queue, so
+            // that the whole time is left when the queue is resumed.
             self.failed_at = now;
             self.episode.iter_mut().for_each(|it| it.began_at = now);
         }
@@ -251,7 +253,8 @@ impl Outage {
         self.streak.undo(context, copy, self.is_doubted());
     }
 
-    /// Whether the outage has relapsed so often that the tasks are probably bad.
+    /// Whether the outage has ended and returned so often that the tasks are probably bad, rather
+    /// than the workers.
     fn is_doubted(&self) -> bool {
         self.episode.is_some_and(|it| it.relapses >= MAX_RELAPSES)
     }
@@ -317,7 +320,8 @@ fn initial_failures(copy: &ReplicatedCopy, id: TaskId) -> u8 {
     u8::from(copy.store().notes().of(id).retries > 0)
 }
 
-/// The failures of a task that count in spite of the outage.
+/// The count of failures that a failed task gets at least, although an outage normally excuses
+/// failures. `is_doubted` says that the tasks are probably at fault.
 fn min_failures(copy: &ReplicatedCopy, id: TaskId, is_doubted: bool) -> u8 {
     match is_doubted {
         true => initial_failures(copy, id) + 1,

@@ -14,8 +14,8 @@ use crate::queues::copy::{State, Store};
 use crate::queues::timers::{MIN_PROGRESS_TIMEOUT, RECLAIM_TIMEOUT};
 use crate::wire::queues::{FailureKind, ReportedTask, TaskId};
 
-/// A worker has `reported` progress on some tasks, and has the `waiting` tasks behind them.
-/// Restarts the time of both.
+/// Restarts the timeouts of the tasks on which a worker has `reported` progress, and of the tasks
+/// that are `waiting` behind them at that worker.
 pub(super) fn handle_working(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -55,14 +55,14 @@ pub(super) fn handle_holding(
     tasks: &[ReportedTask],
     is_relayed: bool,
 ) {
-    // An unregistered worker gets tasks only from the current owner, and only if its own node
-    // reports. A former owner must not wait for the worker, and a relayed message can arrive when
-    // it has gone.
+    // Assign tasks to an unregistered worker only if this node owns the queue and the list comes
+    // directly from the worker's node. A former owner must not wait for the worker, and a relayed
+    // list can arrive after the worker has gone.
     let is_registered = consumers.pool().get(&worker_id).is_some();
     let assigns = is_registered || !is_relayed && context.owns(copy.name());
     for task in tasks {
-        // Note the mark even for an unknown task, which may still be on its way from the former
-        // owner.
+        // Note the redelivery mark even for an unknown task, which may still be on its way from the
+        // former owner.
         consumers.note_mark(&worker_id, *task);
         let state = copy.store().state(task.id);
         if assigns && matches!(state, Some(State::Reserved(..) | State::Given(None, _))) {
@@ -104,9 +104,9 @@ fn assign(
     restart_time(context, copy, id, worker_id);
 }
 
-/// Treats a reclaim as the job's first report of progress, which may have been lost with the
-/// worker's node. The task is then reserved for the worker when this owner or the next notices that
-/// loss.
+/// Handles a worker that asks for its task back before the owner has noticed the loss of the
+/// worker's former node. This counts as the first report of progress, in case that report was lost,
+/// too. So the task is reserved for the worker once an owner notices the loss.
 pub(super) fn note_early_reclaim(
     context: &mut Context,
     copy: &mut ReplicatedCopy,

@@ -24,10 +24,12 @@ use crate::queues::timers::LONG_RETRY_DELAY;
 use crate::text;
 use crate::wire::queues::{Attempts, Change, FailureKind, Note, TaskId};
 
-/// How many failed tasks of one queue are remembered until the former owner hands them off.
+/// For how many tasks of one queue a worker's failure is remembered while the task itself has yet
+/// to arrive from the former owner.
 const MAX_FAILED_EARLY: usize = 100_000;
 
-/// The reason of a retried task is cut to this length, because the budget does not count it.
+/// The failure reason of a task that will be retried is cut to this length, because the memory
+/// budget does not count reasons.
 const RETRY_REASON_BYTES: usize = 200;
 
 /// Decides what becomes of the tasks of a queue that workers have not done.
@@ -42,7 +44,8 @@ pub(super) struct Redelivery {
     failing: Failing,
     /// A task of this queue has timed out at this owner. Only the first timeout is reported.
     has_timed_out: bool,
-    /// See [`Counts::dead`] and [`Counts::expired`].
+    /// The number of new dead letters, and of jobs beyond their time limit: see [`Counts::dead`]
+    /// and [`Counts::expired`].
     dead: u64,
     expired: u64,
 }
@@ -50,7 +53,7 @@ pub(super) struct Redelivery {
 /// A task, and the worker that had it, if that is known.
 type Attempt = (TaskId, Option<WorkerId>);
 
-/// The failure of a task that has not arrived yet.
+/// A failure that a worker has reported before the task itself has arrived from the former owner.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlyFailure {
     /// The redelivery mark with which the worker had reported the task, if it gave the task back.
@@ -92,8 +95,8 @@ impl Redelivery {
 
     /// A task that has failed before has arrived from another copy.
     pub(super) fn inherit(&mut self, context: &Context, copy: &ReplicatedCopy, id: TaskId) {
-        // If the origin's next task is done, the workers are not at fault. The finished range of
-        // that task includes the next number, even if its own number is higher.
+        // Do not count the queue as failing if the next task of the same origin is done. Testing
+        // `number + 1` is enough, because a finished task covers the unused numbers before it.
         let next = TaskId {
             number: id.number.saturating_add(1),
             ..id
@@ -132,8 +135,8 @@ impl Redelivery {
     ) {
         let (worker_id, mut tasks, failure) = (report.worker_id, report.tasks, report.failure);
         if failure.why == FailureKind::Expired {
-            // The worker may have got the task again by now, and the end of its expired job must
-            // not end that attempt.
+            // Only free the credit of jobs that have exceeded their time limit. Skip tasks that the
+            // worker has got again since, so that the old job does not end the new attempt.
             let is_own = |state| matches!(state, State::Given(Some(by), _) if by == worker_id);
             tasks.retain(|id| !copy.store().state(*id).is_some_and(is_own));
             return consumers.take_from(&worker_id, &tasks);
@@ -144,13 +147,14 @@ impl Redelivery {
         let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
         consumers.take_from(&worker_id, &tasks);
         if is_unseen && report.from == worker_id.0 {
-            // The worker's other tasks will be sent back, too. A relayed report does not show this,
-            // because it can be older than the worker's registration.
+            // Stop deliveries to the worker, because its node would return them, too. A relayed
+            // report is no reason for that: it can be older than the worker's registration.
             consumers.suspend(&worker_id);
         }
         for (id, mark) in tasks.into_iter().zip(marks) {
             let state = copy.store().state(id);
-            // If this copy is outdated, it can list a task as waiting although a worker has run it.
+            // Remember the failure for a later merge if this copy may be outdated: it can lack the
+            // task, or list it as waiting although a worker has run it.
             let is_behind = |it| it == State::Uncommitted || mark.is_some() && is_waiting(it);
             let is_early = report.is_passed_on || state.is_none_or(is_behind);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
@@ -161,13 +165,15 @@ impl Redelivery {
                     .or_insert(EarlyFailure { mark, why });
                 known.mark = mark.max(known.mark);
             }
-            // If a former owner gave the task, it may have gone to other workers, too.
+            // Mark a task from a former owner as redelivered even if this worker never saw it,
+            // because other workers may have.
             let is_inherited = matches!(state, Some(State::Given(None, _)));
             if !is_unseen || is_inherited {
                 let workers = consumers.pool_mut();
                 self.redeliver(context, copy, workers, (id, Some(worker_id)), failure);
             } else if matches!(state, Some(State::Given(Some(by), _)) if by == worker_id) {
-                // The task did not reach its worker, so it does not count as delivered.
+                // Make the task ready without marking it as redelivered, because it never reached
+                // the worker.
                 copy.states().set(id, State::Ready);
                 marks::release(context, copy, id);
             }
@@ -183,8 +189,9 @@ impl Redelivery {
         lost: Lost,
     ) {
         let (worker_id, first, now) = (lost.worker_id, lost.first, context.awake_time());
-        // A worker's node gives up a late task when the worker asks for more. That can happen just
-        // before the task times out here, and then counts as a timeout, too.
+        // Count the loss of the worker's oldest task as a timeout if its time was almost over. The
+        // worker's node gives up a late task when the worker asks for more, which can happen just
+        // before the task times out here.
         let almost = context.rule(copy.name()).time * 3 / 4;
         for id in lost.tasks {
             if let Some(State::Given(Some(by), since)) = copy.store().state(id)
@@ -207,7 +214,8 @@ impl Redelivery {
         consumers: &mut Consumers,
     ) {
         if context.mesh.is_agreed() && !context.incoming.contains(copy.name()) {
-            // Unlike `HashMap::clear`, this frees its memory.
+            // No hand-off is expected, so drop the failures that waited for one. Unlike `clear`, a
+            // new map frees the memory.
             self.failed_early = HashMap::default();
         }
         self.outage.check(context, copy, consumers.pool_mut());
@@ -219,7 +227,8 @@ impl Redelivery {
             let workers = consumers.pool_mut();
             self.redeliver(context, copy, workers, (task.id, Some(by)), &failure);
         }
-        // During a hand-off, only the next owner gets the workers' reports.
+        // Time tasks out only while this node owns the queue. During a hand-off, the workers'
+        // reports go to the next owner.
         if copy.store().given() > 0 && context.owns(copy.name()) {
             self.redeliver_late(context, copy, consumers);
             self.end_reservations(context, copy, consumers.pool_mut());
@@ -245,8 +254,9 @@ impl Redelivery {
             && let Some(State::Given(by, _)) = copy.store().state(id)
         {
             let worker = by.and_then(|by| consumers.pool().get(&by));
-            // A task that has not reached its worker must not time out. Its first delivery, which
-            // has no redelivery mark, could otherwise arrive after the second.
+            // Restart the timeout of a task that has not reached its worker. If it were
+            // redelivered, the first delivery, which has no redelivery mark, could arrive after the
+            // second.
             let silent = by.filter(|by| consumers.is_unwritten(by, id));
             slow.extend(silent);
             if silent.is_some() || context.outbox.is_in_transit(id) {
@@ -306,7 +316,7 @@ impl Redelivery {
             context.outputs.push_back(timeout);
         }
         time_limit::abandon(context, copy, id);
-        // The task uses the worker's credit until the worker reports something.
+        // Redeliver the task, but leave the late worker's credit in use until it reports something.
         let failure = Failure::new(why, "it was not done in time");
         self.redeliver(context, copy, workers, (id, by), &failure);
     }
@@ -358,7 +368,7 @@ impl Redelivery {
         let next = match (self.outage.next_turn(copy.store(), now), why) {
             _ if dead => State::Dead,
             (Some(turn), _) if is_failure => State::Later(turn),
-            // The default delay is too short to be worth replicating.
+            // Keep the default retry delay local: it is too short to be worth replicating.
             (_, Failed) if waits && delay.is_none() => {
                 State::Later(now + backoff(&rule, id, failed))
             }

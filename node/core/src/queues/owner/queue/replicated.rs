@@ -28,8 +28,8 @@ pub(super) struct ReplicatedCopy {
 /// Where a piece of another copy comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queues::owner) enum Source {
-    /// A hand-off or another queue. The sender limits the pace, so the replica gets each piece at
-    /// once.
+    /// The piece comes from a hand-off, or from another queue of the same group. Its sender limits
+    /// the pace, so it is passed to the replica at once.
     Paced,
     /// A replica or the disk of this node. Nothing limits its pace, so the new replica gets the
     /// tasks later, through the window of the backfill.
@@ -63,8 +63,8 @@ impl ReplicatedCopy {
         &mut self.copy.store
     }
 
-    /// The finished ids and message ids, to forget old ones. Each node does that by itself, so it
-    /// is not replicated.
+    /// The finished task ids and idempotency keys, so that the caller can expire old ones. Each
+    /// node expires them by itself, so that is not replicated.
     pub(super) fn ids(&mut self) -> Ids<'_> {
         self.copy.ids()
     }
@@ -99,8 +99,9 @@ impl ReplicatedCopy {
         self.copy.apply(change, context.now);
     }
 
-    /// Sends the whole ranges of numbers that are finished with these tasks. An incomplete replica
-    /// may lack the tasks, and then cannot derive the ranges.
+    /// Sends the replica the id ranges that these tasks finish: a task also covers the numbers
+    /// since its origin's previous task in this queue. An incomplete replica may lack the tasks,
+    /// and then cannot derive the ranges.
     fn send_ranges(&mut self, context: &mut Context, tasks: &[TaskId]) {
         let firsts = tasks
             .iter()
@@ -149,7 +150,7 @@ impl ReplicatedCopy {
             }
             piece = Piece::of_notes(piece.notes.0);
         }
-        // Even an empty change is sent. Its ack shows that the replica still exists.
+        // Send the change even if it is empty, because its ack shows that the replica still exists.
         self.feeds.send(context, &self.name, Change::Backlog(piece));
     }
 
@@ -189,7 +190,7 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Moves a task behind the previous one of its origin.
+    /// Moves a task in the queue's order, to behind the previous task of the same origin.
     pub(super) fn move_behind_previous(&mut self, id: TaskId) {
         if self.copy.store.move_behind_previous(id)
             && let Some(reader) = self.feeds.backfill_mut().and_then(|it| it.reader.as_mut())
@@ -212,8 +213,8 @@ impl ReplicatedCopy {
     /// Sets how long a task is held back when it next becomes ready.
     pub(super) fn note_delay(&mut self, context: &mut Context, id: TaskId, delay: Option<Time>) {
         if delay.is_some() && self.copy.store.notes().of(id).free_mark == 0 {
-            // Record that a worker has had the task. If its failure was not counted, nothing else
-            // tells a retry delay from a pusher's delay.
+            // Note that a worker has had the task, by using up its first redelivery mark. If the
+            // failure was not counted, this retry delay would otherwise look like a pusher's delay.
             self.note(context, id, Note::FreeMark(1));
         }
         if delay.is_some() || self.copy.store.notes().of(id).due_at.is_some() {

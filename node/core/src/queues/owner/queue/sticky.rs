@@ -10,34 +10,34 @@ use crate::mesh::{WorkerId, mix};
 use crate::queues::copy::{Bucket, Lane, Store, Topics};
 use crate::wire::queues::TaskId;
 
-/// Which member gets the messages of each topic.
+/// Decides which member of a group gets the messages of each topic.
 ///
 /// **Invariant:** a topic without messages in flight keeps its member until the worker pool
-/// changes. Each lane with a message that can be delivered is in `open`.
+/// changes. Each [`Lane`] (a line of waiting topics) with a deliverable message is in `open`.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
-    /// The lane that the last delivered message came from, and whether the next search starts after
-    /// it.
+    /// The lane (a line of waiting topics) of the last delivered message, and whether the search
+    /// for the next message starts after that lane.
     last: Option<(Lane, bool)>,
     /// The member for each bucket of topics. It is valid while the worker pool has the version
     /// `chosen_among`.
     chosen: BTreeMap<Bucket, WorkerId>,
     buckets: BTreeSet<(WorkerId, Bucket)>,
     chosen_among: u64,
-    /// The lanes that may have a message to deliver. Without this set, each report would cause a
-    /// search of all members.
+    /// The lanes (lines of waiting topics) that may have a message to deliver. Without this set,
+    /// each report of a member would cause a search of all members.
     open: BTreeSet<Lane>,
 }
 
 impl Sticky {
-    /// Makes the next search start at the following lane of topics, so that each lane gets its
-    /// turn.
+    /// Makes the search for the next message start at the following lane (a line of waiting
+    /// topics), so that each lane gets its turn.
     pub(super) fn end_turn(&mut self) {
         self.last = self.last.map(|(lane, _)| (lane, true));
     }
 
-    /// Adds lanes to the next search: those whose messages have `changed`, and those whose members
-    /// have changed.
+    /// Makes the search for the next message include the lanes (lines of waiting topics) whose
+    /// messages have `changed`, and those whose members have changed.
     pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
         if self.chosen_among != workers.version() {
             self.chosen_among = workers.version();
@@ -119,8 +119,8 @@ fn first_for(
     worker.takes(Load::of(store, id)).then_some((id, worker_id))
 }
 
-/// The first redelivered message that a member takes. If a member that must not get the message has
-/// others of the same topic, the message waits until that member has finished them.
+/// The first message that can be redelivered now, with its member. If a member has other messages
+/// of the same topic but must not get this one, it waits until that member has finished them.
 fn redelivered(
     (store, topics): (&Store, &Topics),
     workers: &mut WorkerPool,

@@ -19,8 +19,8 @@ const ASKED_PIECES: usize = 4;
 
 /// One hand-off of a queue to its next owner.
 ///
-/// **Invariant:** each task that the reader has read is marked as redelivered, and is acked or in
-/// an unacked piece.
+/// **Invariant:** each task that was put into a piece is marked as redelivered in this node's copy,
+/// and is either acked or in an unacked piece.
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Instance,
@@ -36,7 +36,8 @@ pub(super) struct Transfer {
     /// The tasks must stay on this node's disk, because some piece was acked while it may not have
     /// been on two other disks.
     must_park: bool,
-    /// When the last piece was sent or acked, and for how long the next ack may be missing.
+    /// When a piece was last sent or acked, and how long to wait from then before unacked pieces
+    /// are repeated.
     progress_at: Time,
     patience: Time,
     asked_at: Time,
@@ -108,8 +109,8 @@ impl Transfer {
         }
     }
 
-    /// Sends pieces without waiting for acks, because peers cannot reach this node. Only the link
-    /// limits the pace.
+    /// Sends pieces without waiting for acks. This is for a node that can send but that peers
+    /// cannot reach, so no ack would arrive. Only the link limits the pace.
     pub(super) fn send_blindly(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         if self.unacked.is_empty() || !context.outbox.is_handing_off(self.to) {
             self.send_asked(context, copy);
@@ -177,7 +178,8 @@ impl Transfer {
         context.windows.ack(piece.permit, context.now);
         (self.acked, self.progress_at) = (self.acked + piece.amount, context.now);
         self.must_park |= context.parked.is_needed(&context.mesh);
-        // Acks come in order, so an earlier piece will get none.
+        // Resend from the first unacked piece if this ack has skipped it. Acks come in order, so
+        // that piece will get none.
         if self.unacked.range(..seq).next().is_some() {
             self.rewind(context);
         }
@@ -191,8 +193,8 @@ impl Transfer {
         self.progress_at = self
             .progress_at
             .max(context.windows.acked_at(Route::Owner(to)));
-        // The timer does not run while a repetition would gain nothing: all pieces are acked,
-        // pieces still wait for the link, or no ack can reach this node.
+        // Restart the resend timer while a resend would gain nothing: all pieces are acked, pieces
+        // still wait for the link, or no ack can reach this node.
         if self.unacked.is_empty()
             || context.outbox.is_handing_off(to)
             || context.mesh.is_unreachable()

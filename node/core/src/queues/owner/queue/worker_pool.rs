@@ -149,8 +149,9 @@ impl Worker {
         self.is_late
     }
 
-    /// Whether the worker is late, or has only tasks that the owner has taken back. The second test
-    /// is needed because a new registration or a new owner resets `is_late`.
+    /// Whether the worker seems stuck: it has reported nothing since a task timed out, or the owner
+    /// has taken back all its tasks. The second test is needed because a new registration or a new
+    /// owner resets `is_late`.
     pub(super) fn is_hung(&self, me: WorkerId, store: &Store) -> bool {
         let is_own = |id: &TaskId| match store.state(*id) {
             Some(State::Given(by, _)) => by.is_none_or(|it| it == me),
@@ -179,7 +180,8 @@ pub(in crate::queues::owner) struct WorkerPool {
     picked: u64,
     /// Increases when a worker is added, removed, becomes late or is on time again.
     version: u64,
-    /// In a sticky group: the workers with credit left that have changed since the last delivery.
+    /// The workers with credit left that have changed since the last delivery. It is only filled
+    /// for a group that keeps each topic at one member.
     changed: BTreeSet<WorkerId>,
 }
 
@@ -250,7 +252,8 @@ impl WorkerPool {
         }
     }
 
-    /// A worker is late with a task, or has reported one.
+    /// Sets whether a worker is late. It becomes late when one of its tasks times out, and is on
+    /// time again with its next report.
     pub(super) fn note_late(&mut self, worker_id: &WorkerId, is_late: bool) {
         if let Some(worker) = self.workers.get_mut(worker_id)
             && worker.is_late != is_late
@@ -278,7 +281,7 @@ impl WorkerPool {
         self.free().find(|it| it.1.takes(load)).map(|it| it.0)
     }
 
-    /// A worker gets a task under this number.
+    /// Assigns a task to a worker. `number` is the sequence number of this delivery.
     pub(super) fn give(
         &mut self,
         worker_id: &WorkerId,
@@ -294,8 +297,8 @@ impl WorkerPool {
             worker.picked = picked;
             worker.give(id, number, load);
         });
-        // One more task cannot make the worker accept a message that it has refused, so its topics
-        // need no new search.
+        // Do not list the worker as changed, which would cause a new search of its topics. With one
+        // more task, it cannot take a message that did not fit before.
         if was_settled {
             self.changed.remove(worker_id);
         }

@@ -102,7 +102,7 @@ impl Backlog {
         tasks: &Tasks,
         queue: &Bytes,
     ) -> Option<Vec<TaskId>> {
-        // One task must stay, to show when the client reads again.
+        // Leave the client at least one task, because its write shows when the client reads again.
         if silent.unwritten().next().is_none() {
             self.encode(silent, 1);
         }

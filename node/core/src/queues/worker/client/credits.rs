@@ -66,7 +66,7 @@ impl Credits {
         }
     }
 
-    /// Notes the sequence number of the last tasks from an owner.
+    /// Notes the number of the last delivery that has arrived from an owner of this queue.
     pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: DeliverySeq) {
         let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
         last_seqs.retain(|(of, _)| *of != owner);
@@ -76,7 +76,8 @@ impl Credits {
         last_seqs.push((owner, seq));
     }
 
-    /// The last sequence number from an owner, or 0 if it gave no tasks.
+    /// The number of the last delivery that has arrived from an owner of this queue, or 0 if none
+    /// has.
     pub(in crate::queues::worker) fn last_seq(
         &self,
         queue: &Bytes,

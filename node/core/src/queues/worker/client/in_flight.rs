@@ -22,7 +22,7 @@ pub(super) struct InFlight {
     /// How many deliveries of the task the client has yet to report. A held-back delivery does not
     /// count.
     pub(super) times: u32,
-    /// The redelivery marks that the task's id had, one bit for each.
+    /// The redelivery marks with which the client has got this task, one bit for each.
     marks: u128,
     /// The redelivery marks of the jobs that have exceeded the time limit, one bit for each.
     expired: u128,
@@ -72,8 +72,8 @@ impl InFlight {
 
     pub(super) fn note_mark(&mut self, mark: u8) {
         self.marks |= bit(mark);
-        // Redelivery marks begin again when a dead letter is retried, so an expired mark can be
-        // valid again.
+        // Make the redelivery mark valid again if it had expired, because a retried dead letter
+        // reuses its marks.
         self.expired &= !bit(mark);
     }
 

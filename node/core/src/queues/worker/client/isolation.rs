@@ -63,7 +63,7 @@ impl Isolation {
         self.held.push_back((task, owner));
     }
 
-    /// Drops the held delivery of a task.
+    /// Drops the delivery of a task that is being held back from the worker.
     pub(super) fn cancel(&mut self, id: TaskId) {
         self.held.retain(|(it, _)| it.id != id);
     }
@@ -76,8 +76,8 @@ impl Isolation {
         }
     }
 
-    /// The next held task, if the worker may get it now. A running task that is late no longer
-    /// delays the held tasks.
+    /// Takes the next held-back task, if the worker may get it now. Held-back tasks do not wait for
+    /// a running task that has timed out.
     pub(super) fn take_held(
         &mut self,
         context: &Context,
@@ -147,7 +147,8 @@ impl Isolation {
                 return true;
             };
             in_flight.is_held = false;
-            // A worker that still has an earlier delivery keeps the task.
+            // Return the task to its owner only if the worker is not running an earlier delivery of
+            // it.
             if in_flight.times == 0 {
                 let ids = returned.entry(in_flight.queue.clone()).or_default();
                 ids.push(task.id);

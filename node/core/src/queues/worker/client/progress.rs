@@ -28,8 +28,8 @@ pub(super) struct Progress {
     next_at: Time,
 }
 
-/// The tasks of one queue in [`Job::Working`]: those with new reports, and those that wait behind
-/// them.
+/// The tasks of one queue whose timeouts a [`Job::Working`] restarts: those with new reports of
+/// progress, and those that wait behind them at the worker.
 type Restarted = (Vec<ReportedTask>, Vec<TaskId>);
 
 impl Progress {

@@ -82,11 +82,11 @@ fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
     let second = Time::from_secs;
     assert_eq!(register(&mut queues, second(0)), Some(0));
     queues.handle_grouped(&[message(&queue)], second(0));
-    // A new owner waits for hand-offs before it delivers.
+    // Let time pass, because a new owner waits for hand-offs before it delivers.
     pass(&mut queues, 0, 10);
     assert_eq!(busy(&queues), Some(1));
-    // The report that the worker did not take this task is lost, and a later report of that kind
-    // arrives.
+    // Send an `Unseen` report without the task, as if the earlier report that returned the task had
+    // been lost.
     let unseen = Message::Failed {
         queue: queue.clone(),
         worker: (node, client),
