@@ -4,6 +4,7 @@
 //! counter or opinion of a node, so the oracle stays the same when the nodes change. Each module
 //! has the guarantees of one pattern, each with the exceptions that the manual states.
 
+mod edges;
 mod faults;
 mod groups;
 mod history;
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+pub use self::edges::{Edges, HUB, MeshFaults};
 pub use self::faults::{APART, Death, Effect, Fault, SHORT_CUT};
 pub use self::history::{
     Change, Client, Delivery, Get, History, Id, Node, Outcome, Pause, Request, Sent, Subscriber,
@@ -123,7 +125,9 @@ impl History {
         for sent in all.filter(|it| it.wants_answer) {
             if sent.answered.is_none() && sent.abandoned.is_none() {
                 verdict.report(Kind::Overdue, || format!("no answer for {sent:?}"));
-            } else if sent.acked.is_none() && self.is_quiet(sent.at) {
+            } else if sent.acked.is_none()
+                && (self.is_quiet(sent.at) || self.with_edges(|it| it.was_calm(sent)))
+            {
                 verdict.report(Kind::Unanswered, || format!("no ack for {sent:?}"));
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::{Death, Fault};
+use super::{Death, Edges, Fault};
 
 /// The time of the harness, from any beginning.
 pub type Time = std::time::Duration;
@@ -39,6 +39,8 @@ pub struct History {
     pub faults: Vec<Fault>,
     /// What has ended with nodes. Without an entry, nothing may be lost.
     pub deaths: Vec<Death>,
+    /// The meshes and their faults, if the run has a hub with edges.
+    pub edges: Option<Edges>,
     /// The setting of all nodes.
     pub min_copies: u8,
     /// The `absence` of all groups, if a rule sets it.
@@ -63,6 +65,8 @@ pub struct Sent {
     pub name: String,
     /// Whether its topic has one order for all publishers.
     pub is_ordered: bool,
+    /// With edges: whether its name is `local`, so that it stays in its mesh.
+    pub is_local: bool,
     /// The connection of the first attempt.
     pub client: Client,
     /// The nodes of all attempts.
@@ -93,6 +97,8 @@ pub struct Subscriber {
     pub received: Vec<(Id, Time)>,
     /// The sum of its `$zmesh.dropped` reports, if its queue is small enough to overflow.
     pub dropped: u64,
+    /// With edges: when it has got reports that an uplink may have lost messages.
+    pub gaps: Vec<Time>,
 }
 
 /// The interest of a subscriber in a prefix.
@@ -121,6 +127,8 @@ pub struct Write {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Watcher {
+    /// Its node.
+    pub node: Node,
     /// The beginning of the topics that it subscribes to.
     pub prefix: String,
     /// When it has subscribed.
@@ -149,6 +157,8 @@ pub struct Change {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Get {
+    /// With edges: the node that has answered.
+    pub node: Node,
     /// The beginning of the topics that it has asked for.
     pub prefix: String,
     /// When it was sent.
@@ -200,6 +210,8 @@ pub struct Delivery {
     pub worker: Client,
     /// Whether it has a redelivery mark, or `None` for a socket that gets no ids.
     pub is_marked: Option<bool>,
+    /// With edges: whether the task has had another id before, apart from the mark.
+    pub has_new_id: bool,
 }
 
 /// The period in which an operator has paused a queue.
@@ -226,6 +238,8 @@ pub struct Request {
     pub is_idempotent: bool,
     /// Whether its service has a limit or a circuit breaker.
     pub may_be_busy: bool,
+    /// With edges: whether the workers in the requester's mesh have priority.
+    pub has_near_worker: bool,
     /// The workers that have received it.
     pub workers: Vec<Client>,
     /// All that its requester has received for it.

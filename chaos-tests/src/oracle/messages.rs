@@ -39,11 +39,15 @@ fn check_order<'a>(
         if std::mem::replace(&mut has_arrived[id as usize], true) {
             // Nodes forget an id after some time.
             let is_forgotten = sent.resent.is_some() && history.had(&[Clock], sent.at, at);
-            verdict.reject(Kind::Duplicated, is_forgotten, text);
+            let is_resent = history.with_edges(|it| it.may_duplicate(sent, node, at));
+            verdict.reject(Kind::Duplicated, is_forgotten || is_resent, text);
         } else if sent.keeps_order() {
             let earlier = streams.entry(stream(sent)).or_default();
             match earlier.last().is_some_and(|last| last.0 > id) {
-                true => verdict.report(Kind::Reordered, text),
+                true => {
+                    let is_allowed = history.with_edges(|it| it.may_reorder(sent, node, at));
+                    verdict.reject(Kind::Reordered, is_allowed, text);
+                }
                 false => earlier.push((id, at)),
             }
         }
@@ -72,9 +76,14 @@ fn check_holes(
             continue;
         }
         let same = streams.get(&stream(sent)).filter(|_| sent.keeps_order());
-        let next = same.and_then(|it| it.get(it.partition_point(|it| it.0 < id)));
-        let overtaken = next.map(|it| it.1);
-        let broken = promises.find(|it| !may_miss(history, sent, (node, it), overtaken));
+        let same = same.map_or(&[][..], Vec::as_slice);
+        let (earlier, later) = same.split_at(same.partition_point(|it| it.0 < id));
+        let previous = earlier.last().map(|it| history.messages[it.0 as usize].at);
+        let overtaken = later.first().map(|it| it.1);
+        let is_excused = !history.is_quiet(sent.at)
+            && history.with_edges(|it| it.may_miss(sent, subscriber, previous, overtaken));
+        let broken =
+            promises.find(|it| !is_excused && !may_miss(history, sent, (node, it), overtaken));
         let is_reported = broken.is_some() && reported > 0;
         reported -= u64::from(is_reported);
         verdict.reject(Kind::Lost, broken.is_none() || is_reported, || {

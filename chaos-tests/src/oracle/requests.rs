@@ -20,11 +20,16 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
         }
         match &request.outcomes[..] {
             [] => {}
-            [Outcome::Reply(worker)] if request.workers.contains(worker) => {}
-            [Outcome::Reply(_)] => verdict.report(Kind::WrongWorker, text),
+            [Outcome::Reply(worker)] => {
+                let is_detour = history.with_edges(|it| it.is_detour(request, *worker));
+                if is_detour || !request.workers.contains(worker) {
+                    verdict.report(Kind::WrongWorker, text);
+                }
+            }
             [Outcome::Error(code)] => {
                 let is_busy = code == "busy" && request.may_be_busy;
-                let is_allowed = is_busy || !history.is_quiet(sent.at);
+                let is_allowed = (is_busy || !history.is_quiet(sent.at))
+                    && !history.with_edges(|it| it.is_wrong_error(request, code));
                 verdict.reject(Kind::Unanswered, is_allowed, text);
             }
             _ => verdict.report(Kind::Outcomes, text),

@@ -37,7 +37,9 @@ fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
         let has_lost_disk = sent.nodes.iter().any(|node| it.lost_disks.contains(node));
         history.breaks_promise(it) || sent.acked.is_none() && (has_crashed || has_lost_disk)
     });
-    has_no_copy || task.deliveries.is_empty() && groups::may_be_unknown(history, task)
+    has_no_copy
+        || history.with_edges(|it| it.was_wiped(sent, Time::MAX))
+        || task.deliveries.is_empty() && groups::may_be_unknown(history, task)
 }
 
 /// What is wrong with a delivery, and whether the manual allows it.
@@ -50,16 +52,20 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
             && (had(&[Pause, Outage, Cut, Clock], sent.at)
                 || has_lost_ids()
                 || task.has_several_queues)
+            || history.with_edges(|edges| edges.may_enter_twice(sent, it.at))
     };
+    // A delivery or its `done` can wait on an uplink, and arrive after a redelivery.
+    let may_be_late = history.with_edges(|edges| edges.may_redeliver(sent, it));
     if it.is_marked == Some(false) && !earlier.is_empty() {
         // An owner that is cut off does not know of its replica's deliveries.
         let is_first = earlier.iter().all(|it| it.is_marked != Some(false));
-        let is_allowed = is_first && had(APART, sent.at) || is_second_task();
+        let is_allowed = is_first && (had(APART, sent.at) || may_be_late) || is_second_task();
         flaws.push((Kind::Unmarked, is_allowed));
     }
     if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
         let is_done_lost = history.had(&[Crash], finished, history.arrival(finished));
         let is_allowed = is_done_lost
+            || may_be_late
             || had(APART, it.at)
             || has_lost_ids()
             || is_second_task()
@@ -69,6 +75,8 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
     }
     if !earlier.is_empty() && history.is_quiet(sent.at) {
         flaws.push((Kind::Redelivered, false));
+    } else if !earlier.is_empty() && history.edges.is_some() && (it.has_new_id || !may_be_late) {
+        flaws.push((Kind::Redelivered, is_second_task()));
     }
     let hindrances = [Delay, Pause, Outage, Cut, Clock];
     if (task.held).is_some_and(|(from, until)| (from..until).contains(&it.at)) {
@@ -104,7 +112,11 @@ fn check_order(history: &History, verdict: &mut Verdict) {
     let firsts = (0..).zip(&history.tasks).filter_map(|(id, task): (Id, _)| {
         let first = task.deliveries.first()?;
         let has_order = task.sent.keeps_order() && task.delay.is_zero();
-        (has_order && first.is_marked == Some(false)).then_some((id, task, first))
+        let shows_order = match &history.edges {
+            Some(edges) => edges.shows_order(task),
+            None => first.is_marked == Some(false),
+        };
+        (has_order && shows_order).then_some((id, task, first))
     });
     // Going backwards: the earliest delivery of any later task in each stream.
     let mut earliest = HashMap::new();
@@ -114,7 +126,8 @@ fn check_order(history: &History, verdict: &mut Verdict) {
         let later = later.or_insert(first.number);
         if *later < first.number {
             let faults = [Drain, Churn, Delay, Crash, Pause, Outage, Cut];
-            let is_allowed = history.had(&faults, sent.at, first.at);
+            let is_allowed = history.had(&faults, sent.at, first.at)
+                || history.with_edges(|it| it.may_be_overtaken(sent, first.at));
             let text = || format!("task {id} came after a later one: {task:?}");
             verdict.reject(Kind::TaskOrder, is_allowed, text);
         }

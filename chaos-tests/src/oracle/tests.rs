@@ -264,3 +264,27 @@ fn a_finished_task_may_time_out_only_while_its_report_waits_behind_others() {
     check(history(5, 27), &[Kind::TaskReturned], &[]);
     check(history(0, 25), &[Kind::TaskReturned], &[]);
 }
+
+#[test]
+fn with_edges_only_a_fault_of_the_right_mesh_allows_an_exception() {
+    let period = json!([{"start": at(5), "end": at(15)}]);
+    let lost = tasks(&[json!({"sent": acked(10)})]);
+    let mut old_get = values(0, &[0]);
+    old_get["gets"][0]["node"] = json!(1);
+    for (kind, history, fault) in [
+        (Kind::Lost, stream(&[0]), "splits"),
+        (Kind::Duplicated, stream(&[0, 1, 0]), "splits"),
+        (Kind::Reordered, stream(&[1, 0]), "splits"),
+        (Kind::TaskLost, lost, "wipes"),
+        (Kind::ValueLost, old_get, "wipes"),
+        (Kind::OldValue, values(1, &[1, 0]), "splits"),
+    ] {
+        let at_edge = |edge: usize| {
+            let mut edges = json!({"meshes": [{}, {}, {}], "nodes": {"1": 1}});
+            edges["meshes"][edge][fault] = period.clone();
+            with(history.clone(), json!({"edges": edges}))
+        };
+        check(at_edge(1), &[], &[kind]);
+        check(at_edge(2), &[kind], &[]);
+    }
+}

@@ -87,6 +87,7 @@ impl<'a> Topic<'a> {
         let is_older = |id: &Id| precedes(self.write(*id), self.write(known));
         sources.iter().all(is_older).then(|| {
             self.lost.get(&known).is_some_and(|at| *at <= now)
+                || (self.history).with_edges(|it| it.may_lose(&self.write(known).1.sent, now))
                 || sources.iter().any(|it| self.may_win(*it, known, now))
         })
     }
@@ -104,6 +105,7 @@ impl<'a> Topic<'a> {
         let is_unknown = had(APART) && now <= end || history.was_promise_broken(earlier.at, now);
         had(APART) && (is_close || had(&[Clock]))
             || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
+            || history.with_edges(|it| it.may_win(earlier, later, now))
     }
 
     /// Whether a write has lost all its copies before its ack, and the resend that brings it back
@@ -116,12 +118,20 @@ impl<'a> Topic<'a> {
         })
     }
 
-    /// Only a network partition hides values from a complete get.
+    /// Only a network partition hides values from a complete get. With edges, a get must have the
+    /// writes of its own mesh at once, and those of the others in the end.
     fn check_get(&self, get: &Get, verdict: &mut Verdict) {
         let found = get.values.get(self.name).copied();
         let writes = self.writes.iter().map(|id| self.write(*id));
         let acked = writes.filter(|(_, it)| it.sent.acked.is_some_and(|at| at < get.at));
-        let missing = acked.filter_map(|it| Some((self.compare(found, it.0, get.ended)?, it.0)));
+        let edges = (self.history.edges.as_ref()).filter(|_| !self.history.is_settled(get));
+        let due =
+            acked.filter(|(_, write)| edges.is_none_or(|it| it.is_near(&write.sent, get.node)));
+        let missing = due.filter_map(|(id, write)| {
+            let is_hidden =
+                || edges.is_some_and(|it| it.was_way_split(&write.sent, get.node, get.ended));
+            Some((self.compare(found, id, get.ended)? || is_hidden(), id))
+        });
         if let Some((is_allowed, id)) = missing.min() {
             let is_allowed = is_allowed || self.history.had(&[Cut], get.at, get.ended);
             verdict.reject(Kind::ValueLost, is_allowed, || {
@@ -143,9 +153,17 @@ impl<'a> Topic<'a> {
                 sent.acked.is_none_or(|at| at >= watcher.from) || sent.resent.is_some()
             };
             let back = last.and_then(|it| self.compare(*value, it, *at));
-            let is_lost = || last.is_some_and(|it| self.is_lost_until_resend(it, *at));
+            let is_lost = |id| {
+                let sent = &self.write(id).1.sent;
+                self.is_lost_until_resend(id, *at)
+                    || history.with_edges(|it| it.may_take_back(sent, watcher.node, *at))
+            };
             let flaw = match *value {
-                _ if back.is_some() => back.map(|it| it || has_history && is_apart() || is_lost()),
+                _ if back.is_some() => {
+                    back.map(|it| it || has_history && is_apart() || last.is_some_and(is_lost))
+                }
+                // Values can cross an uplink again after a break.
+                _ if history.edges.is_some() => None,
                 Some(id) if seen.contains(&id) => {
                     let sent = &self.write(id).1.sent;
                     Some(is_restored() || sent.resent.is_some() && self.may_win(id, id, *at))

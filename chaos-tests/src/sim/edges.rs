@@ -1,11 +1,12 @@
 //! Runs with a hub and its edges: several meshes in one world, and faulty lines between them.
 //!
-//! The clients record their operations in a `ledger`. Each pattern has one file with its clients
-//! and their checks.
+//! The clients record their operations in a `ledger`, whose history the oracle judges. Each pattern
+//! has one file with its clients.
 
 mod clients;
 mod faults;
 mod ledger;
+mod meshes;
 mod plan;
 mod requests;
 mod tasks;
@@ -19,7 +20,6 @@ use std::rc::Rc;
 
 use self::clients::{Role, Running};
 use self::ledger::{Ledger, Stage};
-use self::plan::HUB;
 pub use self::plan::{EdgePlan, FAULTS, plan_of};
 pub use self::uplinks::Uplinks;
 use super::Time;
@@ -30,7 +30,7 @@ use super::process::ProcessId;
 use super::swarm::{CONVERGENCE, Outcome};
 use super::tables::Tables;
 use super::world::World;
-use crate::oracle::Kind;
+use crate::oracle::{HUB, Kind};
 
 /// The time between two looks at the meshes.
 const TICK: Time = Time::from_millis(100);
@@ -95,6 +95,7 @@ impl Run {
     /// Each client uses each of its names once more. Now nothing may fail.
     fn final_round(&mut self) -> Option<()> {
         self.enter(Stage::Final);
+        self.ledger.borrow_mut().history.quiet_from = Some(self.world.now);
         if let Some(id) = self.world.process_at(HostId(0)) {
             self.open(id, tasks::Worker::of_backlog());
         }
@@ -109,8 +110,12 @@ impl Run {
         self.pass(SETTLING / 2);
         self.enter(Stage::Verdict);
         self.pass(SETTLING);
-        tasks::check_losses(&self.ledger.borrow(), &mut self.world.watch);
-        values::check_views(&self.ledger.borrow(), &mut self.world);
+        let (mut ledger, running) = (self.ledger.borrow_mut(), self.world.ids());
+        let watch = &mut self.world.watch;
+        if ledger.finished_readers != 2 * running.len() {
+            watch.report(Kind::Unanswered, "a last get has not ended".into());
+        }
+        ledger.take_history(&running).check(&mut watch.verdict);
         Some(())
     }
 
@@ -198,22 +203,23 @@ impl Run {
         self.restart_drained(mesh);
         let is_whole = self.is_whole(mesh);
         let mut ledger = self.ledger.borrow_mut();
-        let history = &mut ledger.meshes[mesh];
-        history.observe(is_whole, self.world.now);
-        if is_whole && history.is_sync_due(self.world.now) && self.is_synced(mesh) {
-            history.note_synced(self.world.now);
+        let state = &mut ledger.meshes[mesh];
+        state.observe(is_whole, self.world.now);
+        if is_whole && state.is_sync_due(self.world.now) && self.is_synced(mesh) {
+            state.note_synced(self.world.now);
         }
     }
 
     fn open_clients(&mut self, id: ProcessId) {
         let mesh = self.edges.mesh_of(self.world.processes[&id].host);
+        self.ledger.borrow_mut().edges.nodes.insert(id.0, mesh);
         self.open(id, topics::Subscriber::default());
         self.open(id, topics::Publisher);
         self.open(id, values::Subscriber::default());
         self.open(id, values::Getter::default());
         self.open(id, values::Writer);
         self.open(id, requests::Worker);
-        self.open(id, requests::Requester::default());
+        self.open(id, requests::Requester);
         self.open(id, tasks::Worker::new(mesh == HUB));
         self.open(id, tasks::Pusher);
         if mesh != HUB {

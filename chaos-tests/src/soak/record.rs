@@ -121,6 +121,7 @@ impl Record {
             number,
             worker,
             is_marked,
+            has_new_id: false,
         });
         task.finished.get_or_insert(at);
     }

@@ -41,7 +41,7 @@ fn fixed_seeds_have_every_kind_of_fault_and_no_violation() {
     let it = &found.counts;
     assert!(
         ![
-            it.promised,
+            it.published,
             it.tasks,
             it.writes,
             it.gets,
@@ -81,7 +81,8 @@ fn each_check_finds_a_planted_bug() {
                 Kind::Duplicated,
                 Kind::DeliveredTwice,
                 Kind::Outcomes,
-                Kind::TaskReturned,
+                Kind::Unmarked,
+                Kind::Redelivered,
             ][..],
         ),
         (

@@ -175,6 +175,7 @@ impl Values {
             at: answer.at,
             ended: now(),
             values: values.collect(),
+            ..Get::default()
         }];
         self.history.watchers = vec![Watcher {
             changes: changes.collect(),

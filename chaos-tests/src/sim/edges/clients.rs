@@ -3,9 +3,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::ledger::{Ledger, Operation, Stage};
-use super::plan::HUB;
-use crate::oracle::Kind;
+use super::ledger::{Action, Ledger, Operation, Stage, is_local};
+use crate::oracle::{HUB, Kind};
 use crate::sim::Time;
 use crate::sim::patterns::{Node, Program, Socket};
 use crate::sim::watch::{Counts, Planted};
@@ -17,7 +16,7 @@ pub(super) const STAYS: &str = " stays here";
 pub(super) const UNWANTED: &str = "own.";
 
 /// The longest time between two turns of a client.
-pub(super) const LONGEST_TURN: Time = Time::from_secs(1);
+const LONGEST_TURN: Time = Time::from_secs(1);
 
 /// What one kind of client does.
 pub(super) trait Role {
@@ -36,22 +35,13 @@ pub(super) trait Role {
 
     /// Takes a message. By default, that is the answer to an acked command.
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
-        match message {
-            ["$zmesh.pushed" | "$zmesh.published", id, ..] => {
-                let (id, now) = (client.find(id)?.id, client.now());
-                client.ledger.operations[id].acked = Some(now);
-            }
-            ["$zmesh.error", "busy" | "timeout", _, id] => {
-                let operation = client.find(id)?;
-                let is_allowed = !client.is_calm_since(operation.sent);
-                client.judge(
-                    Kind::Unanswered,
-                    is_allowed,
-                    &format!("{message:?} for {operation:?}"),
-                );
-            }
+        let (id, is_ack) = match message {
+            ["$zmesh.pushed" | "$zmesh.published", id, ..] => (id, true),
+            ["$zmesh.error", "busy" | "timeout", _, id] => (id, false),
             _ => return None,
-        }
+        };
+        let (operation, now) = (client.find(id)?, client.now());
+        client.ledger.note_answer(&operation, is_ack, now);
         Some(())
     }
 
@@ -94,22 +84,12 @@ impl Client<'_, '_, '_> {
     }
 
     /// Records a new operation. Returns its id, and a body that begins with it.
-    pub(super) fn record(&mut self, name: &str, is_deletion: bool) -> (String, String) {
-        let id = self.ledger.operations.len();
-        let operation = Operation {
-            id,
-            name: name.into(),
-            mesh: self.mesh,
-            process: self.node.process,
-            sent: self.now(),
-            acked: None,
-            is_final: self.ledger.stage == Stage::Final,
-            is_deletion,
-            given_as: None,
-        };
+    pub(super) fn record(&mut self, action: Action, name: &str) -> (String, String) {
+        let id = self.ledger.add(action, name, self.node.process, self.now());
+        let is_deletion = action == Action::Deletion;
         // The hub keeps the subscriptions of a lost session for a while.
-        let is_unwanted = name.starts_with(UNWANTED) && self.ledger.always_resumes;
-        let stays = operation.is_local() && self.mesh != HUB || is_unwanted;
+        let is_unwanted = name.starts_with(UNWANTED) && self.ledger.edges.always_resumes;
+        let stays = is_local(name) && self.mesh != HUB || is_unwanted;
         let body = match (is_deletion, stays || self.has_bug(Planted::Damage)) {
             (true, _) => String::new(),
             (false, true) => format!("{id}{STAYS}"),
@@ -117,8 +97,6 @@ impl Client<'_, '_, '_> {
             (false, false) if id.is_multiple_of(16) => format!("{id:<300}"),
             (false, false) => id.to_string(),
         };
-        self.ledger.names.entry(name.into()).or_default().push(id);
-        self.ledger.operations.push(operation);
         (id.to_string(), body)
     }
 
@@ -128,8 +106,13 @@ impl Client<'_, '_, '_> {
         self.ledger
             .operations
             .get(id)
-            .filter(|it| it.may_reach(self.mesh))
+            .filter(|it| it.mesh == self.mesh || !is_local(&it.name))
             .cloned()
+    }
+
+    /// The position in the history of the operation with this id or body, if it has this action.
+    pub(super) fn index_of(&self, action: Action, body: &str) -> Option<usize> {
+        Some(self.find(body).filter(|it| it.action == action)?.index)
     }
 
     pub(super) fn send(&mut self, message: &[&str]) {
@@ -146,7 +129,8 @@ impl Client<'_, '_, '_> {
         taken.expect("subscriptions are within limits");
     }
 
-    pub(super) fn judge(&mut self, kind: Kind, is_allowed: bool, text: &str) {
+    /// Reports a flaw that a history cannot show.
+    pub(super) fn reject(&mut self, kind: Kind, is_allowed: bool, text: &str) {
         let (process, mesh) = (self.node.process, self.mesh);
         self.node.outside.watch.reject(kind, is_allowed, || {
             format!("at {process:?} of mesh {mesh}: {text}")
@@ -195,6 +179,7 @@ impl<R: Role> Running<R> {
         what: impl FnOnce(&mut R, &mut Client<'_, '_, '_>),
     ) {
         let (ledger, mesh) = (&mut *self.ledger.borrow_mut(), self.mesh);
+        ledger.ran_at.insert(node.process.0, node.outside.now);
         what(&mut self.role, &mut Client { node, ledger, mesh });
     }
 }
@@ -225,7 +210,7 @@ impl<R: Role> Program for Running<R> {
                 let times = 1 + u8::from(client.has_bug(Planted::Duplicate))
                     - u8::from(R::MAY_MISS && client.has_bug(Planted::Loss));
                 if (0..times).any(|_| role.take(client, &message).is_none()) {
-                    client.judge(Kind::Refused, false, &format!("unexpected {message:?}"));
+                    client.reject(Kind::Refused, false, &format!("unexpected {message:?}"));
                 }
             });
         }

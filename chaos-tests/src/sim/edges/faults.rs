@@ -1,7 +1,8 @@
 //! The faults of uplinks, and of the nodes on both sides.
 
-use super::plan::{HUB, wrong_wall};
+use super::plan::wrong_wall;
 use super::{Run, TICK};
+use crate::oracle::HUB;
 use crate::sim::Time;
 use crate::sim::faults::Undo;
 use crate::sim::network::{HostId, Path};
@@ -122,9 +123,11 @@ impl Run {
         let id = self.world.dice.pick(&all)?;
         let host = self.world.processes[&id].host;
         if fault == Fault::WrongClock {
-            let history = &mut self.ledger.borrow_mut().meshes[mesh];
-            history.has_wrong_clocks = true;
-            history.has_lost_time |= history.is_restarting;
+            let state = &mut self.ledger.borrow_mut().meshes[mesh];
+            state.has_wrong_clocks = true;
+            if state.is_restarting {
+                state.faults.lost_time_at.get_or_insert(self.world.now);
+            }
             let wall = wrong_wall(&mut self.world.dice);
             self.world.set_clock(host, wall);
             return Some(());
@@ -132,7 +135,10 @@ impl Run {
         let time = self.world.dice.time(TICK, LONGEST_ABSENCE);
         let was_calm = self.admit(mesh, fault, time)?;
         match fault {
-            Fault::Stall => self.world.stall(id, time)?,
+            Fault::Stall => {
+                self.world.stall(id, time)?;
+                self.ledger.borrow_mut().note_pause(id, time);
+            }
             Fault::StallDisk => self.world.stall_disk(id, time / 2)?,
             Fault::Isolate => {
                 let others = self.edges.hosts(mesh).filter(|it| *it != host);
@@ -168,35 +174,36 @@ impl Run {
 
     /// Records a fault of a node, unless it has to wait. Returns whether the mesh was calm.
     fn admit(&mut self, mesh: usize, fault: Fault, time: Time) -> Option<bool> {
-        let (history, now) = (&mut self.ledger.borrow_mut().meshes[mesh], self.world.now);
-        let (is_calm, is_single) = (history.is_calm_since(now), self.edges.sizes[mesh] == 1);
+        let (state, now) = (&mut self.ledger.borrow_mut().meshes[mesh], self.world.now);
+        let (is_calm, is_single) = (state.is_calm_since(now), self.edges.sizes[mesh] == 1);
         let is_possible = match is_single {
             true => fault != Fault::Isolate,
-            false => is_calm || self.edges.overlaps && !history.lacks_disk,
+            false => is_calm || self.edges.overlaps && !state.lacks_disk,
         };
         is_possible.then_some(())?;
-        history.disturb(if fault == Fault::Isolate {
-            now + time
-        } else {
-            now
-        });
+        let is_cut = fault == Fault::Isolate;
+        state.disturb(now, if is_cut { now + time } else { now });
         // With two faults at once, nodes can serve in turn without meeting.
-        if !is_single && (fault == Fault::Isolate || !is_calm) {
-            history.note_split(now);
+        if !is_single && (is_cut || !is_calm) {
+            state.note_split(now);
         }
         let walls = Vec::from_iter(
             self.edges
                 .hosts(mesh)
                 .map(|it| self.world.plan.site.wall(it)),
         );
-        history.has_wrong_clocks |= walls.iter().any(|it| *it != walls[0]);
+        state.has_wrong_clocks |= walls.iter().any(|it| *it != walls[0]);
         let ends_node = matches!(fault, Fault::Kill | Fault::LoseHost | Fault::Leave);
         let may_end_all =
             fault == Fault::PowerFailure || is_single && ends_node || !is_single && !is_calm;
-        history.restarts += usize::from(ends_node || may_end_all);
-        history.is_restarting |= may_end_all;
-        history.outages.extend(may_end_all.then_some(now));
-        history.has_lost_time |= history.has_wrong_clocks && may_end_all;
+        if ends_node || may_end_all {
+            state.faults.restarts.push(now);
+        }
+        state.is_restarting |= may_end_all;
+        state.faults.outages.extend(may_end_all.then_some(now));
+        if state.has_wrong_clocks && may_end_all {
+            state.faults.lost_time_at.get_or_insert(now);
+        }
         Some(is_calm)
     }
 
@@ -206,17 +213,18 @@ impl Run {
             Fault::Kill => self.world.kill(id),
             _ => self.world.lose_host(id),
         }
-        self.ledger.borrow_mut().crashes.insert(id, self.world.now);
+        let crashes = &mut self.ledger.borrow_mut().edges.crashes;
+        crashes.insert(id.0, self.world.now);
         self.world.schedule(time, Undo::Restart(host, false));
     }
 
     /// Empties a disk, unless it is the only one of the hub.
     fn wipe(&mut self, mesh: usize, host: HostId) {
-        let history = &mut self.ledger.borrow_mut().meshes[mesh];
+        let state = &mut self.ledger.borrow_mut().meshes[mesh];
         match (self.edges.sizes[mesh], mesh) {
             (1, HUB) => return,
-            (1, _) => history.note_wiped(self.world.now),
-            _ => history.lacks_disk = true,
+            (1, _) => state.note_wiped(self.world.now),
+            _ => state.lacks_disk = true,
         }
         self.world
             .watch

@@ -1,19 +1,15 @@
-//! What the clients have sent, and what has happened to their meshes.
+//! Records the history of a run with edges for the oracle.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
+use super::SETTLING;
+use super::meshes::MeshState;
 use super::plan::LOCAL;
-use super::values::View;
+use super::tasks::{BACKLOG, SALES};
+use crate::oracle::{Client, Edges, History, Id, Node, Request, Sent, Task, Write};
 use crate::sim::Time;
 use crate::sim::plan::{Fault, Plan};
 use crate::sim::process::ProcessId;
-
-/// A mesh has merged its copies, and has replicas again, when it has been whole for this long.
-const REPAIR: Time = Time::from_secs(4);
-
-/// The backlog that an edge reports is at most this old.
-const REPORTING: Time = Time::from_secs(1);
 
 /// The part of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,49 +19,60 @@ pub(super) enum Stage {
     Faults,
     /// Each operation must succeed.
     Final,
-    /// Clients check that they have got everything.
+    /// Everything must have arrived, and clients read the values once more.
     Verdict,
 }
 
-/// A message, a write, a request or a push. Its id is its position in the ledger.
+/// What a client sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Message,
+    Task,
+    Value,
+    Deletion,
+    Request,
+}
+
+/// Something that a client has sent. Its id is its position in the ledger.
 #[derive(Clone, Debug)]
 pub(super) struct Operation {
-    pub(super) id: usize,
     /// Its topic, service or queue.
     pub(super) name: String,
     pub(super) mesh: usize,
-    pub(super) process: ProcessId,
-    pub(super) sent: Time,
-    pub(super) acked: Option<Time>,
-    pub(super) is_final: bool,
-    pub(super) is_deletion: bool,
-    /// The id under which a worker has got it, if possible without a mark.
-    pub(super) given_as: Option<String>,
+    pub(super) action: Action,
+    /// Its position in the history's list for that action.
+    pub(super) index: usize,
+    /// Its position among the messages, if plain subscribers get it.
+    pub(super) message: Option<Id>,
 }
 
-impl Operation {
-    pub(super) fn is_local(&self) -> bool {
-        LOCAL.iter().any(|it| self.name.starts_with(it))
-    }
+pub(super) fn is_local(name: &str) -> bool {
+    LOCAL.iter().any(|it| name.starts_with(it))
+}
 
-    pub(super) fn may_reach(&self, mesh: usize) -> bool {
-        self.mesh == mesh || !self.is_local()
+/// A name or a prefix in the history. A local name means something else in each mesh.
+pub(super) fn scoped(name: &str, mesh: usize) -> String {
+    match is_local(name) {
+        true => format!("{mesh}/{name}"),
+        false => name.into(),
     }
 }
 
-/// The record that all clients and checks of a run share.
+/// The record that all clients of a run share.
 pub(super) struct Ledger {
     pub(super) stage: Stage,
     pub(super) operations: Vec<Operation>,
-    /// The ids of the operations with each name.
-    pub(super) names: BTreeMap<String, Vec<usize>>,
-    pub(super) meshes: Vec<History>,
-    /// The processes that were killed, and when.
-    pub(super) crashes: BTreeMap<ProcessId, Time>,
-    /// The values with which each subscriber and getter has ended, and its mesh.
-    pub(super) views: Vec<(usize, View)>,
-    /// Whether all breaks of this run are so short that the uplinks resume.
-    pub(super) always_resumes: bool,
+    pub(super) history: History,
+    pub(super) edges: Edges,
+    pub(super) meshes: Vec<MeshState>,
+    /// The id, without its mark, under which a worker has first got each task of the history.
+    pub(super) task_ids: BTreeMap<usize, String>,
+    /// When a client of each node has last run.
+    pub(super) ran_at: BTreeMap<Node, Time>,
+    /// How many subscribers of values and getters have their final values.
+    pub(super) finished_readers: usize,
+    /// Each name of a sender counts as a client of its own, because names can take different ways.
+    streams: BTreeMap<(ProcessId, String), Client>,
 }
 
 impl Ledger {
@@ -77,104 +84,113 @@ impl Ledger {
         Self {
             stage: Stage::Quiet,
             operations: Vec::new(),
-            names: BTreeMap::new(),
-            meshes: plan.edges.meshes().map(|_| History::default()).collect(),
-            crashes: BTreeMap::new(),
-            views: Vec::new(),
-            always_resumes: plan.faults.iter().all(|it| is_mild(it.0)),
+            history: History {
+                transit: SETTLING,
+                ..History::default()
+            },
+            edges: Edges {
+                always_resumes: plan.faults.iter().all(|it| is_mild(it.0)),
+                acked_topic: SALES.into(),
+                backlog: BACKLOG.into(),
+                ..Edges::default()
+            },
+            meshes: plan.edges.meshes().map(|_| MeshState::default()).collect(),
+            task_ids: BTreeMap::new(),
+            ran_at: BTreeMap::new(),
+            finished_readers: 0,
+            streams: BTreeMap::new(),
         }
     }
 
-    pub(super) fn named(&self, name: &str) -> impl Iterator<Item = &Operation> + use<'_> {
-        self.names
-            .get(name)
-            .into_iter()
-            .flatten()
-            .map(|it| &self.operations[*it])
+    /// Records a new operation, and returns its id.
+    pub(super) fn add(&mut self, action: Action, name: &str, node: ProcessId, now: Time) -> usize {
+        let (mesh, next) = (self.edges.nodes[&node.0], self.streams.len() as Client);
+        let mut sent = Sent {
+            name: scoped(name, mesh),
+            is_local: is_local(name),
+            client: *self.streams.entry((node, name.into())).or_insert(next),
+            nodes: vec![node.0],
+            at: now,
+            ..Sent::default()
+        };
+        let (history, deletes) = (&mut self.history, action == Action::Deletion);
+        let is_message = action == Action::Message || name == SALES;
+        let message = is_message.then(|| append(&mut history.messages, sent.clone()) as Id);
+        sent.wants_answer = true;
+        let index = match action {
+            Action::Message => history.messages.len() - 1,
+            Action::Task => append(
+                &mut history.tasks,
+                Task {
+                    sent,
+                    ..Task::default()
+                },
+            ),
+            Action::Value | Action::Deletion => {
+                append(&mut history.writes, Write { sent, deletes })
+            }
+            Action::Request => append(
+                &mut history.requests,
+                Request {
+                    sent,
+                    ..Request::default()
+                },
+            ),
+        };
+        let operation = Operation {
+            name: name.into(),
+            mesh,
+            action,
+            index,
+            message,
+        };
+        append(&mut self.operations, operation)
     }
 
-    /// Whether one of these meshes was split in this period.
-    pub(super) fn was_split(&self, meshes: &[usize], period: Range<Time>) -> bool {
-        let mut splits = meshes.iter().flat_map(|it| &self.meshes[*it].splits);
-        splits.any(|it| it.start <= period.end && period.start <= it.end)
+    /// Records an ack, a reply or an error.
+    pub(super) fn note_answer(&mut self, operation: &Operation, is_ack: bool, now: Time) {
+        let sent = sent_of(&mut self.history, operation);
+        sent.answered.get_or_insert(now);
+        sent.acked = sent.acked.or(is_ack.then_some(now));
     }
 
-    /// Whether an operation may have been only on the disk of an edge when that was wiped.
-    pub(super) fn was_wiped(&self, operation: &Operation) -> bool {
-        let mut wipes = self.meshes[operation.mesh].wipes.iter();
-        wipes.any(|it| {
-            operation.sent <= it.end
-                && (operation.is_local() || operation.acked.is_none_or(|at| it.start <= at))
-        })
-    }
-}
-
-/// The faults within one mesh.
-///
-/// Invariant: a split lasts until the mesh is repaired.
-#[derive(Debug, Default)]
-pub(super) struct History {
-    disturbed_until: Time,
-    splits: Vec<Range<Time>>,
-    /// When it was last online without a backlog, unless it has lost its only disk since.
-    synced_at: Option<Time>,
-    /// From then until each such loss.
-    wipes: Vec<Range<Time>>,
-    /// Whether its data may have only one copy, because a disk was wiped.
-    pub(super) lacks_disk: bool,
-    /// When all its nodes may have ended.
-    pub(super) outages: Vec<Time>,
-    /// Whether its wall clocks differ or were set.
-    pub(super) has_wrong_clocks: bool,
-    /// Whether it has had only these to tell how long it was down.
-    pub(super) has_lost_time: bool,
-    /// Whether it has not been whole since its last outage.
-    pub(super) is_restarting: bool,
-    /// How many faults have ended any of its nodes.
-    pub(super) restarts: usize,
-}
-
-impl History {
-    pub(super) fn observe(&mut self, is_whole: bool, now: Time) {
-        self.is_restarting &= !is_whole;
-        if !is_whole {
-            self.disturb(now);
-        } else if self.is_calm_since(now) {
-            self.lacks_disk = false;
-            if let Some(split) = self.splits.last_mut() {
-                split.end = split.end.min(now);
+    /// Gives the open requests of a paused node more time.
+    pub(super) fn note_pause(&mut self, node: ProcessId, time: Time) {
+        for request in &mut self.history.requests {
+            if request.sent.nodes == [node.0] && request.sent.answered.is_none() {
+                request.deadline += time;
             }
         }
     }
 
-    pub(super) fn disturb(&mut self, until: Time) {
-        self.disturbed_until = self.disturbed_until.max(until);
-    }
-
-    pub(super) fn is_calm_since(&self, then: Time) -> bool {
-        self.disturbed_until + REPAIR <= then
-    }
-
-    pub(super) fn note_split(&mut self, now: Time) {
-        if self.splits.last().is_none_or(|it| it.end != Time::MAX) {
-            self.splits.push(now..Time::MAX);
+    /// Completes the history. The clients of all nodes but the `running` ones have ended.
+    pub(super) fn take_history(&mut self, running: &[ProcessId]) -> History {
+        let mut history = std::mem::take(&mut self.history);
+        let end_of = |node| (!running.contains(&ProcessId(node))).then(|| self.ran_at[&node]);
+        for operation in &self.operations {
+            let sent = sent_of(&mut history, operation);
+            sent.abandoned = end_of(sent.nodes[0]).filter(|_| sent.answered.is_none());
         }
+        for watcher in &mut history.watchers {
+            watcher.until = end_of(watcher.node);
+        }
+        self.edges.meshes = self.meshes.iter().map(|it| it.faults.clone()).collect();
+        history.edges = Some(std::mem::take(&mut self.edges));
+        history
     }
+}
 
-    pub(super) fn is_sync_due(&self, now: Time) -> bool {
-        self.synced_at.is_none_or(|at| at + REPORTING <= now)
-    }
+/// Adds an item to a list, and returns its position.
+pub(super) fn append<T>(list: &mut Vec<T>, item: T) -> usize {
+    list.push(item);
+    list.len() - 1
+}
 
-    pub(super) fn note_synced(&mut self, now: Time) {
-        self.synced_at = Some(now);
-    }
-
-    pub(super) fn note_wiped(&mut self, now: Time) {
-        let since = self.synced_at.take().unwrap_or_default();
-        self.wipes.push(since.saturating_sub(REPORTING)..now);
-    }
-
-    pub(super) fn knows_hub(&self) -> bool {
-        self.synced_at.is_some()
+fn sent_of<'a>(history: &'a mut History, operation: &Operation) -> &'a mut Sent {
+    match operation.action {
+        Action::Message => &mut history.messages[operation.index],
+        Action::Task => &mut history.tasks[operation.index].sent,
+        Action::Value | Action::Deletion => &mut history.writes[operation.index].sent,
+        Action::Request => &mut history.requests[operation.index].sent,
     }
 }

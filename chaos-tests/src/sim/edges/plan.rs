@@ -5,6 +5,7 @@ use std::ops::Range;
 use zmesh_core::core::{Core, EdgeSettings};
 use zmesh_core::names::Prefixes;
 
+use crate::oracle::HUB;
 use crate::sim::Time;
 use crate::sim::clients::FRAMES;
 use crate::sim::clocks::CORRECT;
@@ -12,9 +13,6 @@ use crate::sim::dice::Dice;
 use crate::sim::disk::DiskPlan;
 use crate::sim::network::HostId;
 use crate::sim::plan::{Fault, Plan};
-
-/// The number of the hub among the meshes.
-pub(super) const HUB: usize = 0;
 
 /// The setting `local` of all edges.
 pub(super) const LOCAL: [&str; 2] = ["local.", "v.local."];

@@ -1,15 +1,13 @@
-//! Checks that each request has one timely outcome, and at most one worker: a local one first.
+//! Requesters, and workers in each mesh that name their mesh in their replies.
 
-use std::collections::BTreeMap;
-
-use super::clients::{Client, LONGEST_TURN, Role};
-use super::plan::HUB;
-use crate::oracle::Kind;
+use super::clients::{Client, Role};
+use super::ledger::{Action, is_local};
+use crate::oracle::{HUB, Kind, Outcome};
 use crate::sim::Time;
 use crate::sim::watch::Planted;
 
 /// The default deadline, with a margin.
-const DEADLINE: Time = Time::from_millis(5500);
+const DEADLINE: Time = Time::from_millis(5400);
 
 /// The services with workers in all meshes.
 const EVERYWHERE: [&str; 2] = ["echo", "local.echo"];
@@ -30,14 +28,9 @@ impl Role for Worker {
 
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
         let [id, body] = *message else { return None };
-        let request = client.find(body)?;
-        if client.ledger.operations[request.id]
-            .given_as
-            .replace(id.into())
-            .is_some()
-        {
-            client.judge(Kind::DeliveredTwice, false, &format!("{request:?}"));
-        }
+        let index = client.index_of(Action::Request, body)?;
+        let request = &mut client.ledger.history.requests[index];
+        request.workers.push(client.mesh as u64);
         let mesh = client.mesh + usize::from(client.has_bug(Planted::ForgedAnswer));
         let body = if client.has_bug(Planted::MixedAnswer) {
             ""
@@ -49,12 +42,7 @@ impl Role for Worker {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Requester {
-    /// The requests without an outcome, and for how long their node has run since.
-    open: BTreeMap<String, Time>,
-    ticked_at: Time,
-}
+pub(super) struct Requester;
 
 impl Role for Requester {
     fn act(&mut self, client: &mut Client<'_, '_, '_>) {
@@ -62,51 +50,37 @@ impl Role for Requester {
         for service in client.choose(&Vec::from_iter(
             services.chain(EVERYWHERE.map(String::from)),
         )) {
-            let (id, body) = client.record(service, false);
+            let (id, body) = client.record(Action::Request, service);
             client.send(&["$zmesh.request", &id, service, &body]);
             client.counts().requests += 1;
-            self.open.insert(id, Time::ZERO);
+            if let Some(request) = client.ledger.history.requests.last_mut() {
+                request.deadline = DEADLINE;
+                // The hub also uses the workers of edges.
+                request.has_near_worker = is_local(service)
+                    || *service == service_of(client.mesh)
+                    || service == EVERYWHERE[0] && client.mesh != HUB;
+            }
         }
-    }
-
-    fn tick(&mut self, client: &mut Client<'_, '_, '_>) {
-        for (id, _) in self.open.iter().filter(|it| *it.1 > DEADLINE) {
-            client.judge(Kind::Overdue, false, &format!("{:?}", client.find(id)));
-        }
-        self.open.retain(|_, age| *age <= DEADLINE);
-        let passed = client.now() - std::mem::replace(&mut self.ticked_at, client.now());
-        self.open
-            .values_mut()
-            .for_each(|age| *age += passed.min(LONGEST_TURN));
     }
 
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
         let (["$zmesh.reply", id, _, _] | ["$zmesh.error", _, _, id]) = *message else {
             return None;
         };
-        let request = client.find(id)?;
-        // The hub also uses the workers of edges.
-        let is_near = request.is_local()
-            || request.name == service_of(client.mesh)
-            || request.name == EVERYWHERE[0] && client.mesh != HUB;
-        let stays = is_near && client.is_calm_since(request.sent);
-        let (kind, is_allowed) = match *message {
-            _ if self.open.remove(id).is_none() => (Kind::Outcomes, false),
-            // A circuit breaker stays open after the faults, until a request has succeeded.
-            ["$zmesh.error", "busy", text, _] if text.contains("of this service failed") => {
-                client.counts().failed_requests += 1;
-                (Kind::Unanswered, !stays)
-            }
-            ["$zmesh.error", code, ..] => {
-                client.counts().failed_requests += 1;
-                let is_true = request.given_as.is_none() || !matches!(code, "no_worker" | "busy");
-                (Kind::Unanswered, is_true && !stays && !request.is_final)
-            }
-            [_, _, body, _] if body.split(' ').next() != Some(id) => (Kind::WrongAnswer, false),
-            [.., mesh] if stays && mesh.parse() != Ok(client.mesh) => (Kind::WrongWorker, false),
-            _ => return Some(()),
-        };
-        client.judge(kind, is_allowed, &format!("{message:?} for {request:?}"));
+        let operation = client.find(id).filter(|it| it.action == Action::Request)?;
+        let (is_reply, now) = (message[0] == "$zmesh.reply", client.now());
+        client.ledger.note_answer(&operation, is_reply, now);
+        client.counts().failed_requests += u64::from(!is_reply);
+        if is_reply && message[2].split(' ').next() != Some(id) {
+            client.reject(Kind::WrongAnswer, false, &format!("{message:?}"));
+        }
+        let request = &mut client.ledger.history.requests[operation.index];
+        // A circuit breaker stays open after the faults, until a request has succeeded.
+        request.may_be_busy = message[1] == "busy" && message[2].contains("of this service failed");
+        request.outcomes.push(match is_reply {
+            true => Outcome::Reply(message[3].parse().ok()?),
+            false => Outcome::Error(message[1].into()),
+        });
         Some(())
     }
 }

@@ -1,16 +1,12 @@
-//! Checks that each acked task enters the hub's queue once and in order, and reaches a worker.
-
-use std::collections::BTreeMap;
+//! Pushers, publishers of acked messages, and workers on both sides of the uplinks.
 
 use zmesh_core::core::Core;
 
 use super::clients::{Client, Role};
-use super::ledger::{Ledger, Operation, Stage};
-use super::plan::HUB;
-use crate::oracle::Kind;
+use super::ledger::{Action, Stage};
+use crate::oracle::{Delivery, HUB, Kind};
 use crate::sim::patterns::tasks::QUEUES;
-use crate::sim::process::ProcessId;
-use crate::sim::watch::{Planted, Watch};
+use crate::sim::watch::Planted;
 
 /// The queues with workers at the hub, at the edges, and in the pusher's own mesh.
 const FOR_HUB: &str = QUEUES[0];
@@ -18,7 +14,7 @@ const FOR_EDGES: &str = QUEUES[1];
 const LOCAL: &str = "local.jobs";
 
 /// This queue gets one worker at the end, which sees its order.
-const BACKLOG: &str = QUEUES[2];
+pub(super) const BACKLOG: &str = QUEUES[2];
 
 /// The topic of a group with members at the edges. It can end while they are offline, so
 /// only the final round uses it.
@@ -35,7 +31,7 @@ impl Role for Pusher {
     fn act(&mut self, client: &mut Client<'_, '_, '_>) {
         for queue in client.choose(&[FOR_HUB, FOR_EDGES, LOCAL, BACKLOG, BACKLOG]) {
             let count = client.node.outside.dice.between(1, 2);
-            let mut tasks = Vec::from_iter((0..count).map(|_| client.record(queue, false)));
+            let mut tasks = Vec::from_iter((0..count).map(|_| client.record(Action::Task, queue)));
             if client.has_bug(Planted::TaskSwap) {
                 tasks.reverse();
             }
@@ -45,7 +41,7 @@ impl Role for Pusher {
             client.counts().tasks += count;
         }
         if client.ledger.stage == Stage::Final {
-            let (id, body) = client.record(GROUPED, false);
+            let (id, body) = client.record(Action::Task, GROUPED);
             client.send(&["$zmesh.publish", &id, GROUPED, &body]);
         }
     }
@@ -58,7 +54,7 @@ impl Role for Seller {
     fn act(&mut self, client: &mut Client<'_, '_, '_>) {
         // A real node takes no clients before it knows the demand.
         if client.ledger.meshes[client.mesh].knows_hub() && client.node.core.knows_demand() {
-            let (id, body) = client.record(SALES, false);
+            let (id, body) = client.record(Action::Task, SALES);
             client.send(&["$zmesh.publish", &id, SALES, &body]);
         }
     }
@@ -68,8 +64,8 @@ pub(super) struct Worker {
     queues: Vec<&'static str>,
     /// The tasks of the hub that it finishes at its next turn, at an edge.
     held: Vec<String>,
-    /// The last acked task of each pusher in the backlog.
-    last: BTreeMap<ProcessId, usize>,
+    /// How many tasks it has got.
+    deliveries: u64,
 }
 
 impl Worker {
@@ -84,26 +80,24 @@ impl Worker {
         Self {
             queues: vec![BACKLOG],
             held: Vec::new(),
-            last: BTreeMap::new(),
+            deliveries: 0,
         }
     }
 
-    fn check_order(&mut self, client: &mut Client<'_, '_, '_>, task: &Operation) {
-        if let Some(later) = self
-            .last
-            .insert(task.process, task.id)
-            .filter(|it| *it > task.id)
-        {
-            let was_split = client
-                .ledger
-                .was_split(&[HUB, task.mesh], task.sent..client.now());
-            let is_allowed = was_split;
-            client.judge(
-                Kind::TaskOrder,
-                is_allowed,
-                &format!("{task:?} follows {later}"),
-            );
-        }
+    /// Records the delivery of a task of the history, which counts as finished from then on.
+    fn record(&mut self, client: &mut Client<'_, '_, '_>, index: usize, id: &str) {
+        let (now, unmarked) = (client.now(), id.split('.').next().unwrap_or(id));
+        let first_id = client.ledger.task_ids.entry(index);
+        let task = &mut client.ledger.history.tasks[index];
+        self.deliveries += 1;
+        task.finished.get_or_insert(now);
+        task.deliveries.push(Delivery {
+            at: now,
+            number: self.deliveries,
+            worker: client.mesh as u64,
+            is_marked: Some(id != unmarked),
+            has_new_id: first_id.or_insert_with(|| unmarked.into()) != unmarked,
+        });
     }
 }
 
@@ -127,7 +121,10 @@ impl Role for Worker {
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
         let (id, task) = match *message {
             ["$zmesh.subscribed", ..] => return Some(()),
-            [id, body] | [id, GROUPED | SALES, body] => (id, client.find(body)?),
+            [id, body] | [id, GROUPED | SALES, body] => (
+                id,
+                client.find(body).filter(|it| it.action == Action::Task)?,
+            ),
             _ => return None,
         };
         match task.name == FOR_EDGES {
@@ -135,63 +132,18 @@ impl Role for Worker {
             false => client.send(&["$zmesh.done", id]),
         }
         // A new session or owner does not know the tasks of the last one.
-        if self.held.len() > CREDIT && client.ledger.always_resumes {
-            client.judge(Kind::Unbounded, false, "more tasks than credit");
+        if self.held.len() > CREDIT && client.ledger.edges.always_resumes {
+            client.reject(Kind::Unbounded, false, "more tasks than credit");
         }
-        if let Some(first) = &task.given_as {
-            check_repeat(client, &task, first, id);
-            if !id.contains('.') {
-                client.ledger.operations[task.id].given_as = Some(id.into());
-            }
-        } else if !client.has_bug(Planted::LostTask) {
-            client.ledger.operations[task.id].given_as = Some(id.into());
-            if task.name == BACKLOG && task.acked.is_some() && task.mesh != HUB {
-                self.check_order(client, &task);
-            }
+        if !client.has_bug(Planted::LostTask) {
+            self.record(client, task.index, id);
         }
         Some(())
     }
-}
-
-/// A task comes again only with its id and a mark, after a fault between its queue and its worker.
-fn check_repeat(client: &mut Client<'_, '_, '_>, task: &Operation, first: &str, id: &str) {
-    let (ledger, home) = (
-        &*client.ledger,
-        if task.is_local() { task.mesh } else { HUB },
-    );
-    // The first delivery can wait on a line, and arrive after the second.
-    let is_marked = first.split('.').next() == id.split('.').next()
-        && (first.contains('.') || id.contains('.'));
-    let had_fault = match task.name.as_str() {
-        FOR_EDGES | GROUPED => !task.is_final,
-        FOR_HUB | LOCAL | SALES => !ledger.meshes[home].is_calm_since(task.sent),
-        _ => false,
-    };
-    let origin = if task.name == SALES { task.mesh } else { home };
-    let is_forgotten = task.name == SALES && ledger.meshes[HUB].outages.last() >= Some(&task.sent);
-    let is_allowed = is_marked && had_fault
-        || ledger.was_split(&[home, origin], task.sent..client.now())
-        || is_forgotten;
-    client.judge(
-        Kind::TaskReturned,
-        is_allowed,
-        &format!("{task:?} comes again as {id}"),
-    );
 }
 
 /// Whether a node has tasks that the workers have yet to finish.
 pub(super) fn has_work(core: &Core) -> bool {
     let mut queues = core.queues().list(usize::MAX).into_iter();
     queues.any(|it| it.name != BACKLOG.as_bytes() && it.ready + it.given + it.uncommitted > 0)
-}
-
-pub(super) fn check_losses(ledger: &Ledger, watch: &mut Watch) {
-    let names = [FOR_HUB, FOR_EDGES, LOCAL, BACKLOG, GROUPED, SALES].into_iter();
-    for task in names
-        .flat_map(|it| ledger.named(it))
-        .filter(|it| it.given_as.is_none())
-    {
-        let is_allowed = task.acked.is_none() && !task.is_final || ledger.was_wiped(task);
-        watch.reject(Kind::TaskLost, is_allowed, || format!("{task:?}"));
-    }
 }

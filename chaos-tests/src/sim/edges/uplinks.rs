@@ -11,7 +11,8 @@ use zmesh_core::core::{
 use zmesh_core::mesh::ClientId;
 
 use super::clients::STAYS;
-use super::plan::{EdgePlan, HUB};
+use super::plan::EdgePlan;
+use crate::oracle::HUB;
 use crate::sim::Time;
 use crate::sim::data::{Data, Phase};
 use crate::sim::network::{End, HostId, Service, Status};

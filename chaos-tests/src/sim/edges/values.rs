@@ -1,19 +1,15 @@
-//! Checks that the later write wins, that no reader goes back, and that all end with equal values.
+//! Writers, subscribers and getters of last values.
 
 use std::collections::BTreeMap;
 
 use super::clients::{Client, Role};
-use super::ledger::{Ledger, Operation, Stage};
-use super::plan::{HUB, LOCAL};
-use crate::oracle::Kind;
+use super::ledger::{Action, Stage, append, is_local, scoped};
+use super::plan::LOCAL;
+use crate::oracle::{Change, Get, Id, Kind, Watcher};
 use crate::sim::Time;
 use crate::sim::patterns::Socket;
 use crate::sim::patterns::values::KEPT;
 use crate::sim::watch::Planted;
-use crate::sim::world::World;
-
-/// The stamps of two meshes agree within the delays of their lines.
-const STAMP_ERROR: Time = Time::from_secs(1);
 
 /// Writers choose among so many topics, and replace one of them after so many writes. So each part
 /// of a run has writes that must last until its end.
@@ -22,8 +18,18 @@ const WRITES_PER_TOPIC: u64 = 6;
 
 const GET_EVERY: Time = Time::from_secs(5);
 
-/// The id of the value of each topic.
-pub(super) type View = BTreeMap<String, usize>;
+/// The write that each topic shows, as the history names them.
+type View = BTreeMap<String, Id>;
+
+/// The prefixes of the shared and the local values. The history lists a reader once for each.
+fn prefixes(mesh: usize) -> [String; 2] {
+    [KEPT, LOCAL[1]].map(|it| scoped(it, mesh))
+}
+
+/// The write with this body, if it belongs to this topic.
+fn write_of(client: &Client<'_, '_, '_>, topic: &str, body: &str) -> Option<Id> {
+    Some(client.find(body).filter(|it| it.name == topic)?.index as Id)
+}
 
 pub(super) struct Writer;
 
@@ -42,7 +48,11 @@ impl Role for Writer {
             KEPT
         };
         let (topic, is_deletion) = (format!("{prefix}{number}"), dice.chance(0.2));
-        let (id, body) = client.record(&topic, is_deletion);
+        let action = match is_deletion {
+            true => Action::Deletion,
+            false => Action::Value,
+        };
+        let (id, body) = client.record(action, &topic);
         let is_lost = is_deletion && client.has_bug(Planted::LostDeletion);
         client.send(&[
             "$zmesh.publish",
@@ -56,46 +66,41 @@ impl Role for Writer {
 
 #[derive(Default)]
 pub(super) struct Subscriber {
-    view: View,
-    /// The last value of each topic, even if it has been deleted.
-    last: View,
+    /// Its positions among the watchers of the history, one for each of the [`prefixes`].
+    indexes: [usize; 2],
 }
 
 impl Role for Subscriber {
     const SOCKET: Socket = Socket::Sub;
 
     fn begin(&mut self, client: &mut Client<'_, '_, '_>) {
+        self.indexes = prefixes(client.mesh).map(|prefix| {
+            let watcher = Watcher {
+                node: client.node.process.0,
+                prefix,
+                from: client.now(),
+                ..Watcher::default()
+            };
+            append(&mut client.ledger.history.watchers, watcher)
+        });
         client.subscribe(KEPT);
     }
 
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
         let [topic, body] = *message else { return None };
-        let before = self.last.get(topic).copied();
-        if body.is_empty() || client.has_bug(Planted::OldValue) {
-            self.view.remove(topic);
-        } else {
-            let id = client.find(body).filter(|it| it.name == topic)?.id;
-            self.view.insert(topic.into(), id);
-            self.last.insert(topic.into(), id);
-        }
-        let (ledger, now) = (&*client.ledger, client.now());
-        if let Some(before) = before.map(|it| &ledger.operations[it])
-            && let Some((is_allowed, text)) = judge(ledger, &self.view, before, client.mesh)
-        {
-            let was_split = ledger.was_split(&[HUB, before.mesh, client.mesh], before.sent..now);
-            // The hub passes a write on before it has stored it. The writer's edge sends it again.
-            let is_resent = ![HUB, client.mesh].contains(&before.mesh)
-                && ledger.meshes[HUB]
-                    .outages
-                    .iter()
-                    .any(|at| before.sent <= *at);
-            client.judge(Kind::OldValue, is_allowed || was_split || is_resent, &text);
-        }
+        let value = match body.is_empty() || client.has_bug(Planted::OldValue) {
+            true => None,
+            false => Some(write_of(client, topic, body)?),
+        };
+        let index = self.indexes[usize::from(is_local(topic))];
+        let (at, topic) = (client.now(), scoped(topic, client.mesh));
+        let watcher = &mut client.ledger.history.watchers[index];
+        watcher.changes.push(Change { at, topic, value });
         Some(())
     }
 
     fn finish(&mut self, client: &mut Client<'_, '_, '_>) {
-        client.ledger.views.push((client.mesh, self.view.clone()));
+        client.ledger.finished_readers += 1;
     }
 }
 
@@ -122,20 +127,20 @@ impl Role for Getter {
             ["$zmesh.value", topic, body] => {
                 self.view
                     .as_mut()?
-                    .insert(topic.into(), client.find(body)?.id);
+                    .insert(scoped(topic, client.mesh), write_of(client, topic, body)?);
             }
             ["$zmesh.end", ..] => {
                 let view = self.view.take()?;
-                self.check(client, &view);
+                self.record(client, &view);
                 client.counts().gets += 1;
                 if client.ledger.stage == Stage::Verdict {
-                    client.ledger.views.push((client.mesh, view));
+                    client.ledger.finished_readers += 1;
                 }
             }
             ["$zmesh.error", ..] => {
                 self.view.take()?;
                 let may_fail = !self.is_kept || !client.is_calm_since(self.asked_at);
-                client.judge(
+                client.reject(
                     Kind::Unanswered,
                     may_fail,
                     &format!("a get ends with {message:?}"),
@@ -158,92 +163,17 @@ impl Role for Getter {
 }
 
 impl Getter {
-    fn check(&self, client: &mut Client<'_, '_, '_>, view: &View) {
-        let (ledger, mesh, now) = (&*client.ledger, client.mesh, client.now());
-        let is_due = |it: &Operation| {
-            it.mesh == mesh
-                && (self.is_kept || !it.is_local())
-                && it.acked.is_some_and(|at| at < self.asked_at)
-        };
-        let found = last_writes(ledger, is_due).filter_map(|write| {
-            let (is_allowed, text) = judge(ledger, view, write, mesh)?;
-            let was_split = ledger.was_split(&[HUB, mesh], write.sent..now);
-            Some((is_allowed || was_split, text))
-        });
-        for (is_allowed, text) in Vec::from_iter(found) {
-            client.judge(Kind::ValueLost, is_allowed, &format!("a get has {text}"));
-        }
-    }
-}
-
-/// For each topic, the last of the writes that count.
-fn last_writes(
-    ledger: &Ledger,
-    counts: impl Fn(&Operation) -> bool,
-) -> impl Iterator<Item = &Operation> {
-    let topics = ledger.names.keys().filter(|it| it.starts_with(KEPT));
-    topics.filter_map(move |topic| ledger.named(topic).filter(|it| counts(it)).last())
-}
-
-/// Judges a view in a mesh, if it has neither this write nor one that may be later.
-fn judge(ledger: &Ledger, view: &View, write: &Operation, mesh: usize) -> Option<(bool, String)> {
-    let shown = view.get(&write.name).map(|it| &ledger.operations[*it]);
-    let is_shown = |it: &&Operation| shown.map_or(it.is_deletion, |shown| shown.id == it.id);
-    let mut is_allowed = false;
-    // Deletions look alike, so any of them may be the cause.
-    for other in ledger
-        .named(&write.name)
-        .filter(is_shown)
-        .filter(|it| it.may_reach(mesh))
-    {
-        let acked = other.acked.filter(|at| *at < write.sent)?;
-        let has_lost_time = [other, write].iter().any(|it| may_misdate(ledger, it.mesh));
-        let were_apart =
-            other.mesh != write.mesh || ledger.was_split(&[write.mesh], other.sent..write.sent);
-        is_allowed = is_allowed
-            || were_apart && write.sent < acked + STAMP_ERROR
-            || were_apart && has_lost_time;
-    }
-    let is_allowed = is_allowed || write.acked.is_none() || ledger.was_wiped(write);
-    Some((is_allowed, format!("{shown:?} after {write:?}")))
-}
-
-/// Whether only wrong wall clocks could tell when a mesh has taken a write. That needs two
-/// restarts, or one beside a split.
-fn may_misdate(ledger: &Ledger, mesh: usize) -> bool {
-    let (hub, own) = (&ledger.meshes[HUB], &ledger.meshes[mesh]);
-    let is_repeated = hub.restarts + own.outages.len() >= 2;
-    (hub.has_lost_time || own.has_lost_time)
-        && (mesh != HUB && is_repeated || ledger.was_split(&[HUB, mesh], Time::ZERO..Time::MAX))
-}
-
-/// Checks the views with which the readers have ended.
-pub(super) fn check_views(ledger: &Ledger, world: &mut World) {
-    if ledger.views.len() != 2 * world.processes.len() {
-        world
-            .watch
-            .report(Kind::Unanswered, "a last get has not ended".into());
-    }
-    for (index, (mesh, view)) in ledger.views.iter().enumerate() {
-        for write in last_writes(ledger, |it| it.acked.is_some() && it.may_reach(*mesh)) {
-            let first = ledger
-                .views
-                .iter()
-                .position(|it| write.may_reach(it.0))
-                .unwrap_or(index);
-            let (other_mesh, other) = &ledger.views[first];
-            let (topic, values) = (&write.name, [view, other].map(|it| it.get(&write.name)));
-            if values[0] != values[1] {
-                let text =
-                    format!("{topic} ends as {values:?} in the meshes {mesh} and {other_mesh}");
-                world.watch.report(Kind::StaleValue, text);
-            } else if first == index
-                && let Some((is_allowed, text)) = judge(ledger, view, write, *mesh)
-            {
-                world.watch.reject(Kind::ValueLost, is_allowed, || {
-                    format!("all end with {text}")
-                });
-            }
+    fn record(&self, client: &mut Client<'_, '_, '_>, view: &View) {
+        let (node, ended) = (client.node.process.0, client.now());
+        let has_local = self.is_kept || client.ledger.stage == Stage::Verdict;
+        for prefix in &prefixes(client.mesh)[..=usize::from(has_local)] {
+            client.ledger.history.gets.push(Get {
+                node,
+                prefix: prefix.clone(),
+                at: self.asked_at,
+                ended,
+                values: view.clone(),
+            });
         }
     }
 }

@@ -56,8 +56,6 @@ pub struct Counts {
     pub published: u64,
     /// Messages delivered to subscribers.
     pub delivered: u64,
-    /// With edges: messages that a subscriber had to get, counted once for each subscriber.
-    pub promised: u64,
     /// Running processes that a node declared dead.
     pub false_deaths: u64,
     /// Faults injected, by kind.
@@ -118,7 +116,6 @@ impl Counts {
     pub fn add(&mut self, other: &Self) {
         self.published += other.published;
         self.delivered += other.delivered;
-        self.promised += other.promised;
         self.false_deaths += other.false_deaths;
         for (fault, count) in &other.faults {
             *self.faults.entry(*fault).or_default() += count;

@@ -55,6 +55,7 @@ impl Watch {
             number: self.deliveries,
             worker: name_of(worker),
             is_marked: id.map(|it| it.contains(&b'.')),
+            has_new_id: false,
         });
         if id.is_none() {
             self.finished(task);

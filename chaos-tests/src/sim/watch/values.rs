@@ -35,6 +35,7 @@ impl Watch {
     pub fn watches(&mut self, client: ClientAt, histories: Vec<String>) {
         self.connection(client).watcher = Some(self.history.watchers.len());
         self.history.watchers.push(Watcher {
+            node: client.0.0,
             from: self.now,
             prefix: KEPT.into(),
             histories,
