@@ -34,6 +34,7 @@ pub mod stream;
 pub mod swarm;
 pub mod tables;
 pub mod tags;
+pub mod targets;
 pub mod trial;
 pub mod watch;
 pub mod world;

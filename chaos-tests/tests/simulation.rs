@@ -37,7 +37,7 @@ use chaos_tests::sim::patterns::state::WritePlan;
 use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::patterns::values::ValuePlan;
 use chaos_tests::sim::plan::{Fault, Plan};
-use chaos_tests::sim::swarm::run;
+use chaos_tests::sim::swarm::{Outcome, run};
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::trial::{self, Defect, Operation};
 use chaos_tests::sim::watch::Planted;
@@ -52,7 +52,7 @@ fn first_seed() -> u64 {
 /// Checks that a run injects each of its faults, and has no violation and no drain that times out.
 /// It stays within the promise, so nothing acked may be lost.
 #[track_caller]
-fn holds(plan: Plan, tables: &mut Tables) {
+fn holds(plan: Plan, tables: &mut Tables) -> Outcome {
     let seed = plan.seed;
     let faults = Vec::from_iter(plan.faults.iter().map(|it| it.0).chain(plan.last_fault));
     let outcome = run(plan.within_promise(), tables);
@@ -65,6 +65,7 @@ fn holds(plan: Plan, tables: &mut Tables) {
     }
     assert_eq!(outcome.counts.promised_runs, 1, "seed {seed}");
     assert_eq!(outcome.allowed.get(&Kind::Undrained), None, "seed {seed}");
+    outcome
 }
 
 /// Adds a frequent fault.

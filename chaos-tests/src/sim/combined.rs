@@ -61,6 +61,7 @@ impl World {
         let pause =
             self.plan.acked.patience.min(seconds(5)) + self.dice.time(seconds(0), seconds(3));
         self.stall(id, pause)?;
+        self.watch.targets.extend(self.targets_at(&[id]));
         let time = pause + self.dice.time(Time::ZERO, seconds(10));
         self.schedule(time, Undo::Kill(id, Fault::Kill));
         Some(())
@@ -93,6 +94,9 @@ impl World {
         if lost.len() == self.processes.len() {
             return None;
         }
-        self.lose_together(&lost, |world, id| world.crash_now(id, fault))
+        let targets = self.targets_at(&lost);
+        self.lose_together(&lost, |world, id| world.crash_now(id, fault))?;
+        self.watch.targets.extend(targets);
+        Some(())
     }
 }

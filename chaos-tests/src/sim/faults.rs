@@ -253,6 +253,8 @@ impl World {
             }
             Fault::Isolate => {
                 let host = self.some_host()?;
+                let targets = self.targets_at(self.process_at(host).as_slice());
+                self.watch.targets.extend(targets);
                 self.cut(self.paths_of(host))
             }
             Fault::Split | Fault::Bridge => self.split(fault == Fault::Bridge),

@@ -12,10 +12,11 @@ use super::plan::Plan;
 use super::process::{Ended, Process, ProcessId};
 use super::rounds::REPAIR;
 use super::tables::Tables;
+use super::targets::Target;
 use super::trial;
 use super::watch::Counts;
 use super::world::World;
-use crate::oracle::Kind;
+use crate::oracle::{History, Kind};
 
 /// Maximum time until nodes that start together have joined each other.
 const START: Time = Duration::from_secs(40);
@@ -39,6 +40,10 @@ pub struct Outcome {
     pub allowed: BTreeMap<Kind, u64>,
     /// The longest time that the mesh has needed to be whole again after a round.
     pub converged_after: Time,
+    /// What the clients of a single mesh have sent and received, and its faults.
+    pub history: History,
+    /// The queues that faults have hit.
+    pub targets: Vec<Target>,
 }
 
 /// Executes a plan. The caller keeps `tables` for the next run.
@@ -64,6 +69,8 @@ impl World {
             allowed: self.watch.verdict.allowed,
             violations: self.watch.verdict.violations,
             converged_after,
+            history: self.watch.history,
+            targets: self.watch.targets,
         }
     }
 

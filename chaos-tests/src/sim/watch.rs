@@ -18,10 +18,14 @@ use zmesh_core::mesh::{ClientId, Instance};
 use super::Time;
 use super::process::ProcessId;
 use super::tags::Tag;
+use super::targets::Target;
 use crate::oracle::{Client, Effect, Fault, History, Kind, Sent, Verdict};
 
 /// The time in which tasks find their way again after a worker has come or gone.
 const REROUTING: Time = Time::from_secs(5);
+
+/// Each node has this many names for its clients in the history.
+const CLIENTS_PER_NODE: u64 = 1_000_000;
 
 /// A client with its node.
 pub type ClientAt = (ProcessId, ClientId);
@@ -35,6 +39,8 @@ pub struct Watch {
     pub verdict: Verdict,
     /// Statistics of the run.
     pub counts: Counts,
+    /// The queues that faults have hit.
+    pub targets: Vec<Target>,
     /// Whether the mesh repairs itself after the faults of a round.
     pub is_repairing: bool,
     /// The planted bug.
@@ -69,7 +75,12 @@ struct Connection {
 
 /// The name of a client in the history.
 fn name_of((process, client): ClientAt) -> Client {
-    u64::from(process.0) * 1_000_000 + u64::from(client.0)
+    u64::from(process.0) * CLIENTS_PER_NODE + u64::from(client.0)
+}
+
+/// The node of a client in the history.
+pub fn node_of(client: Client) -> ProcessId {
+    ProcessId((client / CLIENTS_PER_NODE) as u32)
 }
 
 impl Watch {

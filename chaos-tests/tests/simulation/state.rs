@@ -2,26 +2,122 @@
 
 use std::time::Duration;
 
+use chaos_tests::oracle::{Delivery, Effect, Task};
 use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::patterns::acked::AckedPlan;
 use chaos_tests::sim::patterns::groups::GroupPlan;
 use chaos_tests::sim::patterns::state::WritePlan;
 use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::plan::{Fault, Plan};
+use chaos_tests::sim::swarm::Outcome;
 use chaos_tests::sim::tables::Tables;
+use chaos_tests::sim::watch::node_of;
 
 use super::{holds, little_traffic, with};
+
+const SECOND: Duration = Duration::from_secs(1);
 
 /// Checks that a mesh of three nodes has no violations with these seeds.
 #[track_caller]
 pub(super) fn survives(seeds: &[u64], changes: &[&dyn Fn(&mut Plan)]) {
     let mut tables = Tables::default();
     for seed in seeds {
-        let mut plan = Plan::calm(*seed, 3);
-        little_traffic(&mut plan);
-        changes.iter().for_each(|change| change(&mut plan));
-        holds(plan, &mut tables);
+        holds(plan_of(*seed, changes), &mut tables);
     }
+}
+
+/// Checks one seed after another, until the situation that a test is about has occurred.
+#[track_caller]
+fn survives_until(has_occurred: impl Fn(&Outcome) -> bool, changes: &[&dyn Fn(&mut Plan)]) {
+    let mut tables = Tables::default();
+    let mut outcomes = (0..20).map(|seed| holds(plan_of(seed, changes), &mut tables));
+    assert!(
+        outcomes.any(|it| has_occurred(&it)),
+        "the situation has never occurred"
+    );
+}
+
+fn plan_of(seed: u64, changes: &[&dyn Fn(&mut Plan)]) -> Plan {
+    let mut plan = Plan::calm(seed, 3);
+    little_traffic(&mut plan);
+    changes.iter().for_each(|change| change(&mut plan));
+    plan
+}
+
+/// Whether a message of a group was resent while the group's owner was paused, and still waited
+/// when that owner died.
+fn has_resend_outlived_owner(run: &Outcome) -> bool {
+    run.targets.iter().any(|target| {
+        let mut crashes = run
+            .history
+            .faults
+            .iter()
+            .filter(|it| it.effect == Effect::Crash);
+        let Some(crash) = crashes.find(|it| it.nodes == [target.owner.0]) else {
+            return false;
+        };
+        run.history.tasks.iter().any(|task| {
+            let sent = &task.sent;
+            is_in_group(task, &target.queue)
+                && (target.at..target.at + SECOND / 2).contains(&sent.at)
+                && sent
+                    .resent
+                    .and(sent.acked)
+                    .is_some_and(|at| at < crash.from)
+                && task.finished > Some(crash.from)
+        })
+    })
+}
+
+/// Whether a message belongs to a queue, whose name has the form `$group.NAME PREFIX`.
+fn is_in_group(task: &Task, queue: &str) -> bool {
+    task.sent
+        .name
+        .starts_with(queue.trim_start_matches("$group."))
+}
+
+/// Whether a task of an isolated owner was first finished at another node, with the mark of a
+/// takeover.
+fn is_task_finished_behind_cut(run: &Outcome) -> bool {
+    run.counts.false_deaths > 0
+        && run.targets.iter().any(|target| {
+            let tasks = run.history.tasks.iter();
+            let mut waiting =
+                tasks.filter(|it| it.sent.name == target.queue && it.sent.at < target.at);
+            waiting.any(|task| {
+                let is_taken_over = |it: &Delivery| {
+                    it.is_marked == Some(true)
+                        && node_of(it.worker) != target.owner
+                        && target.at < it.at
+                        && Some(it.at) <= task.finished
+                };
+                task.deliveries.iter().any(is_taken_over)
+            })
+        })
+}
+
+/// Whether a node has started without a running seed, so that its subscriber had to wait for a
+/// value from before that start.
+fn has_subscriber_awaited_join(run: &Outcome) -> bool {
+    let history = &run.history;
+    let joins = history.faults.iter().filter(|it| it.effect == Effect::Join);
+    let mut lonely = joins.filter(|it| history.had(&[Effect::Cut], it.from, it.from));
+    lonely.any(|join| {
+        let is_earlier = |id| {
+            history.writes[id as usize]
+                .sent
+                .acked
+                .is_some_and(|at| at < join.from)
+        };
+        let mut watchers = history.watchers.iter().filter(|it| join.nodes == [it.node]);
+        watchers.any(|watcher| {
+            let first = watcher
+                .changes
+                .iter()
+                .find(|it| it.value.is_some_and(is_earlier));
+            first.is_some_and(|it| it.at > watcher.from + SECOND)
+        })
+    })
 }
 
 /// Values that are written and deleted. No acked write is resent.
@@ -49,7 +145,6 @@ fn waiting_messages(plan: &mut Plan) {
 /// Two zones, which fail in turn.
 fn failing_zones(plan: &mut Plan) {
     with(Fault::LoseZone)(plan);
-    // In this mesh, some queues have their owner and its successor in one zone.
     (plan.nodes, plan.hosts, plan.site.zones) = (6, 6, 2);
     (plan.rounds, plan.trouble) = (3, Duration::from_secs(10));
 }
@@ -79,7 +174,10 @@ fn resent_messages_of_a_group_survive_a_pause_and_a_death_of_its_owner() {
         plan.acked = AckedPlan::calm();
         plan.acked.patience = Duration::from_millis(500);
     };
-    survives(&[5], &[&resends, &with(Fault::PauseThenKill)]);
+    survives_until(
+        has_resend_outlived_owner,
+        &[&resends, &with(Fault::PauseThenKill)],
+    );
 }
 
 #[test]
@@ -106,7 +204,10 @@ fn finished_tasks_do_not_return_with_an_isolated_owner() {
         (plan.tasks.workers, plan.tasks.work) = (2, Duration::from_millis(400));
         plan.tasks.push_every *= 2;
     };
-    survives(&[1, 8], &[&slow_workers, &with(Fault::Isolate)]);
+    survives_until(
+        is_task_finished_behind_cut,
+        &[&slow_workers, &with(Fault::Isolate)],
+    );
 }
 
 #[test]
@@ -121,10 +222,17 @@ fn subscribers_get_the_values_when_their_node_joins_late() {
         plan.seeds = 1;
         plan.faults.push((Fault::Kill, Duration::from_secs(8)));
     };
-    survives(&[1, 6], &[&values, &with(Fault::Join), &lost_seed]);
+    survives_until(
+        has_subscriber_awaited_join,
+        &[&values, &with(Fault::Join), &lost_seed],
+    );
 }
 
 #[test]
 fn tasks_and_values_survive_the_loss_of_a_zone() {
-    survives(&[2], &[&values, &waiting_tasks, &failing_zones]);
+    let has_lost_both_owners = |run: &Outcome| run.targets.iter().any(|it| it.includes_successor);
+    survives_until(
+        has_lost_both_owners,
+        &[&values, &waiting_tasks, &failing_zones],
+    );
 }
