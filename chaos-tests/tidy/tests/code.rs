@@ -337,7 +337,8 @@ fn every_planted_bug_applies() {
     let patches = files("chaos-tests/planted", ".patch");
     assert!(patches.len() >= 10, "the patches were not found");
     let mut git = std::process::Command::new("git");
-    git.current_dir(root()).args(["apply", "--check"]);
+    git.current_dir(root())
+        .args(["apply", "--check", "--unidiff-zero"]);
     let output = git
         .args(patches.iter().map(|it| &it.path))
         .output()
