@@ -67,6 +67,8 @@ struct Trial<'a> {
 
 /// Runs a script.
 pub fn run(bytes: &[u8]) {
+    zmesh_core::invariants::enable();
+
     let mut trial = Trial {
         script: Script::new(bytes),
         services: Services::new(ME, Limits::default()),

@@ -45,6 +45,7 @@ fn router(policy: QueuePolicy, bytes: usize) -> Router {
         queue: QueueConfig { bytes, policy },
         queue_budget: 2 * bytes,
     };
+    zmesh_core::invariants::enable();
     Router::new(ME, limits, START)
 }
 

@@ -43,6 +43,8 @@ struct Side {
 
 /// Runs a script.
 pub fn run(bytes: &[u8]) {
+    zmesh_core::invariants::enable();
+
     let (mut script, mut sides) = (Script::new(bytes), [0, 1].map(Side::new));
     let (mut pushed, mut is_damaged) = (0, false);
     for id in 0..STEPS {

@@ -5,11 +5,9 @@ use zmesh_tidy::{code, files, has_word, root, test_modules};
 const CORE: &str = "node/core/src/";
 
 /// Files with times that belong to no state machine.
-const EXCEPTIONS: [&str; 2] = [
+const EXCEPTIONS: [&str; 1] = [
     // The buckets of a histogram.
     "stats/times.rs",
-    // A released default. `names` is below the layers that have timers for groups.
-    "names/groups.rs",
 ];
 
 #[test]

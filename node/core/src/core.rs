@@ -108,6 +108,12 @@ impl Core {
         &self.base.patterns.values
     }
 
+    /// The released name of [`Self::values`].
+    #[doc(hidden)]
+    pub fn kept(&self) -> &LastValues {
+        self.values()
+    }
+
     /// How many messages were refused because values with `when-full = refuse` fill a node.
     pub fn refused_values(&self) -> u64 {
         self.base.context.protection.refused()

@@ -3,6 +3,7 @@
 pub mod groups;
 pub mod id;
 mod prefixes;
+mod timers;
 mod values;
 
 pub use self::prefixes::Prefixes;

@@ -2,13 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::mesh::Time;
+pub use super::timers::ABSENCE;
 
 /// The prefix of groups' names, among subscriptions and work queues.
 pub const GROUP: &[u8] = b"$group.";
-
-/// How long a group still takes messages without members, unless its rule sets that.
-pub const ABSENCE: Time = Time::from_secs(30);
 
 /// The name of a group's subscription to a prefix. All names of a group have the same owner,
 /// because the partition depends only on the part before the first space.

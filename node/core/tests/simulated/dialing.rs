@@ -39,6 +39,7 @@ struct Node {
 
 impl Node {
     fn new(count: u64) -> Self {
+        zmesh_core::invariants::enable();
         Self {
             dialing: Dialing::new(member(1).id),
             mesh: Mesh::new(Instance(1)),

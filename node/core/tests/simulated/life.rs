@@ -32,6 +32,7 @@ struct Node {
 
 impl Node {
     fn new(count: u64) -> Self {
+        zmesh_core::invariants::enable();
         let mut members = Vec::from_iter((1..=count).map(member));
         members[0].ready = false;
         Self {

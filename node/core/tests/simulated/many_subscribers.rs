@@ -29,6 +29,7 @@ struct Node {
 impl Node {
     /// A node with subscribers to these prefixes.
     fn new(queue: QueueConfig, queue_budget: usize, prefixes: &[String]) -> Self {
+        zmesh_core::invariants::enable();
         let limits = Limits {
             frames: FRAMES,
             connection_budget: 1 << 30,

@@ -50,6 +50,7 @@ impl Node {
 
     /// Queues with these policies, and with this common memory limit.
     fn with_budget(policies: [QueuePolicy; 3], bytes: usize, queue_budget: usize) -> Self {
+        zmesh_core::invariants::enable();
         let limits = Limits {
             frames: FRAMES,
             connection_budget: 1 << 30,

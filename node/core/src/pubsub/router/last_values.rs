@@ -71,8 +71,8 @@ impl Router {
             stamp: Some(stamp),
             ..Buffered::whole(origin, header, body)
         };
-        let served = owner.serve(context, receiver, in_flight, source, record);
-        invariant("records contain whole messages", || served.is_ok());
+        // Only a faulty peer sends a record with a partial message, and it is too late to refuse.
+        _ = owner.serve(context, receiver, in_flight, source, record);
         receiver.end_buffer(context, body);
         context.close_batches(body);
         self.send_accumulated();

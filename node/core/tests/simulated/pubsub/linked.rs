@@ -22,6 +22,7 @@ pub(crate) fn topology() -> Topology {
 
 /// A core with a linked peer, and with high limits.
 pub(crate) fn linked() -> Node {
+    zmesh_core::invariants::enable();
     let limits = Limits {
         connection_budget: 1 << 20,
         subscriptions: 1_000_000,

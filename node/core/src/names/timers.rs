@@ -1,0 +1,7 @@
+//! The default time of groups, which the settings, publish/subscribe and edges share.
+
+use crate::mesh::Time;
+
+/// After its last consumer has left, a group still collects messages for this long, unless its rule
+/// sets `absence`.
+pub const ABSENCE: Time = Time::from_secs(30);
