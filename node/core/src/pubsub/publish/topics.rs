@@ -105,15 +105,15 @@ impl Topics {
     }
 
     /// Counts messages of this key.
-    pub(crate) fn count(&mut self, key: &[u8], messages: u64, bytes: u64) {
-        let key = &key[..key.len().min(KEY_BYTES)];
+    pub(crate) fn count(&mut self, whole_key: &[u8], messages: u64, bytes: u64) {
+        let key = &whole_key[..whole_key.len().min(KEY_BYTES)];
         if !self.topics.contains_key(key) {
             if self.topics.len() >= REMEMBERED {
                 self.others += messages;
                 return;
             }
             let traffic = Traffic {
-                partition: Partition::of_key(key).into(),
+                partition: Partition::of_key(whole_key).into(),
                 ..Traffic::default()
             };
             self.topics.insert(key.into(), traffic);
@@ -230,6 +230,14 @@ mod tests {
 
     fn names(topics: &Topics) -> Vec<Vec<u8>> {
         topics.listed().into_iter().map(|topic| topic.key).collect()
+    }
+
+    #[test]
+    fn a_long_key_shows_the_partition_that_routes_it() {
+        let (mut topics, key) = (Topics::new(Time::ZERO), [b'a'; 100]);
+        seconds(&mut topics, 0, 5, |topics| topics.count(&key, 1, 1));
+        let routed = PartitionId::from(Partition::of_key(&key));
+        assert_eq!(topics.listed()[0].partition, routed.get());
     }
 
     #[test]
