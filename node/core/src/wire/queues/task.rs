@@ -24,7 +24,7 @@ pub struct TaskId {
 impl TaskId {
     /// The id that the worker gets, with its redelivery mark.
     pub fn shown(self, mark: u8) -> String {
-        id::show((self.origin, self.number, mark))
+        id::show((self.origin, self.number, Attempts(mark).mark()))
     }
 
     /// Parses the text from [`TaskId::shown`], with or without the redelivery mark.
