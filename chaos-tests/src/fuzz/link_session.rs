@@ -178,7 +178,7 @@ impl Run {
     fn message(&mut self, script: &mut Script) {
         let peer = script.pick(&PEERS);
         let message = self.dialer_message(peer, script);
-        self.receive(peer, true, Carried::Core(message));
+        self.receive(peer, true, Carried::PubSub(message));
     }
 
     /// Receives a message on a link that this node dialed.
@@ -195,7 +195,7 @@ impl Run {
         let chunk = framed(&mut Script::new(script.bytes(length)));
         let span = message(&chunk).expect("it was framed by the rules");
         match wire::decode(&chunk, &span) {
-            Ok(message @ (Carried::Session(_) | Carried::Mesh(_) | Carried::Core(_))) => {
+            Ok(message @ (Carried::Session(_) | Carried::Mesh(_) | Carried::PubSub(_))) => {
                 self.receive(peer, dialer, message)
             }
             Ok(

@@ -179,16 +179,18 @@ impl Patterns {
 
     /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
     /// them.
-    pub(crate) fn begin_flush(&mut self, peer: Instance) {
-        self.router.begin_flush(peer);
-        self.queues.begin_flush(peer);
-        self.values.begin_flush(peer);
+    pub(crate) fn note_barrier(&mut self, peer: Instance) {
+        self.router.note_barrier(peer);
+        self.queues.note_barrier(peer);
+        self.values.note_barrier(peer);
     }
 
     /// Whether the link to a peer has taken all messages that were queued at the last call of
-    /// `begin_flush`.
-    pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
-        self.router.is_flushed(peer) && self.queues.is_flushed(peer) && self.values.is_flushed(peer)
+    /// `note_barrier`.
+    pub(crate) fn may_answer_barrier(&self, peer: Instance) -> bool {
+        self.router.may_answer_barrier(peer)
+            && self.queues.may_answer_barrier(peer)
+            && self.values.may_answer_barrier(peer)
     }
 
     /// Whether there are changes for the disk, and if so, whether someone waits for them.

@@ -276,13 +276,13 @@ impl Queues {
 
     /// A peer's barrier has arrived. Notes the messages, acks and reports that wait for its link
     /// now, because they must precede the answer.
-    pub(crate) fn begin_flush(&mut self, peer: Instance) {
+    pub(crate) fn note_barrier(&mut self, peer: Instance) {
         let messages = Vec::from_iter(std::iter::from_fn(|| self.take_message(peer)));
-        self.context.outbox.begin_flush(peer, messages);
+        self.context.outbox.note_barrier(peer, messages);
     }
 
-    pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
-        self.context.outbox.is_flushed(peer)
+    pub(crate) fn may_answer_barrier(&self, peer: Instance) -> bool {
+        self.context.outbox.may_answer_barrier(peer)
     }
 
     /// Whether a queue that belongs to a peer is not on its way there yet.

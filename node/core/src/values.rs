@@ -231,12 +231,12 @@ impl LastValues {
         })
     }
 
-    pub(crate) fn begin_flush(&mut self, to: Instance) {
-        self.context.begin_flush(to);
+    pub(crate) fn note_barrier(&mut self, to: Instance) {
+        self.context.note_barrier(to);
     }
 
-    pub(crate) fn is_flushed(&self, to: Instance) -> bool {
-        self.context.is_flushed(to)
+    pub(crate) fn may_answer_barrier(&self, to: Instance) -> bool {
+        self.context.may_answer_barrier(to)
     }
 
     /// A reading of the stamp clock for the link to a node, if a reading is due.

@@ -164,7 +164,7 @@ pub enum Carried {
     /// For rules, disks, barriers and absences.
     Mesh(mesh::Message),
     /// For publish/subscribe.
-    Core(Message),
+    PubSub(Message),
     /// For requests.
     Request(services::Message),
     /// For work queues.
@@ -230,7 +230,7 @@ pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
     match carried {
         Carried::Session(it) => put(encode_head(&(MIXED, it), false).into()),
         Carried::Mesh(it) => put(encode_head(&(MIXED, it), false).into()),
-        Carried::Core(message) => encode(message, put),
+        Carried::PubSub(message) => encode(message, put),
         Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
         Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
         Carried::Values(it) => return body::encode(&(VALUES, it), it.bodies(), put),
@@ -304,7 +304,9 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         (Head::Tunnel(message), second) if body::fill(message.body().into_iter(), &second) => {
             Ok(Carried::Tunnel(message))
         }
-        (Head::Mixed(Mixed::PubSub(message)), second) => attach(message, second).map(Carried::Core),
+        (Head::Mixed(Mixed::PubSub(message)), second) => {
+            attach(message, second).map(Carried::PubSub)
+        }
         (Head::Mixed(Mixed::Session(message)), None) => Ok(Carried::Session(message)),
         (Head::Mixed(Mixed::Mesh(message)), None) => Ok(Carried::Mesh(message)),
         _ => Err(WireError::Frames),
@@ -375,7 +377,7 @@ mod tests {
         };
         assert_eq!(span.end as usize, chunk.len());
         match decode(&chunk, &span).unwrap() {
-            Carried::Core(message) => message,
+            Carried::PubSub(message) => message,
             other => panic!("{other:?}"),
         }
     }

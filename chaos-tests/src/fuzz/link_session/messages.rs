@@ -25,7 +25,7 @@ pub(super) fn survives(message: &Carried) {
     if let Carried::Session(_) = message {
         return assert_eq!(*message, read);
     }
-    let (Carried::Core(message), Carried::Core(read)) = (message, read) else {
+    let (Carried::PubSub(message), Carried::PubSub(read)) = (message, read) else {
         panic!("there are no requests and tasks here");
     };
     match (message, read) {
@@ -164,5 +164,5 @@ pub(crate) fn messages() -> Vec<Carried> {
         },
     ];
     let session = session.into_iter().map(Carried::Session);
-    session.chain(pubsub.map(Carried::Core)).collect()
+    session.chain(pubsub.map(Carried::PubSub)).collect()
 }

@@ -69,7 +69,7 @@ impl Core {
         }
         if is_due || barrier.agrees {
             barrier.is_answered = false;
-            patterns.begin_flush(peer);
+            patterns.note_barrier(peer);
             self.base.context.outputs.push_back(Output::Link(peer));
         }
     }
@@ -82,7 +82,7 @@ impl Core {
         }
         let barrier = self.barriers.0.get_mut(&peer);
         let barrier =
-            barrier.filter(|it| !it.is_answered && self.base.patterns.is_flushed(peer))?;
+            barrier.filter(|it| !it.is_answered && self.base.patterns.may_answer_barrier(peer))?;
         barrier.is_answered = true;
         let (number, agrees) = (barrier.number, barrier.agrees);
         if !agrees {

@@ -110,7 +110,7 @@ impl Core {
             return Ok(());
         };
         match sessions.receive(slot, message, mesh, router.outputs_mut(), now)? {
-            Arrival::Whole(other) if !matches!(other, Carried::Core(_)) => {
+            Arrival::Whole(other) if !matches!(other, Carried::PubSub(_)) => {
                 self.dispatch(peer, other, now);
             }
             own => router.handle_arrival(sessions, peer, slot, own)?,
@@ -164,7 +164,7 @@ impl Core {
                 .base
                 .disk
                 .handle_status(context, patterns, peer, status, paused_ms),
-            Carried::Session(_) | Carried::Core(_) => {}
+            Carried::Session(_) | Carried::PubSub(_) => {}
         }
         // With its first data, this node renews its statement of who has its copies. That happens
         // before the first ack, because an owner hears from its replica before it acks.

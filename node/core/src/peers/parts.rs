@@ -83,7 +83,9 @@ impl Joined {
             return Err(BadMessage::Records);
         };
         match wire::decode(&whole, &span) {
-            Ok(Carried::Core(message)) if !matches!(message, Message::Part(_)) => Ok(Some(message)),
+            Ok(Carried::PubSub(message)) if !matches!(message, Message::Part(_)) => {
+                Ok(Some(message))
+            }
             _ => Err(BadMessage::Records),
         }
     }

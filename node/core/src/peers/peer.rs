@@ -328,7 +328,7 @@ impl Peer {
         pool: &mut Pool,
     ) -> Result<Option<Carried>, BadMessage> {
         match message {
-            Carried::Core(message) => Ok(self.parts.whole(message, pool)?.map(Carried::Core)),
+            Carried::PubSub(message) => Ok(self.parts.whole(message, pool)?.map(Carried::PubSub)),
             Carried::Session(_) => Err(BadMessage::Direction),
             other => Ok(Some(other)),
         }

@@ -149,7 +149,7 @@ impl Session {
     /// Replaces unacked messages about requests, tasks and copies of last values by empty messages.
     /// So they are not resent, and the sequence numbers stay valid.
     pub(super) fn forget_others(&mut self) {
-        let nothing = Rc::new(Carried::Core(Message::Done {
+        let nothing = Rc::new(Carried::PubSub(Message::Done {
             records: Vec::new(),
         }));
         for unacked in &mut self.unacked {
@@ -177,7 +177,7 @@ impl Session {
             if std::mem::replace(&mut unacked.compacted, true) {
                 return;
             }
-            if let Some(Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch, _))) =
+            if let Some(Carried::PubSub(Message::Publish(batch, _) | Message::Deliver(batch, _))) =
                 Rc::get_mut(&mut unacked.message)
             {
                 batch.compact();
@@ -202,7 +202,7 @@ mod tests {
 
     fn push(session: &mut Session, version: u64) {
         let changes = Vec::new();
-        let message = Carried::Core(Message::Interest { version, changes });
+        let message = Carried::PubSub(Message::Interest { version, changes });
         session.push(message, false, Time::from_millis(version));
     }
 
@@ -211,7 +211,7 @@ mod tests {
         let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {
             Carried::Session(sessions::Message::Begin { next, .. }) => 100 + next.get(),
-            Carried::Core(Message::Interest { version, .. }) => *version,
+            Carried::PubSub(Message::Interest { version, .. }) => *version,
             other => panic!("{other:?}"),
         };
         all.map(number).collect()

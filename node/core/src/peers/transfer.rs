@@ -165,7 +165,7 @@ fn urgency_of(arrival: &Arrival, mesh: &Mesh) -> Urgency {
         Arrival::Began | Arrival::Resumed => Urgency::Now,
         // Ack a batch from a topic's owner soon, even without a request. A publisher at the origin
         // may wait for the ack, and the owner cannot know that.
-        Arrival::Whole(Carried::Core(Message::Deliver(batch, _)))
+        Arrival::Whole(Carried::PubSub(Message::Deliver(batch, _)))
             if batch.headers.iter().any(|it| it.stream != StreamId::DIRECT) =>
         {
             Urgency::Soon

@@ -162,7 +162,7 @@ impl Remote {
                     message.is_some()
                 });
                 let body = match message.as_deref() {
-                    Some(Carried::Core(Message::Deliver(batch, _))) => batch.body.clone(),
+                    Some(Carried::PubSub(Message::Deliver(batch, _))) => batch.body.clone(),
                     _ => Vec::new(),
                 };
                 lost.push((body, tally));

@@ -100,9 +100,11 @@ impl Window {
 fn body_bytes(message: &Carried) -> usize {
     let sum = |slices: &[Bytes]| slices.iter().map(Bytes::len).sum();
     match message {
-        Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch, _)) => sum(&batch.body),
-        Carried::Core(Message::Page(page)) => sum(&page.batch.body),
-        Carried::Core(Message::Part(part)) => sum(&part.body),
+        Carried::PubSub(Message::Publish(batch, _) | Message::Deliver(batch, _)) => {
+            sum(&batch.body)
+        }
+        Carried::PubSub(Message::Page(page)) => sum(&page.batch.body),
+        Carried::PubSub(Message::Part(part)) => sum(&part.body),
         Carried::Request(it) => it.body().map_or(0, |body| body.len()),
         Carried::Queue(it) => it.bodies().map(|body| body.len()).sum(),
         Carried::Values(it) => it.bodies().map(|body| body.len()).sum(),
@@ -121,7 +123,7 @@ mod tests {
             window.add(bytes, Time::from_secs(number * number));
         }
         let (sent, body) = (window.unacked_bytes, vec![vec![0; other_bytes].into()]);
-        let other = Carried::Core(Message::Part(Part { last: true, body }));
+        let other = Carried::PubSub(Message::Part(Part { last: true, body }));
         window.handle_ack([other].iter(), Time::from_secs((number + 1).pow(2)));
         sent
     }

@@ -218,13 +218,13 @@ impl Context {
         self.messages.get_mut(&to)?.pop_front()
     }
 
-    pub(super) fn begin_flush(&mut self, to: Instance) {
+    pub(super) fn note_barrier(&mut self, to: Instance) {
         self.ahead
             .retain(|node, _| self.messages.contains_key(node));
         (self.ahead).insert(to, self.messages.get(&to).map_or(0, VecDeque::len));
     }
 
-    pub(super) fn is_flushed(&self, to: Instance) -> bool {
+    pub(super) fn may_answer_barrier(&self, to: Instance) -> bool {
         let has_urgent = self.urgent.get(&to).is_some_and(|it| !it.is_empty());
         !has_urgent && (self.ahead.get(&to) <= Some(&0) || !self.is_sending(to))
     }

@@ -110,7 +110,7 @@ pub(crate) fn is_fetch(message: &Carried) -> bool {
 /// A message without effect. It replaces a dropped one, so that the session has no gap.
 pub(crate) fn nothing() -> Carried {
     let records = Vec::new();
-    Carried::Core(wire::pubsub::Message::Done { records })
+    Carried::PubSub(wire::pubsub::Message::Done { records })
 }
 
 /// Limits of a core that no test reaches.

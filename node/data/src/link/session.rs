@@ -433,7 +433,7 @@ fn take_messages<Q>(
             });
             if !matches!(
                 *message,
-                Carried::Session(_) | Carried::Mesh(_) | Carried::Core(_)
+                Carried::Session(_) | Carried::Mesh(_) | Carried::PubSub(_)
             ) {
                 others.add(messages as u64, length);
             }

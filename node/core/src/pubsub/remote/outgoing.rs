@@ -36,7 +36,7 @@ pub(crate) struct Outgoing {
     is_backlogs_turn: bool,
     recent: usize,
     /// The last batch in `main` that goes before the answer to a barrier.
-    flushed: u64,
+    before_barrier: u64,
 }
 
 /// The numbers of the last batches in both queues.
@@ -201,12 +201,12 @@ impl Outgoing {
 
     /// Notes the batches that must leave before the answer to a barrier. A slow link's backlog does
     /// not count: it has no last values, and can take very long.
-    pub(crate) fn begin_flush(&mut self) {
-        self.flushed = self.main.last();
+    pub(crate) fn note_barrier(&mut self) {
+        self.before_barrier = self.main.last();
     }
 
-    pub(crate) fn is_flushed(&self) -> bool {
-        self.has_sent(Tail(self.flushed, u64::MIN))
+    pub(crate) fn may_answer_barrier(&self) -> bool {
+        self.has_sent(Tail(self.before_barrier, u64::MIN))
     }
 
     pub(super) fn tail(&self) -> Tail {

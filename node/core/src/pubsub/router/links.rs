@@ -102,23 +102,23 @@ impl Router {
         let is_awaited = on_ack.is_awaited() || self.context.mesh.is_draining();
         let session = sessions.get_mut(slot);
         state.traffic.await_ack(session.next_number(), on_ack);
-        session.number(Carried::Core(message), is_awaited, now)
+        session.number(Carried::PubSub(message), is_awaited, now)
     }
 
     /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
     /// them.
-    pub(crate) fn begin_flush(&mut self, peer: Instance) {
+    pub(crate) fn note_barrier(&mut self, peer: Instance) {
         if let Some(peer) = self.context.peers.by_instance_mut(peer) {
-            peer.traffic.outgoing.begin_flush();
+            peer.traffic.outgoing.note_barrier();
         }
     }
 
     /// Whether the link to a peer has taken all messages that were queued at the last call of
-    /// `begin_flush`.
-    pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
+    /// `note_barrier`.
+    pub(crate) fn may_answer_barrier(&self, peer: Instance) -> bool {
         let peer = self.context.peers.by_instance(peer);
         peer.is_none_or(|it| {
-            it.traffic.outgoing.is_flushed() && !it.traffic.due.has_subscriptions()
+            it.traffic.outgoing.may_answer_barrier() && !it.traffic.due.has_subscriptions()
         })
     }
 
@@ -196,7 +196,7 @@ impl Router {
                 return handled;
             }
             Arrival::Began => self.handle_new_session(from, slot),
-            Arrival::Whole(Carried::Core(message)) => {
+            Arrival::Whole(Carried::PubSub(message)) => {
                 handled = self.dispatch(sessions, from, slot, message)
             }
             Arrival::Part | Arrival::Whole(_) => {}

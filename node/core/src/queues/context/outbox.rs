@@ -104,12 +104,12 @@ impl Outbox {
 
     /// Queues these messages for a node, and notes that they must precede the answer to its
     /// barrier.
-    pub(in crate::queues) fn begin_flush(&mut self, to: Instance, messages: Vec<Message>) {
+    pub(in crate::queues) fn note_barrier(&mut self, to: Instance, messages: Vec<Message>) {
         self.ahead.insert(to, messages.len());
         messages.into_iter().for_each(|it| self.push(to, it));
     }
 
-    pub(in crate::queues) fn is_flushed(&self, to: Instance) -> bool {
+    pub(in crate::queues) fn may_answer_barrier(&self, to: Instance) -> bool {
         self.ahead.get(&to) <= Some(&0) || !self.is_sending(to)
     }
 

@@ -139,7 +139,7 @@ fn no_topic_waits_for_other_rings_after_a_death() {
 fn nodes_of_version_14_are_neither_asked_nor_awaited() {
     let mut world = World::new(ALL, ALL);
     world.0.intercept = |_, _, it| {
-        assert!(!matches!(it, Carried::Core(Message::AskSwitched { .. })));
+        assert!(!matches!(it, Carried::PubSub(Message::AskSwitched { .. })));
     };
     let [all, owners] = [ALL, STEADY].map(|it| BTreeSet::from_iter(it.iter().copied()));
     let mut view = topology(1, &all, &owners);

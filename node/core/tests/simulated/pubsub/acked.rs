@@ -120,7 +120,7 @@ fn name(world: &mut World, instance: Instance, silent_ms: u32) {
         joined: true,
         members,
     };
-    let answer = Carried::Core(answer);
+    let answer = Carried::PubSub(answer);
     let take = |it: &mut Core, now| it.handle_message(Instance(C), answer, now);
     world.mesh.at(A, take).unwrap();
     assert!(world.mesh.nodes[&A].sessions().has_member(instance));

@@ -40,7 +40,7 @@ fn begin(node: &mut Node, epoch: u64, next: u64, now: Time) {
 /// Passes messages of the peer.
 fn take<const COUNT: usize>(node: &mut Node, messages: [Message; COUNT], now: Time) {
     for message in messages {
-        node.receive(Carried::Core(message), now);
+        node.receive(Carried::PubSub(message), now);
     }
 }
 
@@ -68,7 +68,7 @@ fn carries_messages(node: &mut Node) -> bool {
     let again: Vec<_> = std::iter::from_fn(|| node.take_resend()).collect();
     let new = std::iter::from_fn(|| node.take_message());
     let mut all = again.into_iter().chain(new);
-    all.any(|message| matches!(*message, Carried::Core(Message::Deliver(..))))
+    all.any(|message| matches!(*message, Carried::PubSub(Message::Deliver(..))))
 }
 
 /// A paused process keeps its connections. When it continues, it may have nothing to send.
@@ -216,7 +216,7 @@ fn paused(node: &mut Node) -> Vec<Vec<u32>> {
     while node.take_resend().is_some() {}
     let new = std::iter::from_fn(|| node.take_message());
     let paused = new.filter_map(|message| match &*message {
-        Carried::Core(Message::Pause { publishers, .. }) => Some(publishers.clone()),
+        Carried::PubSub(Message::Pause { publishers, .. }) => Some(publishers.clone()),
         _ => None,
     });
     paused.filter(|it| !it.is_empty()).collect()

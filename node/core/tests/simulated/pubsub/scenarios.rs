@@ -320,7 +320,7 @@ fn a_link_begins_with_the_number_of_the_next_message() {
     let mut world = World::new(&Plan::ordered());
     world.mesh.input(A, Input::LinkAccepted(Instance(B)));
     let publishers = Vec::new();
-    let message = Carried::Core(Message::Pause {
+    let message = Carried::PubSub(Message::Pause {
         publishers,
         is_full: false,
     });

@@ -13,10 +13,10 @@ fn carried(node: &mut Node) -> Vec<(usize, u64)> {
     while node.take_resend().is_some() {}
     let messages = std::iter::from_fn(|| node.take_message());
     let prefixes = messages.filter_map(|message| match &*message {
-        Carried::Core(Message::Greeting {
+        Carried::PubSub(Message::Greeting {
             prefixes, version, ..
         }) => Some((prefixes.len(), *version)),
-        Carried::Core(Message::Interest { changes, version }) => Some((changes.len(), *version)),
+        Carried::PubSub(Message::Interest { changes, version }) => Some((changes.len(), *version)),
         _ => None,
     });
     prefixes.collect()
@@ -61,7 +61,7 @@ fn a_group_stays_while_its_members_node_drains() {
     node.router.handle_client_closed(ClientId(3), Time::ZERO);
     let sent = Vec::from_iter(std::iter::from_fn(|| node.take_message()));
     let removes = |it: &Carried| match it {
-        Carried::Core(Message::Interest { changes, .. }) => changes.iter().any(|it| !it.0),
+        Carried::PubSub(Message::Interest { changes, .. }) => changes.iter().any(|it| !it.0),
         _ => false,
     };
     assert!(

@@ -110,7 +110,7 @@ fn a_backlog_forms_large_records_and_keeps_the_order_of_each_topic() {
     while flood.rounds < 100 {
         let mesh = &mut flood.mesh;
         while let Some(sent) = mesh.at(ORIGIN, |it, _| Machine::take_message(it, Instance(OTHER))) {
-            if let Carried::Core(Message::Publish(batch, _)) = &sent {
+            if let Carried::PubSub(Message::Publish(batch, _)) = &sent {
                 records += batch.headers.len() as u64;
                 messages += batch.messages();
             }

@@ -254,7 +254,7 @@ fn pages_that_wait_for_a_link_share_a_large_value() {
         })
     };
     let bodies = Vec::from_iter(std::iter::from_fn(next).filter_map(|it| match &*it {
-        Carried::Core(Message::Page(page)) => page.batch.body.last().cloned(),
+        Carried::PubSub(Message::Page(page)) => page.batch.body.last().cloned(),
         _ => None,
     }));
     assert_eq!(bodies[0].as_ptr(), bodies[1].as_ptr());
@@ -268,7 +268,7 @@ fn a_get_waits_for_an_owner_that_is_behind_unless_its_page_is_complete() {
     mesh.carry_all();
     // The last record of each origin was in a log that has lost a merge.
     mesh.intercept = |mesh, _, message| {
-        if let Carried::Core(Message::Page(page)) = message {
+        if let Carried::PubSub(Message::Page(page)) = message {
             page.heard
                 .iter_mut()
                 .for_each(|it| it.number = it.number - 1);

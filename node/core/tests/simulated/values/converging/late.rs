@@ -125,8 +125,8 @@ fn a_page_without_stamps_leaves_the_known_ones() {
     let mut subscriber = Subscriber::new(&mut mesh, 10);
     mesh.set(2, 0..TOPICS, "new");
     mesh.intercept = |_, _, message| match message {
-        Carried::Core(Message::Page(page)) => page.stamps.0.clear(),
-        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(Stamp::new(1)),
+        Carried::PubSub(Message::Page(page)) => page.stamps.0.clear(),
+        Carried::PubSub(Message::Deliver(_, stamps)) => stamps.fill(Stamp::new(1)),
         _ => {}
     };
     ALL.iter().for_each(|it| mesh.view_of(*it, &ALL[..], &[3]));
@@ -143,8 +143,8 @@ fn an_old_copy_of_the_same_value_lowers_no_stamp_during_a_cut() {
     subscriber.run(&mut mesh, 8);
     mesh.set(2, 0..TOPICS, "on");
     mesh.intercept = |_, _, message| match message {
-        Carried::Core(Message::Page(page)) => page.stamps.0.fill(Stamp::new(1)),
-        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(Stamp::new(2)),
+        Carried::PubSub(Message::Page(page)) => page.stamps.0.fill(Stamp::new(1)),
+        Carried::PubSub(Message::Deliver(_, stamps)) => stamps.fill(Stamp::new(2)),
         _ => {}
     };
     // A skipped message makes the node read the pages.
@@ -165,7 +165,7 @@ fn a_wrong_stamp_blocks_no_topic() {
         let mut subscriber = Subscriber::new(&mut mesh, 10);
         subscriber.run(&mut mesh, 3);
         mesh.intercept = |_, _, message| {
-            if let Carried::Core(Message::Deliver(_, stamps)) = message {
+            if let Carried::PubSub(Message::Deliver(_, stamps)) = message {
                 stamps.fill(Stamp::new(u64::MAX));
             }
         };
@@ -190,7 +190,7 @@ fn an_old_copy_revives_no_value_while_those_with_its_deletion_are_away() {
 fn an_old_copy_revives_no_value_whose_deletion_came_without_a_stamp() {
     let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
     mesh.intercept = |_, _, message| {
-        if let Carried::Core(Message::Deliver(_, stamps)) = message {
+        if let Carried::PubSub(Message::Deliver(_, stamps)) = message {
             stamps.clear();
         }
     };

@@ -153,7 +153,7 @@ fn a_subscriber_follows_an_owner_that_takes_a_resend_for_a_new_value() {
 fn a_subscriber_that_reads_from_an_owner_without_the_values_gets_them_later() {
     let (mut mesh, mut earlier) = start();
     mesh.intercept = |_, _, message| {
-        if let Carried::Core(Message::Page(page)) = message {
+        if let Carried::PubSub(Message::Page(page)) = message {
             page.batch = Batch::received(page.batch.origin, Vec::new(), Bytes::new());
             page.heard.clear();
             page.is_complete.0 = false;
@@ -255,14 +255,14 @@ fn a_subscriber_without_a_value_does_not_wait_for_an_owner_that_is_behind() {
             mesh.input(HERE, Input::ClientClosed(earlier.client));
         }
         mesh.intercept = |_, _, message| {
-            if let Carried::Core(Message::Page(page)) = message {
+            if let Carried::PubSub(Message::Page(page)) = message {
                 page.batch = Batch::received(page.batch.origin, Vec::new(), Bytes::new());
                 page.heard.clear();
             }
         };
         let mut later = Subscriber::new(&mut mesh, 11);
         mesh.intercept = |_, _, message| {
-            if let Carried::Core(Message::Page(page)) = message {
+            if let Carried::PubSub(Message::Page(page)) = message {
                 page.heard.clear();
             }
         };

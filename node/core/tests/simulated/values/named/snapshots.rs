@@ -103,7 +103,7 @@ fn a_value_that_another_node_has_delivered_before_a_snapshot_comes_again() {
     let (mut mesh, mut program) = settled();
     mesh.subscribe(READER, ClientId(11), CURRENT_TOPIC);
     mesh.intercept = |_, _, message| {
-        if let Carried::Core(Message::Clients(states)) = message {
+        if let Carried::PubSub(Message::Clients(states)) = message {
             let stream = (
                 Instance(NEXT),
                 StreamId::values(PartitionId::of_topic(b"1")),
