@@ -23,7 +23,8 @@ use crate::services::Services;
 use crate::storage::Disk;
 use crate::values::LastValues;
 
-/// The four patterns with their clients, their rules and the disk.
+/// The part of a core that knows nothing of edges: publish/subscribe, last values, queues and
+/// services, with their clients, their rules and the disk.
 #[derive(Debug)]
 pub(crate) struct Base {
     pub(crate) context: Context,
@@ -83,7 +84,8 @@ impl Base {
         Endpoints::new(&self.context, router, &mut self.candidacies)
     }
 
-    /// Gives the router the clock of the last values, with which it stamps new messages.
+    /// Passes the nodes' shared clock from the last values to the router, which needs it to stamp
+    /// newly published values.
     pub(crate) fn share_clock(&mut self, now: Time) {
         let start = self.patterns.values.clock_start();
         self.patterns.router.set_clock(start, now);

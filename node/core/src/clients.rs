@@ -1,4 +1,5 @@
-//! The clients of a node: their messages, and messages for them, by the type of their socket.
+//! The clients of a node. Passes messages between each client and the patterns that its socket type
+//! uses.
 
 pub(crate) mod answers;
 pub(crate) mod cancelling;
@@ -46,21 +47,21 @@ pub enum ClientKind {
     Member(Bytes),
     /// A PUSH socket, which sends tasks.
     Pusher,
-    /// A PULL socket that works for the named queue. Its port or `ZMQ_PLAIN_USERNAME` names the
-    /// queue.
+    /// A PULL socket that gets the tasks of this queue. The client chooses the queue by the port
+    /// that it connects to, or by `ZMQ_PLAIN_USERNAME`.
     Puller(Bytes),
     /// A DEALER socket. It sends commands, so it can use every pattern.
     Dealer,
     /// A REQ socket, which sends one request at a time.
     Req,
-    /// A REP socket that works for the named service. Its port or `ZMQ_PLAIN_USERNAME` names the
-    /// service.
+    /// A REP socket that answers the requests of this service. The client chooses the service by
+    /// the port that it connects to, or by `ZMQ_PLAIN_USERNAME`.
     Rep(Bytes),
     /// A REQ or DEALER socket at an endpoint. All its messages are requests to one service.
     Requester {
         /// The name of the service.
         service: Bytes,
-        /// Whether the client's requests have a deadline, and it gets errors.
+        /// Whether the client's requests have a deadline, and get an error reply if they fail.
         errors: bool,
     },
     /// A ROUTER socket that works for a service, at an endpoint that this node binds. With a credit
@@ -68,17 +69,18 @@ pub enum ClientKind {
     Router {
         /// The name of the service.
         service: Bytes,
-        /// How many requests the socket can have at a time.
+        /// How many unanswered requests the ROUTER socket may have at a time.
         credit: u32,
     },
-    /// One of the connections to a ROUTER socket that an endpoint dials. When the connection gets
-    /// its first request, the driver must open another.
+    /// One of the connections that an endpoint dials to a worker's ROUTER socket. Each serves one
+    /// requester, so the driver must open another when this one gets its first request.
     DialedRouter {
         /// The name of the service.
         service: Bytes,
-        /// How many requests all connections to the ROUTER socket can have together.
+        /// The limit on unanswered requests, summed over all connections to the ROUTER socket.
         credit: u32,
-        /// The worker id that all connections to the ROUTER socket share. No client has this id.
+        /// The id under which all connections to the ROUTER socket count as one worker. It differs
+        /// from the ids of all real clients.
         worker: ClientId,
     },
     /// The connection between an edge and its hub, at either end.
@@ -91,7 +93,7 @@ impl ClientKind {
         matches!(self, Self::Publisher | Self::Pusher)
     }
 
-    /// Whether a client of this kind gets only tasks, and cannot report on them.
+    /// Whether a client of this kind gets only tasks, and cannot report them as done or failed.
     pub fn pulls(&self) -> bool {
         matches!(self, Self::Puller(_) | Self::Member(_))
     }
@@ -120,7 +122,7 @@ impl ClientKind {
 pub struct ClientMessages<'a> {
     /// The routing id of the client's socket, or a unique id if the socket has none.
     pub identity: &'a [u8],
-    /// The buffer that was read.
+    /// The bytes that were read from the client's connection, which contain the messages.
     pub chunk: &'a Bytes,
     /// The positions of the messages in `chunk`.
     pub spans: &'a [Span],
@@ -131,16 +133,15 @@ pub struct ClientMessages<'a> {
 pub enum Segment {
     /// Messages that match the client's subscriptions.
     Published(pubsub::Segment),
-    /// Requests, replies, acks and errors.
+    /// Messages from the client's reply queue: requests, replies, acks and errors.
     Replies(Bytes),
-    /// Tasks. Some count as done once they are written: see [`Input::TasksWritten`].
-    ///
-    /// [`Input::TasksWritten`]: crate::core::Input::TasksWritten
+    /// Tasks for a worker. If the worker sends no reports, they count as done once they are written
+    /// to its socket: see [`Input::TasksWritten`](crate::core::Input::TasksWritten).
     Tasks(Bytes),
 }
 
 impl Segment {
-    /// The bytes to write.
+    /// The encoded messages, ready to be written to the client's socket.
     pub fn bytes(&self) -> &Bytes {
         match self {
             Self::Published(segment) => &segment.bytes,
@@ -149,24 +150,25 @@ impl Segment {
     }
 }
 
-/// The open clients of a node.
+/// The connected clients of a node, with their kinds, rights and reply queues.
 ///
-/// Invariant: a client is open in the router, and in the patterns that its kind uses, for as long
-/// as it is here. Its messages and tasks reach a pattern only if its rights allow that.
+/// Invariant: each client in this table is also registered with the router, and with the patterns
+/// that its kind uses. Its messages and tasks reach a pattern only if its rights allow that.
 #[derive(Debug)]
 pub(crate) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
     members: Members,
-    /// The clients of an edge that have asked for notices. At a hub: the internal clients that act
-    /// for them.
+    /// At an edge, the clients that have sent `$zmesh.notices`. At a hub, the internal clients that
+    /// act for such clients of an edge.
     notified_at_edge: BTreeSet<ClientId>,
     notices: Notices,
     replies: Replies,
 }
 
 impl Clients {
-    /// Creates an empty table. A client is disconnected when `reply_bytes` wait in its reply queue.
+    /// Creates an empty table of clients. A client is disconnected when its reply queue reaches
+    /// `reply_bytes`.
     pub(crate) fn new(reply_bytes: usize) -> Self {
         Self {
             kinds: HashMap::default(),
@@ -186,8 +188,8 @@ impl Clients {
         &mut self.replies
     }
 
-    /// Tells the clients that have asked for notices when this node loses or regains its ability to
-    /// ack.
+    /// Checks whether this node can ack tasks and messages. If that has changed, tells the clients
+    /// that have asked for notices.
     pub(crate) fn announce_state(&mut self, mesh: &Mesh) {
         self.notices.handle_mesh(&mut self.replies, mesh);
     }
@@ -213,8 +215,8 @@ impl Clients {
         self.notified_at_edge.insert(client);
     }
 
-    /// Whether a client that joins a group is told if the group is new. Only clients that have
-    /// asked for notices are told.
+    /// Whether the answer to this client's joining of a group should say if the group is `new` or
+    /// `continued`. That applies only to clients that have asked for notices.
     pub(crate) fn wants_continuity(&self, client: ClientId) -> bool {
         self.notices.has_asked(client) || self.notified_at_edge.contains(&client)
     }
@@ -231,11 +233,11 @@ impl Clients {
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => patterns.router.may_read(client),
             Some(kind) if kind.uses_requests() => {
-                // Ignore the limits for requests and pushes while the client has a task, because
-                // its next message may report that task as done.
+                // Keep reading from a client that works on a task, even if it has too many open
+                // requests or pushes. Its next message may report that task as done.
                 let has_tasks = patterns.queues.in_flight_of(client) > 0;
-                // A service's worker is read even if it may not push, because requesters wait for
-                // its replies.
+                // Keep reading from a service's worker even if there is no room for its pushes,
+                // because requesters wait for its replies.
                 let may_push =
                     || self.may_push(patterns, client) || patterns.services.serves(client);
                 let has_room = || patterns.services.may_read(client) && may_push();
@@ -397,7 +399,8 @@ impl Clients {
                 let is_req = *kind == ClientKind::Req;
                 self.handle_commands(context, patterns, (client, is_req), messages);
             }
-            // These kinds of clients send no commands, whatever their payloads look like.
+            // Pass these messages straight to `services`. Such clients send only requests or
+            // replies, even if a payload looks like a command.
             Some(
                 ClientKind::Rep(_)
                 | ClientKind::Requester { .. }
@@ -420,8 +423,8 @@ impl Clients {
         }
     }
 
-    /// A message over the limits was dropped. REQ and DEALER sockets get an error in the format of
-    /// the reply that they wait for.
+    /// Handles a client's message that was dropped for having too many bytes or frames. A REQ or
+    /// DEALER socket gets the error `text`, in the format of the answer that it expects.
     pub(crate) fn handle_excess(
         &mut self,
         context: &mut Context,

@@ -21,10 +21,11 @@ use crate::names::{RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
 
-/// The last byte of a get's continuation token `next`, if earlier pages may have lacked values.
+/// A flag byte at the end of the token with which a client requests the next page of `$zmesh.get`.
+/// It says that values may have been missing from earlier pages.
 pub(crate) const PARTIAL: u8 = 1;
 
-/// The maximum length of a client's id for a message or request.
+/// The maximum length of the id that a client gives to a message or request.
 pub(crate) const MAX_NAME_BYTES: usize = 255;
 
 /// The maximum length of a group's name.
@@ -33,14 +34,16 @@ const MAX_GROUP_BYTES: usize = 255;
 /// The highest credit: how many tasks of a queue, or requests of a service, a worker can have.
 pub const MAX_CREDIT: u32 = 10_000;
 
-/// An edge sends this word instead of a credit when it joins a group for a durable subscriber.
+/// In `$zmesh.subscribe`, an edge sends this word instead of a credit when it joins a group for a
+/// SUB socket. The hub's group then stores messages during the socket's absence, as it does for a
+/// client with a credit.
 pub(crate) const DURABLE: &[u8] = b"durable";
 
-/// The first frame of an acked message.
+/// The first frame of the command that publishes a message and asks for an ack.
 pub(crate) const PUBLISH: &[u8] = b"$zmesh.publish";
 const PUBLISH_KEYED: &[u8] = b"$zmesh.publish-keyed";
 
-/// Longer reasons of failed tasks and requests are cut to this length.
+/// The text in which a worker explains why a task or request failed is cut to this length.
 const MAX_REASON_BYTES: usize = 1024;
 const KEY_RULE: &str = "an idempotency key has 1 to 255 bytes";
 const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group, credit, \
@@ -50,31 +53,36 @@ const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group
 /// A client's command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Publishes an acked message.
+    /// Publishes a message, and asks for an ack.
     Publish {
         /// The publisher's id for the message.
         id: Bytes,
-        /// An idempotency key. If set, it deduplicates the message instead of the id.
+        /// An idempotency key. If set, a resent message is recognized by this key instead of by
+        /// `id`.
         key: Option<Bytes>,
         /// The message's topic.
         topic: Bytes,
-        /// The frames after the topic, with their headers.
+        /// The message's frames after the topic, with their ZMTP headers.
         rest: Bytes,
     },
     /// Joins a group.
     Join {
-        /// The group and its prefix, as the name of a queue.
+        /// The name of the group's work queue, which combines the group's name and the topic
+        /// prefix.
         name: Bytes,
-        /// The credit. Without one, the member does not report which messages it has done.
+        /// How many unfinished messages of the group the client accepts at a time. With `None`, the
+        /// client does not report messages as done.
         credit: Option<u32>,
-        /// Whether all messages of a topic go to the same member.
+        /// Whether all messages of one topic go to the same client in the group.
         sticky: bool,
-        /// Whether the member has a credit, or is a durable subscriber at an edge.
+        /// Whether the group should store its messages while this client is away. True if the
+        /// client has given a credit, or if an edge joins on behalf of a SUB socket.
         is_durable: bool,
     },
     /// Leaves a group.
     Leave {
-        /// The group and its prefix, as the name of a queue.
+        /// The name of the group's work queue, which combines the group's name and the topic
+        /// prefix.
         name: Bytes,
     },
     /// Registers a worker for a queue.
@@ -101,15 +109,17 @@ pub enum Command {
         /// The worker's description of the failure.
         reason: Bytes,
     },
-    /// Sends a request whose reply will have this id.
+    /// Sends a request to one worker of a service. The reply carries the id that the client has
+    /// given the request.
     Request {
         /// The requester's own id for the request.
         name: Bytes,
         /// The name of the service.
         service: Bytes,
-        /// The requester's deadline, which replaces that of the service.
+        /// How long the requester waits for the reply. If set, it overrides the service's default
+        /// deadline.
         deadline: Option<Time>,
-        /// The frames of the body, with their headers.
+        /// The frames of the request's body, with their ZMTP headers.
         body: Bytes,
     },
     /// Reads the last values of one topic.
@@ -117,13 +127,14 @@ pub enum Command {
         /// The topic.
         topic: Bytes,
     },
-    /// Reads last values.
+    /// Reads the last values of all topics with a prefix.
     Get {
-        /// The prefix of the topics.
+        /// The prefix of the topics whose last values are read.
         prefix: Bytes,
-        /// The partitions to read.
+        /// The partitions whose last values are still to be read. For the first page, these are all
+        /// partitions.
         partitions: PartitionSet,
-        /// Whether an earlier page may have lacked values.
+        /// Whether values may have been missing from an earlier page of this get.
         is_partial: bool,
     },
     /// Registers a worker for a service.
@@ -138,12 +149,13 @@ pub enum Command {
         /// The name of the service.
         service: Bytes,
     },
-    /// Reports progress on a task.
+    /// Reports that the worker is still running a task.
     Working {
         /// The task's id, as the worker has received it.
         id: Bytes,
     },
-    /// Makes a task a dead letter.
+    /// Reports that a task cannot be done, so that it becomes a dead letter without further
+    /// attempts.
     Reject {
         /// The task's id, as the worker has received it.
         id: Bytes,
@@ -152,16 +164,16 @@ pub enum Command {
     },
     /// Sends a request to all workers of a service.
     RequestAll {
-        /// The id that the replies will have.
+        /// The requester's own id for the request, which each worker's reply will carry.
         name: Bytes,
         /// The name of the service.
         service: Bytes,
-        /// The frames after the service, with their headers.
+        /// The frames of the request's body, with their ZMTP headers.
         body: Bytes,
     },
     /// Answers a request with an error.
     FailRequest {
-        /// The request id.
+        /// The id of the failed request, as the worker has received it.
         id: Bytes,
         /// The worker's description of the failure.
         reason: Bytes,
@@ -170,16 +182,17 @@ pub enum Command {
     Retry {
         /// The task's id, as the worker has received it.
         id: Bytes,
-        /// How long no worker gets the task.
+        /// How long the task must wait before it is delivered again.
         delay: Time,
         /// The worker's description of the failure.
         reason: Bytes,
     },
     /// Asks for notices about the state of the node.
     Notices,
-    /// Asks for an answer that follows all requests and tasks that wait for the client.
+    /// Asks the node to answer `$zmesh.synced` behind all requests and tasks that it has queued for
+    /// this client. The client then knows that it has received them all.
     Sync {
-        /// The id that the answer will have.
+        /// An id that the client chooses, and that the answer `$zmesh.synced` repeats.
         id: Bytes,
     },
     /// Lets a queue accept this connection's pushes again. After a full queue has refused a push,
@@ -193,7 +206,8 @@ pub enum Command {
 /// An invalid command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wrong {
-    /// The client's id for the message, if any.
+    /// The id that the client gave the invalid command, which the error repeats. Empty if there is
+    /// none.
     pub id: Bytes,
     /// The error text for the client, which shows the correct format.
     pub text: String,
@@ -250,14 +264,14 @@ impl Command {
     }
 }
 
-/// Whether `services` handles a message with this first frame. It takes everything except the
-/// commands of other patterns, so it also answers invalid commands.
+/// Whether a client's message with this first frame is passed to `services`. That applies to
+/// everything except the commands of other patterns, so `services` also answers unknown commands.
 pub(crate) fn is_about_requests(first: &[u8]) -> bool {
     let is_of_groups = matches!(first, b"$zmesh.subscribe" | b"$zmesh.unsubscribe");
     !(is_publish(first) || is_of_groups || is_about_tasks(first) || is_about_connection(first))
 }
 
-/// Whether this first frame is a command to publish an acked message.
+/// Whether a message with this first frame is `$zmesh.publish` or `$zmesh.publish-keyed`.
 pub(crate) fn is_publish(first: &[u8]) -> bool {
     matches!(first, PUBLISH | PUBLISH_KEYED)
 }

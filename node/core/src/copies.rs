@@ -1,5 +1,5 @@
 //! What the copies of queues and of last values have in common: ranges of finished ids, the expiry
-//! of idempotency keys, parking, and waiting for a sync.
+//! of idempotency keys, parking, and acks that wait for a disk sync.
 
 mod ids;
 mod keys;

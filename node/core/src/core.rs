@@ -64,8 +64,8 @@ pub struct Core {
     tunnels: tunnels::State,
     barriers: Barriers,
     course: Option<moves::Course>,
-    /// The change counter of `Absences` when the links were last woken to tell the peers about
-    /// absent members.
+    /// The value of `Absences::changes` when the driver was last told to send the peers news about
+    /// absent members. A different value means that there is more news to send.
     announced: u64,
 }
 
@@ -114,7 +114,8 @@ impl Core {
         self.values()
     }
 
-    /// How many messages were refused because values with `when-full = refuse` fill a node.
+    /// How many published messages were refused because a node's memory for last values was full of
+    /// topics with `when-full = refuse`.
     pub fn refused_values(&self) -> u64 {
         self.base.context.protection.refused()
     }
@@ -187,15 +188,15 @@ impl Core {
         }
     }
 
-    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may.
-    ///
-    /// [`Output::Client`]: crate::output::Output::Client
+    /// Whether the driver may read more messages from a client's socket now. If not, the core
+    /// outputs [`Output::Client`](crate::output::Output::Client) when reading may resume.
     pub fn may_read(&mut self, client: ClientId) -> bool {
         self.base.may_read(client) && !self.edges.is_unread_edge(client)
     }
 
-    /// Whether neither the client nor the node waits for the other. A published message counts only
-    /// if its publisher has asked for an ack.
+    /// Whether a client has no unfinished work at this node, such as an unanswered request or a
+    /// task in flight. A message that the client has published counts as unfinished only while the
+    /// client waits for its ack.
     pub fn is_idle(&self, client: ClientId) -> bool {
         self.base.is_idle(client) && !self.edges.is_busy_with(client)
     }
@@ -211,7 +212,7 @@ impl Core {
         segment.or_else(|| self.base.take_last_segment(client, is_busy))
     }
 
-    /// A client subscribes to a prefix.
+    /// Subscribes a client to the topics with a prefix, as far as its rights allow.
     pub fn subscribe(
         &mut self,
         client: ClientId,
@@ -226,14 +227,15 @@ impl Core {
         self.base.subscribe(client, prefix)
     }
 
-    /// Gives a batch of a queue's dead letters at this node to workers again. `after` is the
-    /// position at which the previous batch has ended, or 0.
+    /// Requeues the next batch of dead letters of a queue that this node owns. Pass 0 as `after` in
+    /// the first call, and then the position that the previous call has returned.
     pub fn retry_dead(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
         self.base.patterns.queues.handle_retry(queue, after, now)
     }
 
-    /// Applies an operator's change to this node's copy of a queue.
+    /// Applies an operator's command, such as purge, pause or delete, to this node's copy of a
+    /// queue.
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
         let is_group =
@@ -244,7 +246,7 @@ impl Core {
     }
 
     /// Reads a page of the last values that this node owns under a prefix, sorted by topic. The
-    /// page begins behind the topic `after`, and has at most `limit` topics or some MiB. If more
+    /// page begins behind the topic `after`, and ends at `limit` topics or a few MiB. If more
     /// topics follow, also returns the `after` for the next page.
     pub fn read_values(
         &mut self,
@@ -258,7 +260,8 @@ impl Core {
     }
 
     /// Like [`Core::read_values`], but also lists deleted topics whose deletion is not on the disk
-    /// yet. A crash would bring their values back, so a repeated deletion must not skip them.
+    /// yet. A crash would bring their values back, so an operator who retries a deletion must still
+    /// find them.
     pub fn read_undeleted(
         &mut self,
         prefix: &[u8],
@@ -283,7 +286,8 @@ impl Core {
         self.base.patterns.router.explain(topic, now)
     }
 
-    /// Deletes the values of these topics.
+    /// Starts to delete the last values of these topics. Pass the result to [`Core::undeleted`] to
+    /// follow the progress.
     pub fn delete_values(&mut self, topics: &[DeletedTopic], now: Time) -> Deletion {
         self.enter(now);
         let (router, me) = (&mut self.base.patterns.router, self.base.context.mesh.me());
@@ -291,13 +295,14 @@ impl Core {
             .start(router, &mut self.base.context.sessions, me, topics, now)
     }
 
-    /// How many topics of a deletion are not deleted yet, or `None` if deleting any topic has
-    /// failed.
+    /// How many of the topics passed to [`Core::delete_values`] are not deleted yet, or `None` if
+    /// deleting any of them has failed.
     pub fn undeleted(&self, deletion: Deletion) -> Option<usize> {
         self.deletions.unacked(deletion)
     }
 
-    /// Access for this node's tunnels.
+    /// Returns the handle through which the driver passes the events and bytes of this node's
+    /// tunnels.
     pub fn tunnels(&mut self, now: Time) -> Tunnels<'_> {
         self.enter(now);
         Tunnels::new(
@@ -307,7 +312,8 @@ impl Core {
         )
     }
 
-    /// Access for this node's endpoints.
+    /// Returns the handle through which the driver takes part in electing the node that connects to
+    /// an address with `failover`.
     pub fn endpoints(&mut self, now: Time) -> Endpoints<'_> {
         self.enter(now);
         self.base.endpoints()
@@ -323,8 +329,9 @@ impl Core {
         (is_settled && !is_merging).then(|| queues.owned_tasks() + values.owned_topics())
     }
 
-    /// Reads one page of a backup. `cursor` is empty for the first page. The page records `wall` as
-    /// its wall-clock time, or else the time of this node's wall clock.
+    /// Reads the next page of this node's data for a backup. `cursor` is empty for the first page.
+    /// The page is dated with the wall-clock time `wall`, or by this node's clock if `wall` is
+    /// `None`.
     pub fn read_backup(
         &mut self,
         cursor: &[u8],
@@ -337,8 +344,9 @@ impl Core {
         Ok(page)
     }
 
-    /// Restores those queues and topics in a part of a backup that this node owns. With `again`,
-    /// tasks and values that the mesh has already finished are restored, too, under new ids.
+    /// Restores one part of a backup, but only the queues and topics that this node owns. With
+    /// `again`, tasks that are already done and values that were overwritten or deleted are
+    /// restored, too, under new ids.
     pub fn add_backup(&mut self, mut part: Rows, again: bool, now: Time) -> Added {
         self.enter(now);
         let (router, groups) = (&mut self.base.patterns.router, part.groups.take());
@@ -347,8 +355,8 @@ impl Core {
         let has_groups = part.has_group_messages();
         let added = Added::restore(queues, values, part, again, now);
         if has_groups {
-            // Announce the restored groups to the peers, so that a later owner of their messages
-            // also waits for the groups' members.
+            // Tell the peers how long the restored groups keep their messages without subscribers.
+            // A peer that later owns such a group must also wait for its subscribers to return.
             self.base
                 .disk
                 .announce(&mut self.base.context, &self.base.patterns);
@@ -356,12 +364,13 @@ impl Core {
         added
     }
 
-    /// Whether the replicas and the disks have all that was added from a backup.
+    /// Whether the tasks and values that [`Core::add_backup`] has restored have all reached the
+    /// replicas and the disks.
     pub fn is_committed(&self, added: &Added) -> bool {
         added.is_committed(self.queues(), self.values())
     }
 
-    /// The approximate memory of all tasks, last values and waiting messages.
+    /// The approximate memory that this node uses for tasks, last values and queued messages.
     pub fn held_bytes(&self) -> usize {
         self.base.patterns.held_bytes() + self.base.context.sessions.pooled_bytes()
     }

@@ -1,8 +1,9 @@
 //! Decides which peers this node dials, when, and by which route.
 //!
-//! An attempt has three steps. It *reaches* the peer when the peer's first bytes arrive. That
-//! disturbs no link, so several attempts can race. The winner is *opened* with handshake and hello,
-//! which replaces the old link at the peer. Then it *carries* the session.
+//! A connection attempt has three steps. First, it *reaches* the peer when the peer's first bytes
+//! arrive. That disturbs no existing link, so several attempts can race. Second, the winner is
+//! *opened* by the handshake and an exchange of `Hello` messages, which makes the peer drop the old
+//! link. Third, it *carries* the session's messages.
 //!
 //! The driver passes one input, drains the outputs, and waits for the deadline or the next input.
 
@@ -28,13 +29,15 @@ use crate::life::Reach;
 use crate::mesh::{Instance, Mesh, Standing, Time};
 use crate::wire::Hello;
 
-/// The optional field of a dialer's hello that makes it larger than an Ethernet packet.
+/// The number of the optional field that pads a dialing node's `Hello` beyond one Ethernet packet.
+/// The padding tests whether the path carries full-size packets.
 const PADDING_FIELD: u16 = 2;
 
-/// The length of the padding in a hello or a ping, which fills an Ethernet packet.
+/// The length of the padding in a `Hello` or a ping. It fills an Ethernet packet, to test whether
+/// the path carries full-size packets.
 pub const PADDING_BYTES: usize = 1500;
 
-/// A process to keep a link to.
+/// The name and addresses of a process that this node dials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Target {
@@ -42,33 +45,35 @@ pub struct Target {
     pub name: String,
     /// `host:port` of the peer's link port.
     pub address: String,
-    /// `host:port` for clients and HTTP.
+    /// The `host:port` at which the peer serves clients and HTTP.
     pub client: String,
 }
 
-/// Keeps a link to every live member, and to every process whose session has not ended or whose
-/// gossip still arrives, because a reported death may be wrong.
+/// Keeps a link to every live member. It also dials a process that is reported dead while its
+/// session lasts or its gossip still arrives, because the report may be wrong.
 ///
-/// Invariant: a relay is only asked, and only agrees, if its own leg is a direct link that works.
-/// So no route has more than one hop.
+/// Invariant: a relayed route needs two working direct links, from this node to the relay and from
+/// the relay to the peer. So no route has more than one relay.
 #[derive(Debug)]
 pub struct Dialing {
     me: NodeId,
-    /// The link address of this node.
+    /// The `host:port` at which this node accepts links from its peers.
     address: String,
     dials: BTreeMap<Instance, Dial>,
-    /// The nonces of the processes whose gossip arrives, although their links are broken.
+    /// The instance ids of the peers whose gossip still arrives, although their links are broken.
     unlinked: BTreeSet<u64>,
-    /// `None` until gossip has a view.
+    /// The test in which this node connects to itself through a member. `None` until gossip has
+    /// reported this node's own address.
     test: Option<SelfTest>,
-    /// The last relay that has reached any peer.
+    /// The member that most recently became the relay of a link to any peer. Later searches for a
+    /// relay try it first.
     proven: Option<Instance>,
     outputs: Outputs,
     due_at: Time,
 }
 
 impl Dialing {
-    /// Dials nobody yet.
+    /// Creates the dialing state of the node `me`, without any peers to dial yet.
     pub fn new(me: NodeId) -> Self {
         Self {
             me,
@@ -82,7 +87,8 @@ impl Dialing {
         }
     }
 
-    /// Gossip has a new view, which the core already has.
+    /// Updates which peers are dialed, and at which addresses, from gossip's new list of members.
+    /// Pass that list to the core first.
     pub fn handle_members<'a>(
         &mut self,
         members: impl Iterator<Item = &'a Member> + Clone,
@@ -119,8 +125,8 @@ impl Dialing {
         self.dials.retain(|peer, dial| {
             match (listed.contains(peer), has_session(*peer)) {
                 (true, _) => {}
-                // Gossip lists only a newer process of this peer. Keep dialing the old process
-                // while its session lasts, because the link shows whether it is gone.
+                // Gossip no longer lists this process, only a newer one of the same node. Keep
+                // dialing it while its session lasts, to find out whether it has really ended.
                 (false, true) => dial.set_state(State::Dead, now),
                 (false, false) => {
                     dial.close(&mut self.outputs);
@@ -134,8 +140,9 @@ impl Dialing {
         }
     }
 
-    /// Tests this node's own connections while a link is missing. Call it several times a second,
-    /// with the processes that gossip reports as `unlinked`.
+    /// Runs the self-test while the link to any peer is missing, and returns the result so far.
+    /// Call it several times a second. `unlinked` has the instance ids of the peers whose gossip
+    /// arrives although their links are broken.
     pub fn review(&mut self, mesh: &Mesh, unlinked: BTreeSet<u64>, now: Time) -> Reach {
         self.unlinked = unlinked;
         let unlinked = BTreeSet::from_iter(self.unlinked.iter().copied().map(Instance));
@@ -161,19 +168,21 @@ impl Dialing {
         }
     }
 
-    /// The processes whose gossip arrived at the last review, although their links were broken.
+    /// The instance ids of the peers whose gossip arrives although their links are broken, as last
+    /// passed to [`Dialing::review`].
     pub fn unlinked(&self) -> &BTreeSet<u64> {
         &self.unlinked
     }
 
-    /// Whether each ping on a dialed link must be padded to a full network packet. If one path
-    /// drops full packets, idle links may have the same fault, and gossip would take them for
-    /// healthy.
+    /// Whether the driver must pad the pings on all dialed links to a full network packet. That is
+    /// so while some link is missing, because the network may be dropping full-size packets. With
+    /// small pings alone, idle links with the same fault would look healthy to gossip.
     pub fn doubts_links(&self) -> bool {
         self.test.as_ref().is_some_and(SelfTest::is_running)
     }
 
-    /// The peer's first bytes have arrived.
+    /// Handles the arrival of the peer's first bytes on a connection attempt, which shows that the
+    /// attempt's route works.
     pub fn handle_reached(&mut self, attempt: Attempt, now: Time) {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_reached(attempt, &mut self.outputs);
@@ -183,7 +192,8 @@ impl Dialing {
         });
     }
 
-    /// The expected process has answered the hello.
+    /// Handles the success of a connection attempt: the expected process has answered this node's
+    /// `Hello`.
     pub fn handle_opened(&mut self, attempt: Attempt, now: Time) {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_opened(attempt, &mut self.outputs, now);
@@ -193,8 +203,8 @@ impl Dialing {
         });
         match attempt.route() {
             Route::Through(relay) => self.proven = Some(relay),
-            // Search for relays again at once, because the newly linked peer may reach nodes that
-            // no other member reaches.
+            // Speed up the running searches for relays to other peers. The newly linked peer can
+            // now be a relay, and may reach nodes that no other member reaches.
             Route::Direct => {
                 for dial in self.dials.values_mut() {
                     dial.hurry(now);
@@ -204,7 +214,8 @@ impl Dialing {
         }
     }
 
-    /// An attempt has ended, in any of its steps.
+    /// Handles the failure of a dialed connection, whether it was still connecting, in its
+    /// handshake, or already serving as the link.
     pub fn handle_failed(&mut self, attempt: Attempt, failure: Failure, now: Time) {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_failed(attempt, failure);
@@ -214,8 +225,9 @@ impl Dialing {
         });
     }
 
-    /// An ack or a PONG has arrived on the dialed link, so it works in both directions. Returns
-    /// whether there can be outputs or an earlier deadline, which is rare.
+    /// Notes that an ack or a PONG has arrived on the link dialed to `peer`, so that link works in
+    /// both directions. Returns `true` in the rare case that this ends a search for a relay. The
+    /// driver must then poll the outputs and the deadline again.
     pub fn handle_answer(&mut self, peer: Instance, now: Time) -> bool {
         let was_overdue = self
             .dials
@@ -227,14 +239,15 @@ impl Dialing {
         was_overdue
     }
 
-    /// The peer's own link has arrived by this route, which probably works both ways.
+    /// Notes the route by which `peer` has dialed this node. If the peer used a relay, this node
+    /// prefers the same relay for its own link, because it probably works both ways.
     pub fn handle_accepted(&mut self, peer: Instance, route: Route, now: Time) {
         if let Route::Through(relay) = route {
             self.change(peer, now, |dial, _| dial.prefer(relay, now));
         }
     }
 
-    /// Starts the attempts and the searches for relays that are due.
+    /// Starts the connection attempts and the searches for relays that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         if now < self.due_at {
             return;
@@ -252,10 +265,10 @@ impl Dialing {
         self.due_at
     }
 
-    /// The next output. The driver must finish each before it takes the next.
+    /// Takes the next instruction for the driver, which must execute it before it takes another.
     pub fn poll_output(&mut self, mesh: &Mesh) -> Option<Output> {
-        // Drop `Gone` for a peer from which bytes still arrive. Its process runs, even if its
-        // address refuses connections.
+        // Do not report a peer as `Gone` while bytes from it still arrive. Its process is running,
+        // even if its address refuses connections.
         std::iter::from_fn(|| self.outputs.pop())
             .find(|it| !matches!(it, Output::Gone(peer) if mesh.is_answering(*peer)))
     }
@@ -266,7 +279,7 @@ impl Dialing {
         self.dials.get(&peer).map(Dial::target).or_else(own)
     }
 
-    /// All peers that are dialed.
+    /// All peers to which this node has dialed a link, or is trying to.
     pub fn peers(&self) -> impl Iterator<Item = Instance> {
         self.dials.keys().copied()
     }
@@ -276,7 +289,8 @@ impl Dialing {
         self.dials.get(&peer)?.route()?.relay()
     }
 
-    /// Whether this node relays connections to a peer.
+    /// Whether this node can relay other members' connections to `peer`, which needs a working
+    /// direct link to that peer.
     pub fn relays_to(&self, peer: Instance, now: Time) -> bool {
         self.dials
             .get(&peer)
@@ -303,7 +317,8 @@ impl Dialing {
     }
 }
 
-/// Pads a dialer's hello, so that no link opens on a path that drops full packets.
+/// Pads a dialing node's `Hello` beyond one network packet, so that no link opens on a path that
+/// drops full-size packets.
 pub fn pad(mut hello: Hello) -> Hello {
     let padding = vec![0; PADDING_BYTES];
     hello.more.fields.insert(PADDING_FIELD, padding);

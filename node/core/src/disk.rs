@@ -1,9 +1,9 @@
 //! What a node stores on its disk and in backups, as rows of an ordered key-value table.
 //!
-//! The core never touches a file. It takes [`Rows`] at the start, and outputs those that have
-//! changed. `format` turns them into keys and values, which docs/design/storage-format.md
-//! specifies. The types here are that format. Backups also carry them between releases, so they
-//! cannot change.
+//! The core never touches a file. It gets the stored [`Rows`] at the start, and outputs the rows
+//! that have changed. The module `format` encodes them as docs/design/storage-format.md specifies.
+//! The types here are serialized as they are, and other releases read them from backups, so their
+//! layout must not change.
 
 mod absorb;
 mod format;
@@ -21,34 +21,40 @@ use crate::names::groups::GROUP;
 use crate::wire::queues::Attempts;
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The version of the format. Newer ones are refused.
+/// The version of the storage format that this release writes to disks. Data with a higher version
+/// is refused.
 pub const FORMAT: u32 = 2;
 
-/// The format of backups, which every release with disks reads.
+/// The version of the storage format in which backups are written. Every release that supports
+/// disks can read it.
 pub const BACKUP_FORMAT: u32 = 1;
 
 /// The content of a disk or a backup, or the changes of a disk that are written together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rows {
     pub(crate) header: Header,
-    /// The names of all groups, each followed by any entries with further facts about that group.
-    /// `None` if the list is unchanged.
+    /// The names of all subscriber groups. A name may be followed by entries that describe its
+    /// group, for example that its clients have unsubscribed. `None` leaves the stored list
+    /// unchanged.
     pub(crate) groups: Option<Vec<Vec<u8>>>,
     pub(crate) queues: BTreeMap<Bytes, QueueRows>,
     pub(crate) partitions: BTreeMap<PartitionId, PartitionRows>,
     pub(crate) recent: BTreeMap<u64, RecentIds>,
-    /// Erases the rows of recent deduplication ids whose row number is below this.
+    /// If set, erases the stored rows of idempotency keys ([`RecentIds`]) whose row number is below
+    /// this.
     pub(crate) recent_from: Option<u64>,
-    /// For each queue or partition, the running time of the mesh up to which its finished ids are
-    /// forgotten. `None` erases the row.
+    /// For each queue or partition, a time on the mesh's shared uptime clock, in milliseconds. The
+    /// ids of tasks or values that were finished up to then may be forgotten. `None` erases the
+    /// stored time.
     #[serde(skip)]
     pub(crate) horizons: BTreeMap<Scope, Option<u64>>,
-    /// Set if the disk has lost rows that the node had synced.
+    /// Set if the disk has lost rows that the node had synced. The value says whether other disks
+    /// had replicas of them.
     #[serde(skip)]
     pub(crate) loss: Option<Stored>,
 }
 
-/// A partition of last values, or a queue.
+/// Identifies either a partition of last values by its number, or a queue by a hash of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Scope(pub(crate) u64);
 
@@ -64,83 +70,103 @@ impl Scope {
     }
 }
 
-/// The row that is written with every change.
+/// The row with a node's clocks and the members that it knows. Every batch of changes to the disk
+/// rewrites it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) clocks: Clocks,
-    /// The running time of the mesh when this header was written.
+    /// The mesh's running time when this header was written. That is a shared clock which advances
+    /// while any member runs.
     pub(crate) mesh_ms: u64,
-    /// The running time of the mesh up to which any member has forgotten finished ids.
+    /// The latest time, on the mesh's shared uptime clock, up to which some member has forgotten
+    /// which tasks or values were finished.
     pub(crate) forgotten_ms: u64,
-    /// The last value of the counter from which new rows get their numbers.
+    /// The last number that this node has assigned as a row number or as a task's `position`. It is
+    /// stored so that no number is reused after a restart.
     pub(crate) sequence: u64,
-    /// The names of other members, each with the running time at which it was last alive.
+    /// The names of the other members, each with the time on this node's `Clocks::running` at which
+    /// that member was last alive.
     pub(crate) members: BTreeMap<String, u64>,
     #[serde(skip)]
     pub(crate) extension: Option<Extension>,
 }
 
-/// The fields that follow the header in its row, from format 2 on.
+/// The fields that version 2 of the storage format adds to the [`Header`]. They follow it in the
+/// same row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Extension {
-    /// Up to which running time of the mesh any queue or partition may have forgotten ids.
+    /// A time on the mesh's shared uptime clock. Every queue and partition may have forgotten the
+    /// ids of tasks or values that were finished up to then. `Rows::horizons` has later times for
+    /// single queues and partitions.
     pub(crate) floor_ms: u64,
-    /// Other processes that were running. They can tell later how long this node was down.
+    /// The instance ids of some peers that were live when this row was written. If one still runs
+    /// when this node restarts, it can tell how long this node was down.
     pub(crate) witnesses: Vec<u64>,
-    /// The space that the node had when its disk was full, until that shortage is over.
+    /// The total disk space that this node could use when its disk became full. `None` once the
+    /// shortage of space is over.
     pub(crate) full_at_bytes: Option<u64>,
-    /// The rules of members that differ from those of this node.
+    /// The encoded topic rules to restore after a restart: those of members whose rules differ from
+    /// this node's, and the recent merged rules of the mesh.
     pub(crate) rules: Vec<u8>,
-    /// The part of the running time of the mesh in which no member is known to have run.
+    /// How much of the mesh's uptime (`Header::mesh_ms`) passed during pauses, in which no member
+    /// is known to have been running.
     pub(crate) paused_ms: u64,
-    /// The remembered members that have disks.
+    /// The names of those members in `Header::members` that have a disk.
     pub(crate) disks: BTreeSet<String>,
     pub(crate) evidence: Evidence,
 }
 
-/// The clocks that times in rows refer to, in milliseconds.
+/// The readings of a node's three clocks, in milliseconds. The times in stored rows are measured on
+/// these clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Clocks {
     /// The time since 1970. It only serves to tell for how long the node was down.
     pub(crate) wall: u64,
-    /// A clock that stands still while the node is down. Finished ids age by it.
+    /// A clock that stands still while the node is down. It decides when the ids of finished tasks
+    /// and values are old enough to be forgotten.
     pub(crate) running: u64,
-    /// A clock that includes the node's downtime. Delays, `keep-for` and deduplication follow it.
+    /// A clock that also counts the node's downtime. It measures the delays of tasks, `keep-for`,
+    /// and the expiry of idempotency keys.
     pub(crate) elapsed: u64,
 }
 
-/// The rows of a queue.
+/// The stored tasks and finished task ids of one queue, or changes to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueRows {
-    /// Finished ids, by the number of their row.
+    /// The ids of the queue's finished tasks. They are spread over several rows, and the map's key
+    /// is the row number.
     pub(crate) finished: BTreeMap<u64, Vec<FinishedRow>>,
-    /// Whether `finished` replaces all earlier rows of finished ids.
+    /// Whether the queue's stored rows of finished task ids are erased before those in `finished`
+    /// are written.
     pub(crate) replaces_finished: bool,
-    /// The tasks, by origin and number. `None` erases a task's row.
+    /// The tasks, each with its id: its origin and sequence number. `None` erases the task's row.
     pub(crate) tasks: Vec<((u64, u64), Option<TaskRow>)>,
-    /// Whether `tasks` is sorted in the order of the queue, from the last task to the first.
+    /// Whether `tasks` is already sorted in reverse queue order, so that the queue's first task is
+    /// at the end.
     #[serde(skip)]
     pub(crate) is_in_order: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskRow {
-    /// Orders the tasks of different origins.
+    /// The sort key that places this task among the tasks of other origins in its queue. Tasks of
+    /// the same origin are ordered by their sequence numbers.
     pub(crate) position: u64,
     pub(crate) previous: u64,
     pub(crate) attempt: Attempts,
     pub(crate) notes: Option<Box<NotesRow>>,
     pub(crate) body: Bytes,
-    /// How often the task was retried as a dead letter.
+    /// How many times the task was requeued after it had become a dead letter.
     pub(crate) retries: u8,
-    /// When the task was first due, in elapsed time, or 0 if that is not known.
+    /// When the task first became due for delivery, on the clock `Clocks::elapsed`, or 0 if that is
+    /// not known.
     pub(crate) entered_at: u64,
 }
 
 /// The fields that only few tasks have, such as a delay or the reason for a dead letter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NotesRow {
-    /// The end of the task's delay, in elapsed time.
+    /// When the task's delay ends, on the clock `Clocks::elapsed`.
     pub(crate) due_at: Option<u64>,
     pub(crate) progress: Option<u8>,
     pub(crate) is_suspect: bool,
@@ -149,11 +175,12 @@ pub(crate) struct NotesRow {
     pub(crate) dead: Option<Bytes>,
 }
 
-/// The finished ids of one origin, as ranges of its numbers.
+/// The ids of one origin's finished tasks or messages, as ranges of that origin's sequence numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FinishedRow {
     pub(crate) origin: u64,
-    /// When the origin's ids were last in use, in running time.
+    /// When ids of this origin were last added, on the clock `Clocks::running`. It decides when
+    /// they are forgotten.
     pub(crate) used_at: u64,
     pub(crate) ranges: Vec<(u64, u64)>,
 }
@@ -161,10 +188,11 @@ pub(crate) struct FinishedRow {
 /// The rows of a partition of last values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartitionRows {
-    /// The row with the highest sequence number of each origin in this partition. `None` erases the
-    /// row.
+    /// The row that stores the highest sequence number that this partition has seen from each
+    /// origin. `None` erases the row.
     pub(crate) seen: Option<SeenRow>,
-    /// Whether the `seen` row stays unchanged, because a later batch has the rest of the partition.
+    /// Whether to ignore the field `seen`, and leave its row on the disk unchanged. That is so if
+    /// the partition's changes span several batches, and this is not the last one.
     #[serde(skip)]
     pub(crate) keeps_seen: bool,
     pub(crate) topics: BTreeMap<Bytes, TopicRows>,
@@ -173,41 +201,48 @@ pub(crate) struct PartitionRows {
     pub(crate) new_topics: BTreeSet<Bytes>,
 }
 
-/// The highest sequence number of each origin in a partition, and the highest stamp of the
-/// partition's forgotten topics.
+/// What a partition of last values has already seen: the highest sequence number from each origin,
+/// and the highest stamp among the topics that it no longer stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SeenRow {
     pub(crate) ids: Vec<FinishedRow>,
     pub(crate) forgotten: Stamp,
-    /// A stamp from an earlier release, which is read like `forgotten`. This release writes 0.
+    /// A field that only earlier releases set. When it is read, it has the same meaning as the
+    /// field `forgotten`. This release writes 0.
     pub(crate) converted: Stamp,
 }
 
-/// The sort key of a topic's message: its stamp, its origin and its sequence number there.
+/// The sort key of a topic's message: its stamp, its origin, and the sequence number that the
+/// origin gave it.
 pub(crate) type Rank = (Stamp, u64, MessageSeq);
 
-/// The rows of a topic. A topic without entries has one row without a message.
+/// The stored last values of one topic, with a row for each. A topic that has no values left is
+/// stored as one row without a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicRows {
-    /// The topic's rows on the disk below this rank are erased. `None` erases all its earlier rows.
+    /// Before `entries` are written, the topic's stored rows that sort below this `Rank` are
+    /// erased. `None` erases all stored rows of the topic.
     pub(crate) stay_from: Option<Rank>,
     pub(crate) entries: Vec<(Rank, EntryRow)>,
 }
 
-/// An entry, and the state of its topic when it was written.
+/// One stored last value, together with the state that its topic had when this row was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EntryRow {
     pub(crate) forgotten: Stamp,
-    /// When the topic was last touched, in running and in elapsed time.
+    /// When a value was last added to the topic or removed from it, on the clocks `Clocks::running`
+    /// and `Clocks::elapsed`.
     pub(crate) touched_at: (u64, u64),
     pub(crate) message: Option<Bytes>,
-    /// How many of the topic's last rows are current, if the rows before them are overwritten
-    /// entries that a merge may restore. It is encoded after the other fields.
+    /// If set, only this many of the topic's newest rows are its current values. The older rows are
+    /// overwritten values, which a merge may restore. On the disk, this number is appended after
+    /// the other fields.
     #[serde(skip)]
     pub(crate) shown: Option<usize>,
 }
 
-/// The ids for deduplication that have arrived since the last write. Times are elapsed times.
+/// The idempotency keys of the tasks and values that have arrived since the previous write to the
+/// disk. All times in it are on the clock `Clocks::elapsed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecentIds {
     pub(crate) written_at: u64,
@@ -219,7 +254,8 @@ pub(crate) struct RecentIds {
 pub(crate) struct MessageIdRow {
     pub(crate) key: u128,
     pub(crate) at: u64,
-    /// Ignored. This release writes `false`.
+    /// An unused field that remains so that the storage format does not change. This release writes
+    /// `false`.
     pub(crate) is_closed: bool,
     pub(crate) tasks: Vec<(u64, u64)>,
 }
@@ -233,32 +269,35 @@ pub(crate) struct KeyRow {
     pub(crate) follows: Stamp,
 }
 
-/// What has become of the tasks and topics of a backup.
+/// The result of restoring a backup: how many of its tasks and topics were added, skipped or
+/// refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Restored {
-    /// Tasks and dead letters.
+    /// The outcomes for the backup's tasks, including dead letters.
     pub tasks: Outcomes,
-    /// Topics with last values.
+    /// The outcomes for the backup's topics with last values.
     pub topics: Outcomes,
 }
 
-/// Counts of tasks or topics.
+/// The tasks or topics of a backup, counted by what the restore did with them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outcomes {
-    /// How many the restore has added to the mesh.
+    /// How many tasks or topics of the backup were added to the mesh.
     pub added: u64,
-    /// How many the mesh already had.
+    /// How many tasks or topics of the backup were skipped, because the mesh already had them.
     pub present: u64,
-    /// How many were skipped, because they are done, purged, overwritten or deleted.
+    /// How many tasks or topics of the backup were skipped, because the mesh knows them as done,
+    /// purged, overwritten or deleted.
     pub finished: u64,
-    /// How many were refused, because their owner has no room or no rule with `keep` for them.
+    /// How many tasks or topics of the backup were refused, because their owner has no room, or no
+    /// `keep` rule for the topic.
     pub refused: u64,
 }
 
 impl Restored {
-    /// Adds the counts of another part.
+    /// Adds the counts from restoring another part of the backup.
     pub fn add(&mut self, other: Self) {
         for (own, other) in [
             (&mut self.tasks, other.tasks),
@@ -271,8 +310,9 @@ impl Restored {
         }
     }
 
-    /// Adds the counts from retrying one part of a backup. A retry has only the remaining queues,
-    /// but all topics. So topics that an earlier attempt has added must not also count as present.
+    /// Adds the counts from another attempt to restore the same part of a backup. Such a retry
+    /// omits the queues that are already restored, but repeats all topics. So a topic that an
+    /// earlier attempt has added is not counted again as `present`.
     pub fn repeat(&mut self, next: Self) {
         let (added, topics) = (self.topics.added + next.topics.added, next.topics);
         self.add(next);
@@ -283,7 +323,7 @@ impl Restored {
         };
     }
 
-    /// The number of all tasks and topics.
+    /// The number of tasks and topics that the restore has processed, whatever their outcome.
     pub fn total(&self) -> u64 {
         let total = |it: Outcomes| it.added + it.present + it.finished + it.refused;
         total(self.tasks) + total(self.topics)
@@ -291,37 +331,39 @@ impl Restored {
 }
 
 impl Rows {
-    /// The number of tasks, with dead letters.
+    /// The number of tasks in these rows, including dead letters.
     pub fn tasks(&self) -> usize {
         let tasks = self.queues.values().flat_map(|it| &it.tasks);
         tasks.filter(|it| it.1.is_some()).count()
     }
 
-    /// The number of topics, with deleted ones.
+    /// The number of topics in these rows, including deleted topics.
     pub fn topics(&self) -> usize {
         self.partitions.values().map(|it| it.topics.len()).sum()
     }
 
-    /// The other members that the node remembers.
+    /// The names of the other members that the node knew when it wrote these rows.
     pub fn members(&self) -> Vec<String> {
         self.header.members.keys().cloned().collect()
     }
 
-    /// The remembered members that have disks.
+    /// The names of the other members that had a disk, as far as the node knew when it wrote these
+    /// rows.
     pub(crate) fn member_disks(&self) -> BTreeSet<String> {
         let extension = self.header.extension.as_ref();
         extension.map(|it| it.disks.clone()).unwrap_or_default()
     }
 
-    /// The stored evidence about absent members. It is empty after a loss of rows, because later
-    /// evidence may be lost, too.
+    /// The stored facts that show which absent members a restarted mesh need not wait for. Empty if
+    /// the disk has lost rows, because the facts may then be outdated.
     pub(crate) fn evidence(&self) -> Evidence {
         let extension = self.header.extension.as_ref();
         let intact = extension.filter(|_| self.loss.is_none());
         intact.map(|it| it.evidence.clone()).unwrap_or_default()
     }
 
-    /// An empty disk that remembers these members.
+    /// Creates the rows of a disk that has no data, and only lists these names as the other members
+    /// of the mesh.
     pub fn of_members(names: impl IntoIterator<Item = String>) -> Self {
         let mut rows = Self::default();
         rows.header.members = names.into_iter().map(|name| (name, 0)).collect();
@@ -355,14 +397,14 @@ impl Rows {
         queues.any(|(name, rows)| name.starts_with(GROUP) && !rows.tasks.is_empty())
     }
 
-    /// Removes the queues at these positions.
+    /// Removes the queues that have these indexes when all queues in these rows are sorted by name.
     pub fn remove_queues(&mut self, positions: &BTreeSet<usize>) {
         let queues = std::mem::take(&mut self.queues).into_iter().enumerate();
         let left = queues.filter(|(position, _)| !positions.contains(position));
         self.queues = left.map(|(_, queue)| queue).collect();
     }
 
-    /// Whether these changes write a task or a topic's entry, rather than only erase.
+    /// Whether these changes write any task or last value to the disk, rather than only erase data.
     pub(crate) fn has_new_data(&self) -> bool {
         let mut topics = self.partitions.values().flat_map(|it| it.topics.values());
         self.tasks() > 0 || topics.any(|it| it.entries.iter().any(|it| it.1.message.is_some()))
@@ -375,7 +417,7 @@ impl Rows {
 }
 
 impl Clocks {
-    /// Clocks that all show the wall clock.
+    /// Creates clocks that all start at the wall-clock time `wall`.
     pub(crate) fn new(wall: Time) -> Self {
         let wall = millis(wall);
         Self {
@@ -385,7 +427,8 @@ impl Clocks {
         }
     }
 
-    /// The clocks after the node was down until the wall clock shows this time.
+    /// Advances these stored clocks to a restart at the wall-clock time `wall`. The node's downtime
+    /// is added to `elapsed`, but not to `running`.
     pub(crate) fn resumed(self, wall: Time) -> Self {
         if self == Self::default() {
             return Self::new(wall);

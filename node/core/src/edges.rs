@@ -1,11 +1,14 @@
-//! Edges and hubs. An edge is a mesh of its own, with one connection to the client port of a hub.
+//! Edges and hubs. An edge is a mesh of its own, with one connection to the client port of a hub:
+//! the uplink.
 //!
-//! To the driver, this uplink is a client at both ends. It carries *sessions*, each between one
-//! node of the edge and the hub's node, with its own order and back-pressure (`stream`). A session
-//! survives a short break. Its end loses no task and no value, because these wait in queues.
+//! At both ends, the driver treats the uplink as a client. It carries *uplink sessions*, each
+//! between one node of the edge and the hub's node, with its own order and back-pressure (see
+//! `stream`). An uplink session survives a short break of the connection. Even its end loses no
+//! task and no value, because these wait in queues.
 //!
-//! Both ends use the patterns through *internal clients* (`context`). At the hub, these have the
-//! rule of the connection, so an edge can do what its key could do as a client.
+//! Both ends use the patterns through *internal clients* (see `context`). At the hub, these have
+//! the permission rule of the uplink's connection. So an edge has the same rights as an ordinary
+//! client with the same credentials.
 
 mod carriers;
 mod context;
@@ -42,17 +45,20 @@ use crate::wire::edges::clocks::nanos;
 use crate::wire::edges::{Notice, Packet, encode};
 use crate::wire::{Body, Carried};
 
-/// The limits of a ZMTP message on an uplink. The largest message has the hub's rules.
+/// The size limits of a ZMTP message on an uplink. They must fit the largest such message, in which
+/// a hub sends its rules to an edge.
 pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
     message_bytes: 4 << 20,
     frames: 1,
 };
 
-/// The name under which the nodes of an edge elect the holder of the uplink. It shares the election
-/// of endpoints, but no endpoint has this address.
+/// The name under which the nodes of an edge elect the one that connects to the hub. The election
+/// is the same as for endpoints with `failover`, and this name takes the place of an address. No
+/// real endpoint has it.
 pub const UPLINK_ELECTION: &str = "uplink";
 
-/// An edge reports at most this many aliases: the other names that its nodes are configured with.
+/// If the nodes of an edge are configured with different names for that edge, it reports at most
+/// this many of the extra names to its hub.
 const MAX_ALIASES: usize = 16;
 
 /// A hub stops reading from an uplink while this many bytes wait to be written to that uplink.
@@ -64,27 +70,30 @@ pub struct EdgeSettings {
     /// At an edge, the prefixes of the topics, queues and services that never cross the uplink.
     /// `None` at a hub. It does not change while the node runs.
     pub local: Option<Prefixes>,
-    /// The name under which the other end of an uplink shows this edge or this node of a hub.
+    /// The name of this edge, or of this hub node. The other end of an uplink shows it to
+    /// operators.
     pub name: String,
-    /// The version of the program.
+    /// The version of zmesh that this node runs.
     pub version: String,
-    /// The limits of clients' messages.
+    /// The most bytes and frames that a client's message may have. A hub applies the same limits to
+    /// messages from its edges.
     pub limits: FrameLimits,
-    /// The memory for the data of all sessions at a hub.
+    /// How many bytes a hub node may buffer for all its uplink sessions together.
     pub budget: usize,
-    /// Whether to compress data on uplinks. If unset, only data on slow lines is compressed.
+    /// Whether to compress data on uplinks. With `None`, data is compressed only if the connection
+    /// is slow.
     pub compresses: Option<bool>,
     /// Whether an edge refuses acked messages while its outbox is full.
     pub refuses_overflow: bool,
 }
 
-/// The error that ends a session or an uplink: the other side has broken the protocol, or the
-/// session cannot keep its guarantees.
+/// The error that ends an uplink session or a whole uplink. Either the other end has violated the
+/// protocol, or the uplink session can no longer keep its delivery guarantees.
 #[derive(Clone, Copy, Debug)]
 struct Broken;
 
-/// This node's role in a hub or an edge. Until it is configured, it intercepts none of the core's
-/// inputs and outputs.
+/// The state of this node as a part of a hub or of an edge. Until `Edges::configure` is called, it
+/// is empty, and lets all inputs and outputs of the core pass unchanged.
 #[derive(Debug, Default)]
 pub(crate) struct Edges(Option<Box<State>>);
 
@@ -138,7 +147,8 @@ impl Edges {
         });
     }
 
-    /// Stops reporting the edges that may have lost data, and returns their names.
+    /// Clears this hub node's warnings about edges that may have lost data, because an operator has
+    /// accepted the loss. Returns the names of these edges.
     pub(crate) fn accept_loss(&mut self, base: &mut Base) -> Vec<String> {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.accept_loss(context.now),
@@ -160,7 +170,7 @@ impl Edges {
         })
     }
 
-    /// Whether a worker that gets no more tasks of the hub still has some.
+    /// Whether a worker at this draining edge node may still have unfinished tasks from the hub.
     pub(crate) fn has_jobs_of_hub(&self) -> bool {
         self.edge().is_some_and(|it| it.proxies().has_jobs())
     }
@@ -173,7 +183,7 @@ impl Edges {
         self.edge().is_some()
     }
 
-    /// Whether this is an edge that lacks the rules of its hub.
+    /// Whether this node belongs to an edge, and does not know its hub's topic rules yet.
     pub(crate) fn awaits_hub_rules(&self) -> bool {
         self.edge().is_some_and(|it| !it.knows_hub())
     }
@@ -204,13 +214,14 @@ impl Edges {
         call(role, &mut Context { base, common, now })
     }
 
-    /// Sees each input first. Returns `true` if the input is consumed, so the patterns must not get
-    /// it.
+    /// Lets the hub or edge handle an input of the core before the patterns do. Returns `true` if
+    /// the input is consumed, so that the patterns must not get it.
     pub(crate) fn intercept(&mut self, base: &mut Base, input: &Input<'_>) -> bool {
         self.with_role(base, |role, context| role.intercept(context, input))
     }
 
-    /// Sees each output. Returns it, unless it is for an internal client.
+    /// Lets the hub or edge handle an output of the core before the driver does. Returns the output
+    /// for the driver, or `None` if it only concerned an internal client.
     pub(crate) fn divert(&mut self, base: &mut Base, mut output: Output) -> Option<Output> {
         match &mut output {
             Output::Client(client)
@@ -241,7 +252,9 @@ impl Edges {
         }
     }
 
-    /// Does the pending work, once all outputs are drained. Returns whether there was any.
+    /// Lets the hub or edge move pending data between its uplink sessions and the patterns. Call it
+    /// when the core has no outputs left. Returns whether it did anything, in which case there may
+    /// be new outputs.
     pub(crate) fn advance(&mut self, base: &mut Base) -> bool {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => {
@@ -269,7 +282,8 @@ impl Edges {
         });
     }
 
-    /// A client is about to subscribe.
+    /// Schedules an update of the prefixes that this mesh requests across its uplinks. Call it just
+    /// before `client` subscribes to `prefix`.
     pub(crate) fn note_subscription(&mut self, base: &mut Base, client: ClientId, prefix: &[u8]) {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.note_change(),
@@ -277,7 +291,8 @@ impl Edges {
         });
     }
 
-    /// A durable subscriber joins or leaves a group. Returns whether the group is at the hub.
+    /// At an edge, joins or leaves the hub's group `name` on behalf of a SUB socket. Returns
+    /// `false` and does nothing if the group belongs to this mesh itself.
     pub(crate) fn set_member_at_hub(
         &mut self,
         base: &mut Base,
@@ -291,7 +306,9 @@ impl Edges {
         })
     }
 
-    /// The next packet for an uplink, or the next messages for a client, also from the hub.
+    /// Takes the next bytes to write to `client`. If the client is an uplink, that is its next
+    /// packet. Any other client gets its next messages, which at an edge include those from the
+    /// hub.
     pub(crate) fn take_segment(&mut self, base: &mut Base, client: ClientId) -> Option<Segment> {
         self.with_role(base, |role, context| {
             if let Some(packet) = context.common.take_packet(client) {
@@ -310,7 +327,8 @@ impl Edges {
         unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
     }
 
-    /// Whether a client has unfinished work across an uplink, or is an uplink with unfinished work.
+    /// Whether a client still has unfinished work, such as requests or tasks, across an uplink. If
+    /// `client` is itself an uplink, whether such work is still being finished on it.
     pub(crate) fn is_busy_with(&self, client: ClientId) -> bool {
         self.0.as_ref().is_some_and(|it| match &it.role {
             Role::Hub(hub) => hub.is_finishing(client),
@@ -325,8 +343,9 @@ impl Edges {
         })
     }
 
-    /// Resends this node's notices about edges to a member with which a new session begins. They
-    /// may have been lost with the previous session.
+    /// Resends what this node has told `peer`, a member of its own mesh, about edges and uplinks.
+    /// Call it when a new session to the peer begins, because these messages may have been lost
+    /// with the previous one.
     pub(crate) fn repeat_notices(&mut self, base: &mut Base, peer: Instance) {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.repeat_notices(context, peer),
@@ -413,10 +432,11 @@ impl Role {
     }
 }
 
-/// Schedules the next comparison of this mesh's subscriptions with those across the uplinks.
+/// Schedules the next review, in which a node updates the prefixes that it requests across its
+/// uplinks to match its mesh's subscriptions.
 ///
-/// Invariant: the pause after a review grows with its work, so reviews take a small part of the
-/// time.
+/// Invariant: the pause after a review grows with the number of prefixes examined, so reviews take
+/// only a small share of the node's time.
 #[derive(Debug, Default)]
 struct Review {
     is_needed: bool,

@@ -31,42 +31,49 @@ impl<'a> Endpoints<'a> {
         }
     }
 
-    /// Makes this node a candidate for `address`, because an endpoint with `failover` has started.
+    /// Makes this node a candidate for being the one node that connects to `address`. Call it when
+    /// an endpoint with `failover` starts.
     pub fn stand(&mut self, address: &str) {
         self.candidacies.stand(self.router, address);
     }
 
-    /// Withdraws a candidacy for `address`, because its endpoint has stopped and disconnected.
+    /// Undoes one `stand`, by which this node became a candidate for connecting to `address`. Call
+    /// it when an endpoint with `failover` has stopped and disconnected.
     pub fn resign(&mut self, address: &str) {
         self.candidacies.resign(self.router, address);
     }
 
-    /// Whether this node is the one to connect. The endpoint must ask several times a second.
+    /// Whether this node is the one node that may connect to the failover `address`. The endpoint
+    /// must call this several times a second, because the call also runs the election.
     pub fn may_connect(&mut self, address: &str) -> bool {
         self.candidacies
             .may_connect(self.router, self.mesh, address, self.now)
     }
 
-    /// Whether this node may publish the messages that wait in its connection to `address`. After a
-    /// pause, the answer is `None` until the node knows whether another node has taken over.
+    /// Whether this node may publish the messages that it receives from the failover `address`.
+    /// After this node was paused, returns `None` until it knows whether another node has taken
+    /// over the address.
     pub fn may_publish(&mut self, address: &str) -> Option<bool> {
         self.candidacies
             .may_publish(self.router, self.mesh, address, self.now)
     }
 
-    /// The endpoint has a connection. It must say so whenever it asks whether it may connect.
+    /// Notes that this node is connected to the failover `address`, which clears its earlier
+    /// failures. A connected endpoint must call this along with each `may_connect`.
     pub fn note_connected(&mut self, address: &str) {
         self.candidacies
             .note_connected(self.router, address, self.now);
     }
 
-    /// An attempt to connect has failed, and the endpoint has no connection.
+    /// Notes that an attempt to connect to the failover `address` has failed. If this node has had
+    /// no connection for `CONNECT_TURN`, it lets another node try.
     pub fn note_failure(&mut self, address: &str) {
         self.candidacies
             .note_failure(self.router, self.mesh, address, self.now);
     }
 
-    /// Whether all nodes with this address have failed to reach the program.
+    /// Whether all live nodes with an endpoint for the failover `address` have failed to connect to
+    /// it.
     pub fn is_unreached(&self, address: &str) -> bool {
         self.candidacies
             .is_unreached(self.router, self.mesh, address)
@@ -82,12 +89,12 @@ impl<'a> Endpoints<'a> {
         self.router.retract(text);
     }
 
-    /// Whether every member that can be reached has received a text of this node.
+    /// Whether every reachable member has received this node's announcement of `text`.
     pub fn is_known(&self, text: &str) -> bool {
         self.router.is_announced(text)
     }
 
-    /// The announcements of all live nodes that begin with `start`, without that prefix.
+    /// The texts that live nodes have announced and that begin with `start`, with `start` removed.
     pub fn announced(&self, start: &str) -> Vec<String> {
         let all = self.router.announcements_under(start).into_iter();
         let live = all.filter(|(node, _)| self.mesh.is_live(*node));

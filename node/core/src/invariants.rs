@@ -12,7 +12,8 @@ pub fn enable() {
     IS_ENABLED.store(true, Ordering::Relaxed);
 }
 
-/// Panics if the checks are enabled and `rule` does not hold. Otherwise, `holds` is not called.
+/// Panics with the text `rule` if `holds` returns false. While invariant checks are disabled, as in
+/// a released node, `holds` is not called.
 #[inline]
 #[track_caller]
 pub(crate) fn invariant(rule: &str, holds: impl FnOnce() -> bool) {

@@ -28,31 +28,33 @@ use crate::mesh::{Awake, Instance, Time, Topology};
 pub enum Event {
     /// The node has joined.
     Joined {
-        /// Whether all members had answered in time.
+        /// Whether all members answered this node's greeting before the join timeout.
         is_complete: bool,
     },
-    /// Announce this role by gossip.
+    /// This node's role has changed: whether it owns partitions, and if not, why. The driver must
+    /// announce the new role by gossip.
     Role {
-        /// The role until now.
+        /// This node's role before the change.
         old: Role,
-        /// The role to announce.
+        /// This node's new role, which the driver must announce by gossip.
         new: Role,
     },
     /// The node accepts clients from now on.
     Ready,
-    /// A step of the drain has ended.
+    /// The drain has advanced, and the driver must carry out this action.
     Drain(Act),
-    /// Announce [`Life::rules`] by gossip.
+    /// The topic rules in [`Life::rules`] have changed. The driver must announce them by gossip.
     Rules,
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// The node waits for gossip and for its disk.
+    /// The node waits until gossip has joined the mesh, and the data on its disk is restored.
     Starting,
     /// The node has waited since this time for the members to send their subscriptions.
     Greeting(Awake),
-    /// The node has joined, and waits until the ring reflects the role that it has announced.
+    /// The node has joined, and waits until it appears in the ring. A node that will own no
+    /// partitions waits until gossip shows that role instead.
     Joined,
     Running,
     Draining(Drain),
@@ -67,16 +69,17 @@ pub struct Life {
     /// The members' gossip records, or `None` until gossip has joined.
     members: Option<Members>,
     fitness: Fitness,
-    /// The last role that was announced.
+    /// The role that this node has last announced by gossip: whether it owns partitions, and if
+    /// not, why.
     role: Role,
-    /// The last rules that were announced.
+    /// The encoded topic rules that this node has last announced by gossip.
     rules: Vec<u8>,
     check_at: Time,
 }
 
 impl Life {
-    /// The life of a node that has just started. A weightless node owns partitions only as a last
-    /// resort.
+    /// Creates the state of a node that has just started. `is_weightless` means that the node's
+    /// weight is 0, so it owns partitions only as a last resort.
     pub fn new(is_weightless: bool) -> Self {
         Self {
             phase: Phase::Starting,
@@ -88,13 +91,14 @@ impl Life {
         }
     }
 
-    /// Gossip has joined, and has a new view. This passes it to the core, too.
+    /// Notes a new view of the members, and passes it on to the core. Call it only after gossip has
+    /// joined the mesh.
     pub fn handle_topology(&mut self, core: &mut Core, mut topology: Topology, now: Time) {
         let members = Members::of(&topology);
         let is_unreachable = members.own_role().reason == Some(Standby::Unreachable);
         if is_unreachable && core.mesh().is_draining() && core.mesh().has_intact_disk() {
-            // Drain as if this node were alone, and leave the data on its disk. The peers count it
-            // as dead, and would confirm no hand-off.
+            // Nobody can link to this node, so drain as if it were alone, and leave the data on its
+            // disk. The peers count this node as dead, and would confirm no hand-off.
             topology.isolate(core.mesh().me());
         }
         if self.members.is_none() {
@@ -110,19 +114,22 @@ impl Life {
         core.handle(Input::Topology(topology), now);
     }
 
-    /// Takes the result of [`Dialing::review`](crate::dialing::Dialing::review).
+    /// Stores what [`Dialing::review`](crate::dialing::Dialing::review) has found out about this
+    /// node's broken links and its self-test. The node judges from it whether it should own data.
     pub fn handle_reach(&mut self, reach: Reach) {
         self.fitness.reach = reach;
     }
 
-    /// Begins to drain. The driver must announce that, and end the process after `timeout`.
+    /// Begins to drain this node. The driver must announce by gossip that the node is leaving, and
+    /// end the process after `timeout` at the latest.
     pub fn leave(&mut self, core: &mut Core, timeout: Time, now: Time) {
         if !matches!(self.phase, Phase::Draining(_)) {
             (self.phase, self.check_at) = (Phase::Draining(Drain::begin(core, timeout, now)), now);
         }
     }
 
-    /// When [`Life::poll`] is due, unless the core has a timeout before.
+    /// The latest time at which the driver must call [`Life::poll`]. The driver must also call it
+    /// after each timeout of the core.
     pub fn next_deadline(&self) -> Time {
         match &self.phase {
             Phase::Starting if self.members.is_none() => Time::MAX,
@@ -131,7 +138,8 @@ impl Life {
         }
     }
 
-    /// The next event. The driver must drain the core's outputs before it calls this again.
+    /// Advances this node's join or drain, checks whether it should own data, and returns the next
+    /// event. The driver must take all outputs of the core before it calls this again.
     pub fn poll(
         &mut self,
         core: &mut Core,
@@ -158,7 +166,8 @@ impl Life {
         event
     }
 
-    /// The rules for this node's gossip record. They are empty while links reach all members.
+    /// The encoded topic rules to put into this node's gossip record, for members that cannot get
+    /// them over a link. Empty while this node has links to all members.
     pub fn rules(&self) -> &[u8] {
         &self.rules
     }
@@ -185,8 +194,8 @@ impl Life {
         let mut new = self.fitness.judge(core, self.members.as_ref()?, now);
         new.owns &= matches!(self.phase, Phase::Joined | Phase::Running);
         if matches!(self.phase, Phase::Starting | Phase::Greeting(_)) {
-            // While joining, announce no reason for standby except `Unreachable`. With any other
-            // reason, the members would count on this node as a reserve owner.
+            // While this node joins, announce no reason for owning nothing, except `Unreachable`.
+            // Members take any other reason to mean that it has joined, and can own data if needed.
             new.reason = new.reason.filter(|it| *it == Standby::Unreachable);
         }
         let old = std::mem::replace(&mut self.role, new);

@@ -25,7 +25,8 @@ pub fn compact(bytes: &Bytes) -> Bytes {
     }
 }
 
-/// A range of a chunk. It is copied if it would keep a much larger message in memory.
+/// Returns `range` of `chunk`. A small part of a very large chunk is copied, so that it does not
+/// keep the whole chunk in memory. Any other part is a slice.
 #[inline]
 pub(crate) fn extract(chunk: &Bytes, range: Range<usize>) -> Bytes {
     if chunk.len() > 2 * ARENA_BYTES && range.len() < chunk.len() / 2 {

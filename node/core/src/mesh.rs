@@ -55,16 +55,17 @@ pub enum LinkEvent {
     Closed,
     /// Bytes have arrived on the link that this node dialed.
     Heard,
-    /// Bytes have arrived on the link that the peer dialed, which carries its messages.
+    /// Bytes have arrived on the link that the peer dialed. That link carries the peer's messages
+    /// to this node.
     Received,
 }
 
-/// The last time that this node did not run.
+/// A period in which this node's process did not run, for example because it was suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pause {
     /// When this node continued after the pause.
     pub resumed_at: Time,
-    /// By how much this node missed its deadline.
+    /// The length of the pause, measured from the deadline at which the core should have run.
     pub length: Time,
 }
 
@@ -77,9 +78,11 @@ pub struct Mesh {
     sites: Arc<Sites>,
     /// The state that gossip reports for each process, even for dead ones that this node never met.
     standings: Arc<BTreeMap<Instance, Standing>>,
-    /// Live nodes, nodes that are reported dead, and nodes with a link.
+    /// The state of the links and the barrier to each peer that is alive, is reported dead, or has
+    /// a link with this node.
     contacts: BTreeMap<Instance, Contact>,
-    /// The number of the last barrier that this node has sent to any peer.
+    /// How many barriers this node has sent to all peers together. The count also serves as the id
+    /// of the latest barrier.
     barriers: u64,
     recovery: Recovery,
     pause: Option<Pause>,
@@ -87,7 +90,7 @@ pub struct Mesh {
     paused: Time,
     /// This node's own gossip record.
     record: Option<Arc<Member>>,
-    /// When this node last had to refute a suspicion.
+    /// When this node last learned through gossip that a peer suspected it of being dead.
     suspected_at: Option<Time>,
     received_at: Time,
     coverage: Coverage,
@@ -128,7 +131,7 @@ impl Mesh {
         }
     }
 
-    /// Gossip has a new view.
+    /// Applies a new view from gossip: updates the ring and the state of each peer.
     pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
         let awake = self.awake_time(now);
         self.note_record(&topology.record, now);
@@ -147,8 +150,9 @@ impl Mesh {
         self.review(now);
     }
 
-    /// Stores this node's gossip record, and detects that peers have suspected this node: its
-    /// incarnation has then risen by more than the changes of the record explain.
+    /// Stores this node's gossip record, and starts to catch up if peers have suspected this node
+    /// of being dead. Each change of the record raises its incarnation by 1, so any further rise
+    /// means that gossip has refuted a suspicion.
     fn note_record(&mut self, record: &[u8], now: Time) {
         let record = Member::decode(record).ok().map(Arc::new);
         let changes = |old: &Member, new: &Member| {
@@ -207,8 +211,9 @@ impl Mesh {
         let before = contact.state();
         let is_news = contact.handle(event, awake);
         let is_changed = contact.state() != before;
-        // Forget a peer that is no longer needed, but after a refused connection only with the next
-        // view. The refusal must first end the session, even if gossip does not know the peer.
+        // Forget a peer that has no link, and that has left or is unknown to gossip. After a
+        // refused connection, keep it until the next view, because the core must still see the
+        // refusal to end the session with that peer.
         if !contact.is_needed() && event != LinkEvent::Refused {
             self.contacts.remove(&peer);
         }
@@ -219,7 +224,8 @@ impl Mesh {
         is_changed
     }
 
-    /// Notices a pause. This node has had no input since it wanted to run at the `deadline`.
+    /// Detects whether this node was paused, and if so, starts to catch up with the peers. The core
+    /// should have run at `deadline`, but has had no input from then until `now`.
     pub fn handle_deadline(&mut self, deadline: Time, now: Time) {
         let resumed_at = self.pause.map_or(Time::ZERO, |it| it.resumed_at);
         let length = now.saturating_sub(deadline.max(resumed_at));
@@ -245,12 +251,13 @@ impl Mesh {
         self.review(now);
     }
 
-    /// Whether the mesh has changed since the last call, so that the core's parts need a new clone.
+    /// Whether this `Mesh` has changed since the last call. If so, the core must give a new clone
+    /// of it to each of its parts.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.is_changed)
     }
 
-    /// This node.
+    /// The id of this node's process.
     pub fn me(&self) -> Instance {
         self.me
     }
@@ -265,7 +272,7 @@ impl Mesh {
         &self.live
     }
 
-    /// The state of another process.
+    /// What this node knows about `peer`: gossip's report, and the state of the links to it.
     pub(crate) fn state_of(&self, peer: Instance) -> PeerState {
         let unmet = || {
             let standing = self.standings.get(&peer).copied();
@@ -274,7 +281,8 @@ impl Mesh {
         self.contacts.get(&peer).map_or_else(unmet, Contact::state)
     }
 
-    /// The other processes that may be running.
+    /// The other processes that gossip lists and that have not left. Those reported dead are
+    /// included, because they may still be running.
     pub(crate) fn current(&self) -> impl Iterator<Item = Instance> {
         let current = self.standings.iter().filter(|it| it.1.is_current());
         current.map(|it| *it.0)
@@ -296,8 +304,8 @@ impl Mesh {
         node == self.me || self.state_of(node).is_linked()
     }
 
-    /// The first live node among a partition's owner and its successors, or else this node. A death
-    /// is known a little before the new ring.
+    /// The first live node among a partition's owner and its successors, or this node if none is
+    /// live. The ring can name a dead owner, because it changes a little after a death is reported.
     pub fn live_owner_of(&self, partition: Partition) -> Instance {
         let mut owners = self.ring.owners(partition);
         owners.find(|it| self.is_live(*it)).unwrap_or(self.me)
@@ -308,8 +316,8 @@ impl Mesh {
         self.ring.owner(partition)
     }
 
-    /// Whether operations wait for a node: it is not reported dead, and has not withdrawn because
-    /// nobody can link to it.
+    /// Whether this node should still wait for acks and answers from `node`. It should not if
+    /// `node` is reported dead, or has announced that nobody can link to it.
     pub fn is_awaited(&self, node: Instance) -> bool {
         self.state_of(node).is_awaited()
     }
@@ -319,7 +327,7 @@ impl Mesh {
         self.record.as_ref()?.standby()
     }
 
-    /// When a link that another node dialed has last carried anything.
+    /// When a link that any peer has dialed to this node last came up or delivered bytes.
     pub(crate) fn received_at(&self) -> Time {
         self.received_at
     }
@@ -332,7 +340,7 @@ impl Mesh {
         broken.map(|(peer, _)| peer.0).collect()
     }
 
-    /// When this node last had to refute a suspicion.
+    /// When this node last learned through gossip that a peer suspected it of being dead.
     pub(crate) fn suspected_at(&self) -> Option<Time> {
         self.suspected_at
     }
@@ -342,36 +350,37 @@ impl Mesh {
         self.pause
     }
 
-    /// Whether a node may be running without contact to this node: it is silent or reported dead,
-    /// and not known to have ended. It may then consider this node dead, too.
+    /// Whether `node` may be running without contact to this node: it is silent or reported dead,
+    /// but not known to have ended. `node` may then consider this node dead, too.
     pub fn is_cut_off_from(&self, node: Instance) -> bool {
         self.contacts.contains_key(&node) && self.state_of(node).is_cut_off()
     }
 
-    /// Whether a node is connected and sends something, whatever gossip reports.
+    /// Whether the link from `node` is up, and bytes from `node` have arrived lately. This can be
+    /// true even if gossip reports it dead.
     pub fn is_answering(&self, node: Instance) -> bool {
         self.state_of(node).is_answering()
     }
 
-    /// Whether this node is cut off from any other.
+    /// Whether at least one peer may be running without contact to this node.
     pub fn is_split(&self) -> bool {
         self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
-    /// Whether this node is cut off from more members than are on its side, including itself.
+    /// Whether this node is on the smaller side of a network partition, or nobody can link to it.
     pub(crate) fn is_in_minority(&self) -> bool {
         let cut_off = self.current().filter(|it| self.is_cut_off_from(*it));
         let near = self.live.iter().filter(|it| !self.is_cut_off_from(**it));
         self.is_unreachable() || cut_off.count() > near.count() + 1
     }
 
-    /// Whether this node has withdrawn because nobody can link to it, so that it counts as dead.
+    /// Whether this node has announced that nobody can link to it. Its peers then treat it as dead.
     pub(crate) fn is_unreachable(&self) -> bool {
         self.own_standby() == Some(Standby::Unreachable)
     }
 
-    /// Whether nodes behind a cut may still serve clients. A node that has withdrawn as unreachable
-    /// does not count, because it serves none.
+    /// Whether some peer that is cut off from this node may still serve clients. A peer that has
+    /// announced that nobody can link to it does not count, because it serves none.
     pub(crate) fn may_hide_clients(&self) -> bool {
         let mut states = self.contacts.values().map(Contact::state);
         states.any(|it| it.is_cut_off() && it.standing() != Standing::Unreachable)
@@ -393,7 +402,8 @@ impl Mesh {
         self.incomplete_since = (coverage != Coverage::Complete).then_some(since);
     }
 
-    /// Whether newer copies may be on their way to this node, so that readers must wait.
+    /// Whether reads must wait, because newer tasks or values may be on their way to this node.
+    /// That is so just after this node, or a member with missing data, has returned to the mesh.
     pub(crate) fn expects_copies(&self) -> bool {
         self.coverage == Coverage::Merging || self.was_away()
     }

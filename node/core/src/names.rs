@@ -19,35 +19,38 @@ pub const MAX_QUEUE_BYTES: usize = 255;
 /// The longest prefix that a client may subscribe to.
 pub const MAX_PREFIX_BYTES: usize = 4096;
 
-/// A client names itself by subscribing to this topic, followed by its name.
+/// A subscriber becomes a named client by subscribing to this prefix plus its name.
 const NAME_TOPIC: &[u8] = b"$zmesh.client.";
 
 /// The error for a name that [`is_reserved`].
 pub const RESERVED_RULE: &str = "names that begin with $zmesh., $group. or $client. are reserved";
 
-/// A node announces a named client to its peers as a subscription to this prefix plus the name. No
-/// topic begins with it.
+/// A node announces a named client to its peers as a subscription to this prefix plus the client's
+/// name. The prefix is reserved, so such a subscription matches no topic.
 pub(crate) const CLIENT: &[u8] = b"$client.";
 
-/// Notifies a client that every member knows its subscription.
+/// The system topic that tells a client that all nodes know the client's subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
 
-/// Reports to a client, at the position of the gap in its queue, how many messages were dropped
-/// there.
+/// The system topic that tells a subscriber how many of its messages were dropped. The report takes
+/// the place of those messages in the subscriber's queue.
 pub(crate) const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
 
 /// Notifies a client that a subscription is not allowed.
 pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 
-/// Marks where a node begins and ends to deliver to a named client. A client must subscribe to
-/// exactly this topic, so that a subscription to all system topics gets no marks.
+/// The system topic on which a node tells a named client that the node starts or stops delivering
+/// to it. A client must subscribe to exactly this topic: a shorter prefix does not match.
 pub const TERM_TOPIC: &[u8] = b"$zmesh.term";
 
-/// Marks the snapshots of a watcher, which subscribes to exactly this topic. libzmq sends its
-/// subscriptions in sorted order, and this topic must sort before `$zmesh.ready`.
+/// The system topic whose messages mark the start and the end of a snapshot of last values. A
+/// client gets snapshots by subscribing to exactly this topic. The name must sort before
+/// `$zmesh.ready`, because libzmq sends subscriptions in sorted order, and this one must come
+/// first.
 pub const CURRENT_TOPIC: &[u8] = b"$zmesh.current";
 
-/// No outbox of an edge waits for a client that subscribes to exactly this topic.
+/// A client of a hub subscribes to exactly this topic to say that it may miss messages. While that
+/// client is away, the stored messages in the edges' outboxes do not wait for its return.
 pub(crate) const CASUAL_TOPIC: &[u8] = b"$zmesh.casual";
 
 /// The queue in which an edge's writes of last values wait for its hub.
@@ -59,7 +62,8 @@ pub(crate) const MESSAGES_OUTBOX: &[u8] = b"$zmesh.uplink messages";
 /// The prefix of system topics, which each node publishes to its own clients.
 pub(crate) const SYSTEM: &[u8] = b"$zmesh.";
 
-/// Whether a subscription to this prefix names the client.
+/// Whether `prefix` is `$zmesh.client.NAME`, the subscription by which a client gives itself a
+/// name.
 pub fn is_name(prefix: &[u8]) -> bool {
     announced(prefix).is_some()
 }
@@ -71,8 +75,8 @@ pub(crate) fn announced(prefix: &[u8]) -> Option<Vec<u8>> {
     (!name.is_empty()).then(|| [CLIENT, name].concat())
 }
 
-/// Whether a subscription to this prefix asks for a system topic. It may be a part of the topic's
-/// name, but must begin with `$zmesh.`, so that a subscription to all topics does not match.
+/// Whether a subscription to `prefix` matches the system topic `topic`. The prefix must itself
+/// begin with `$zmesh.`, so that a subscription to all topics gets no system topics.
 pub fn asks_for(topic: &[u8], prefix: &[u8]) -> bool {
     prefix.starts_with(SYSTEM) && topic.starts_with(prefix)
 }

@@ -1,4 +1,5 @@
-//! The four patterns, and the order in which they get inputs and take turns on links.
+//! Holds the four patterns: publish/subscribe, services, queues and last values. Decides in which
+//! order they get inputs, and in which order their messages go onto a link.
 
 pub(crate) mod context;
 
@@ -16,23 +17,24 @@ use crate::values::LastValues;
 use crate::wire::Carried;
 use crate::{pubsub, queues, services};
 
-/// In each write to a link, up to this many messages each of services, queues and last values go
-/// before the published messages.
+/// In each write to a link, services, queues and last values may each send this many messages
+/// before publish/subscribe gets its turn.
 const AHEAD: usize = 16;
 
-/// The limits of a core.
+/// The limits on memory and counts that a node's core enforces, by pattern.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The limits of publish/subscribe.
     pub router: pubsub::Limits,
     /// The limits of work queues.
     pub queues: queues::Limits,
-    /// The limits of requests.
+    /// The limits of services (request/reply).
     pub services: services::Limits,
 }
 
-/// Counts each pattern's messages in one write to a link. A few requests and tasks go first,
-/// because published messages can fill every write and requests have a deadline.
+/// Counts each pattern's messages in one write to a link, so that a few requests, tasks and last
+/// values can go first. Published messages could otherwise fill every write, and make requests miss
+/// their deadlines.
 #[derive(Debug, Default)]
 pub struct Turn {
     requests: usize,
@@ -41,7 +43,8 @@ pub struct Turn {
     pub(crate) has_tunnels_first: Option<bool>,
 }
 
-/// The patterns of a node. Each is a state machine that guards its own state, and calls no other.
+/// Publish/subscribe, services, queues and last values. Each of these patterns is a state machine
+/// with private state, and calls no other pattern.
 #[derive(Debug)]
 pub(crate) struct Patterns {
     pub(crate) router: Router,
@@ -60,7 +63,8 @@ impl Patterns {
         }
     }
 
-    /// Passes the mesh to all patterns, if it has changed.
+    /// Passes the state of the mesh to the sessions and all patterns, if that state has changed
+    /// since the last call.
     pub(crate) fn share_mesh(&mut self, context: &mut Context) {
         if !context.mesh.take_changed() {
             return;
@@ -75,14 +79,16 @@ impl Patterns {
         self.share_links(context);
     }
 
-    /// Passes the mesh only to the sessions and the router, which follow even brief link changes.
+    /// Passes the state of the mesh only to the sessions and to publish/subscribe. Unlike the other
+    /// patterns, these must know even when a link is down only briefly.
     pub(crate) fn share_links(&mut self, context: &mut Context) {
         context.sessions.handle_mesh(&context.mesh);
         self.router
             .handle_mesh(&mut context.sessions, &context.mesh);
     }
 
-    /// The router has begun a session to a live peer. Earlier messages may be lost.
+    /// Tells services, queues and last values that a new session to a live peer has begun. The
+    /// messages that they sent to this peer before may be lost.
     pub(crate) fn handle_session(&mut self, peer: Instance, now: Time) {
         self.services.handle_link_up(peer, now);
         self.queues.handle_link_up(peer, now);
@@ -113,7 +119,8 @@ impl Patterns {
         self.queues.handle_withdrawal();
     }
 
-    /// Runs the timers that are due, except the router's.
+    /// Runs the due timers of queues, last values and services. The timers of publish/subscribe are
+    /// run separately.
     pub(crate) fn handle_timeout(&mut self, sessions: &Sessions, now: Time) {
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|at| at <= now);
         if is_due(self.queues.next_deadline()) {
@@ -148,7 +155,8 @@ impl Patterns {
         output.or_else(|| self.services.poll_output())
     }
 
-    /// The next new message for a peer, with its number in the session.
+    /// Takes the next message for a peer from the pattern whose turn it is, and adds it to the
+    /// session to that peer. The link must send the returned message next.
     pub(crate) fn take_message(
         &mut self,
         context: &mut Context,
@@ -177,8 +185,8 @@ impl Patterns {
         context.number(peer, task().or_else(request).or_else(value)?)
     }
 
-    /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
-    /// them.
+    /// Notes which messages are queued for a peer now. This node answers the peer's barrier only
+    /// after it has sent them.
     pub(crate) fn note_barrier(&mut self, peer: Instance) {
         self.router.note_barrier(peer);
         self.queues.note_barrier(peer);
@@ -193,7 +201,8 @@ impl Patterns {
             && self.values.may_answer_barrier(peer)
     }
 
-    /// Whether there are changes for the disk, and if so, whether someone waits for them.
+    /// Whether queues or last values have changes to write to the disk. `None` if they have none,
+    /// and `Some(true)` if anything, such as an ack, waits for the write.
     pub(crate) fn unsynced(&self) -> Option<bool> {
         self.queues.unsynced().max(self.values.unsynced())
     }

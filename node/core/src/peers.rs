@@ -1,10 +1,10 @@
-//! The other processes: the sessions to and from each, which carry the messages of all patterns.
+//! The sessions to and from each other process, which carry the messages of all patterns.
 //!
-//! There are two links between two nodes. Each node sends its session over the one that it dialed,
-//! and acks the peer's session over the other.
+//! There are two links between two nodes. Each node sends its messages over the link that it
+//! dialed. It receives and acks the peer's messages over the other link.
 //!
-//! Every process whose session has not ended is a member, whatever gossip reports: gossip can
-//! report a death by mistake, and then no message may be lost.
+//! Every process whose session has not ended is a member, whatever gossip reports. Gossip can
+//! report a death by mistake, and such a mistake must not lose messages.
 
 mod acks;
 mod incoming;
@@ -41,45 +41,50 @@ use crate::wire::{BadMessage, Carried, SessionEpoch, SessionSeq};
 /// Index of a node in the peer table; 0 is this node itself.
 pub(crate) type Slot = u32;
 
-/// The sessions with all peers, by slot and by instance. The core owns them.
+/// The table of all peers, with the sessions to and from each. The core owns it.
 ///
-/// Invariant: a process has at most one slot, and each session has a higher epoch than all before.
+/// Invariant: a process has at most one entry. Each session that this node begins has a higher
+/// epoch (session number) than all before.
 #[derive(Debug)]
 pub struct Sessions {
-    /// The peers by slot, including forgotten processes: see [`Sessions::forget`].
+    /// The table of peers, indexed by [`Slot`]. A process that may still run keeps its entry for a
+    /// while after [`Sessions::forget`].
     slots: Vec<Option<Peer>>,
     by_instance: HashMap<Instance, Slot, FixedState>,
-    /// The received sequence numbers of each process. They outlive its slot, so that a process
-    /// which returns causes no duplicates.
+    /// For each process, up to which sequence number this node has received its messages. This
+    /// outlasts the process's entry in the peer table, so that duplicates are recognised if it
+    /// returns.
     incoming: HashMap<Instance, Incoming, FixedState>,
     own_record: Bytes,
-    /// The epoch of the last session that began.
+    /// The epoch (session number) of the last session that this node began, to any peer.
     epoch: SessionEpoch,
     /// Spare buffers for joining the parts of large messages.
     pool: Pool,
 }
 
-/// What a message means for the session that it arrives in.
+/// The result of receiving one message in a peer's session.
 #[derive(Debug)]
 #[allow(
     clippy::large_enum_variant,
     reason = "a box would cost each message an allocation"
 )]
 pub enum Arrival {
-    /// A new session begins. Messages of the last one may be lost.
+    /// The peer has begun a new session. Messages of its previous session may be lost.
     Began,
-    /// The session continues over a new link, or its sender asks for an ack.
+    /// The peer has announced its next sequence number in the current session. It does so on a new
+    /// link, and to ask for an ack.
     Resumed,
     /// The message was received before.
     Duplicate,
     /// A part of a large message has arrived, and more parts follow.
     Part,
-    /// The next message of the session.
+    /// A new and complete message, which the caller must process.
     Whole(Carried),
 }
 
 impl Sessions {
-    /// Creates an empty table. `node_budget` limits the spare buffers for joining large messages.
+    /// Creates a table without peers. A fraction of `node_budget`, in bytes, limits the spare
+    /// buffers for reassembling large messages.
     pub fn new(node_budget: usize) -> Self {
         Self {
             slots: vec![None],
@@ -91,7 +96,8 @@ impl Sessions {
         }
     }
 
-    /// Makes a slot for an unknown or forgotten instance.
+    /// Adds a process to the peer table, and returns its index there. A returning process gets its
+    /// former entry, if that still exists.
     pub(crate) fn add(&mut self, instance: Instance, mesh: &Mesh, now: Time) -> Slot {
         let (mut others, now) = (self.slots[1..].iter(), mesh.awake_time(now));
         let free = others.clone().position(Option::is_none);
@@ -151,9 +157,11 @@ impl Sessions {
         self.iter().filter(|peer| peer.is_member())
     }
 
-    /// Forgets a peer. If its process may still run, its slot stays until [`Sessions::expire`]: the
-    /// peer can continue its own session, and would not resend the subscriptions and message parts
-    /// that this node has acked.
+    /// Removes a peer whose session has ended from the lookup by instance.
+    ///
+    /// If the peer may still run, its table entry stays until [`Sessions::expire`]. The peer could
+    /// continue its own session to this node, and would not resend the subscriptions and message
+    /// parts that this node has acked.
     pub(crate) fn forget(&mut self, slot: Slot) {
         let peer = &mut self.slots[slot as usize];
         if let Some(forgotten) = peer {
@@ -163,7 +171,8 @@ impl Sessions {
         }
     }
 
-    /// Removes forgotten processes whose sessions can no longer continue.
+    /// Frees the remaining state of the peers that were passed to [`Sessions::forget`]. A peer's
+    /// state stays if `can_continue` says that it may still resume its session to this node.
     pub(crate) fn expire(&mut self, can_continue: impl Fn(Instance) -> bool) {
         let is_known = |it: Instance| self.by_instance.contains_key(&it) || can_continue(it);
         self.incoming.retain(|it, _| is_known(*it));
@@ -188,7 +197,8 @@ impl Sessions {
         &self.own_record
     }
 
-    /// A hash of all members, including this node. Two nodes compare it instead of their lists.
+    /// A hash of the instances of all members, including this node. By comparing it, two nodes
+    /// check that they know the same members without exchanging lists.
     pub(crate) fn digest(&self, me: Instance) -> u64 {
         let all = self.members().map(Peer::instance).chain([me]);
         all.fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
@@ -207,17 +217,18 @@ impl Sessions {
         self.get_mut(slot).begin_session(epoch, now);
     }
 
-    /// The link that a peer dialed is up.
+    /// Prepares to receive a peer's messages over a new link that the peer has dialed.
     pub(crate) fn handle_accepted(&mut self, slot: Slot) {
         let peer = self.get_mut(slot);
-        // Forget the ack that was due on the old link. A link is woken only when an ack becomes
-        // due, so a leftover ack would keep the new link from being woken.
+        // Forget the ack that was due on the old link. The driver is notified only when an ack
+        // becomes more urgent, so a leftover ack would suppress that notification for the new link.
         peer.drop_owed_ack();
         let instance = peer.instance();
         self.incoming.entry(instance).or_default().link_up();
     }
 
-    /// A message has arrived over the link that a peer dialed.
+    /// Processes a message in a peer's session to this node. Detects the start of a session and
+    /// duplicates, and reassembles large messages from their parts.
     fn accept(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
         let instance = self.get_mut(slot).instance();
         let incoming = self.incoming.entry(instance).or_default();
@@ -236,7 +247,8 @@ impl Sessions {
         Ok(whole.map_or(Arrival::Part, Arrival::Whole))
     }
 
-    /// The epoch of a peer's session, and the number of its last message that was accepted.
+    /// The epoch (session number) of a peer's session to this node, and the sequence number of the
+    /// last message received in it.
     fn accepted_from(&self, instance: Instance) -> (SessionEpoch, SessionSeq) {
         self.incoming
             .get(&instance)
@@ -257,8 +269,8 @@ impl Sessions {
         self.by_instance(peer).is_some_and(Peer::is_linked)
     }
 
-    /// The unacked messages on links that are up, or down only briefly. Their peers will accept
-    /// these messages as current.
+    /// The unacked messages to all peers whose link is up, or down only briefly. These peers will
+    /// not treat the messages as old, as they would after a cut.
     pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
         let linked = self
             .iter()
@@ -266,12 +278,14 @@ impl Sessions {
         linked.flat_map(Peer::unacked)
     }
 
-    /// The other nodes that get messages, including those that are reported dead and may return.
+    /// The peers to which this node has a session, including those that gossip reports as dead and
+    /// that may return.
     pub(crate) fn member_instances(&self) -> impl Iterator<Item = Instance> {
         self.members().map(Peer::instance)
     }
 
-    /// The epochs of the sessions to and from a member.
+    /// The epochs (session numbers) of the sessions to and from a peer, in this order. `None` if
+    /// the peer is not a member.
     pub(crate) fn epochs_of(&self, instance: Instance) -> Option<(SessionEpoch, SessionEpoch)> {
         let member = self.by_instance(instance).filter(|it| it.is_member())?;
         Some((member.epoch(), self.accepted_from(instance).0))

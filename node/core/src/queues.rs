@@ -70,10 +70,11 @@ use crate::output::Output;
 use crate::settings::WorkQueueRule;
 use crate::wire::queues::{Job, Message};
 
-/// The work queues of one node. It passes each input to the roles that are concerned.
+/// The work queues of one node. Passes each input to the node's roles that it concerns: pusher,
+/// owner, replica or worker.
 ///
-/// **Invariant:** an input with a time handles all messages that it causes between the local roles
-/// before it returns.
+/// **Invariant:** these roles send each other messages even within one node. A method that takes
+/// `now` handles all such local messages that it causes before it returns.
 #[derive(Debug)]
 pub struct Queues {
     context: Context,
@@ -99,7 +100,8 @@ impl Queues {
         }
     }
 
-    /// Replaces the queue rules, also for existing tasks.
+    /// Replaces the rules for work queues. The new rules also apply to tasks that are already
+    /// queued.
     pub fn handle_rules(&mut self, rules: &[WorkQueueRule]) {
         self.context.set_rules(rules);
     }
@@ -123,15 +125,16 @@ impl Queues {
         self.context.now = now;
     }
 
-    /// Notes the messages that peers have not acked yet. A task in such a message does not time
-    /// out, because it may not have reached its worker.
+    /// Notes which tasks are in the messages that this node has sent, and that peers have not acked
+    /// yet. Such a task does not time out, because it may not have reached its worker.
     pub(crate) fn note_in_transit<'a>(&mut self, unacked: impl Iterator<Item = &'a Message>) {
         let context = &mut self.context;
         context.outbox.note_in_transit(&context.mesh, unacked);
     }
 
-    /// A peer has gone without acking this message. If the message reports tasks as done, the next
-    /// owner gets the report. [`Queues::handle_mesh`] must follow.
+    /// Handles a message that this node has sent to the peer `to`, which has gone without acking
+    /// it. If the message reports tasks as done, the report is saved for the queue's next owner.
+    /// The caller must call [`Queues::handle_mesh`] afterwards.
     pub(crate) fn note_lost(&mut self, to: Instance, message: &Message) {
         self.workers.note_lost(&self.context, to, message);
     }
@@ -146,8 +149,8 @@ impl Queues {
         while let Some(queue) = self.context.steps.next_queue() {
             self.owner.resume(&mut self.context, &queue);
         }
-        // Renew the allowance of work before promoting and dropping replicas, so that the work on
-        // owned queues cannot starve that.
+        // Reset the limit on the work in one step before promoting and dropping replicas. The owned
+        // queues above may have used it up, and the replicas would then never get a turn.
         self.context.steps.begin(now);
         self.advance_spares();
         self.dispatch_local();
@@ -157,7 +160,8 @@ impl Queues {
         if self.context.now >= self.next_expiry {
             self.expire();
         }
-        // This node's workers report their progress before the owner looks for late tasks.
+        // Check this node's workers first, so that their reports of progress reach the queues owned
+        // here before these look for tasks that have timed out.
         self.workers.check(&mut self.context);
         self.inquiries.check(&mut self.context);
         self.dispatch_local();
@@ -190,8 +194,9 @@ impl Queues {
         }
     }
 
-    /// Merges the parked tasks back into their queues, if a node has gone or parking is no longer
-    /// needed.
+    /// Merges parked tasks, which this node has handed off but left on its disk, back into their
+    /// queues. Does so only if a node has gone, which may have had their other copy, or if parking
+    /// is no longer needed.
     fn promote_parked(&mut self, has_node_gone: bool) {
         let (context, spares) = (&mut self.context, self.replicas.spares_mut());
         for (queue, copy) in context.parked.take_due(&context.mesh, has_node_gone) {
@@ -202,8 +207,9 @@ impl Queues {
         }
     }
 
-    /// The mesh has changed. If an owner has died, its replicas are promoted, and uncommitted tasks
-    /// are sent to the next owner.
+    /// Adapts the queues to a change of the mesh's nodes or ring. If an owner has died, this node
+    /// promotes its replicas of that owner's queues, and resends its pushers' uncommitted tasks to
+    /// the next owner.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.enter(now);
         let context = &mut self.context;
@@ -219,9 +225,9 @@ impl Queues {
         self.owner.mark_cut_off(context);
         self.workers.mark_cut_off(context);
         if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
-            // Mark all tasks as redelivered, because the nodes that have gone still have them on
-            // disk. Those nodes could restart beyond a network partition, and deliver them
-            // unnoticed.
+            // This node is now alone, so mark all tasks as redelivered. The nodes that have gone
+            // still have the tasks on their disks. They could restart on the other side of a
+            // network partition, and deliver the same tasks without this node knowing.
             self.owner.mark_all(context);
             self.workers.mark_all();
         }
@@ -240,7 +246,9 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// A session to a node begins. Earlier messages may be lost.
+    /// Handles the start of a new session to a peer. Messages of the previous session may have been
+    /// lost, so this node resends what the peer needs, such as workers' registrations and
+    /// uncommitted tasks.
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
         self.enter(now);
         let context = &mut self.context;
@@ -248,8 +256,9 @@ impl Queues {
             if let Message::Moved { queue, .. } = &message {
                 context.ask_to_park(peer, queue);
             }
-            // Of the waiting messages, keep only the reports on tasks and the acks of hand-offs,
-            // which are sent only once. All others can be rebuilt from the state.
+            // Of the unsent messages for the peer, queue again only workers' reports and acks of
+            // hand-offs, because nothing would repeat them. Drop the others: the calls below
+            // rebuild them from the current state.
             if let Message::Done { .. }
             | Message::Job(Job::Holding { .. })
             | Message::Failed { .. }
@@ -268,14 +277,15 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The next message for the link to a node.
+    /// Takes the next message about work queues that is to be sent to `peer`.
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
         let message = self.context.outbox.take_message(peer);
         message.or_else(|| self.workers.take_message(&mut self.context, peer))
     }
 
-    /// A peer's barrier has arrived. Notes the messages, acks and reports that wait for its link
-    /// now, because they must precede the answer.
+    /// Notes which messages about work queues wait to be sent to a peer now, including acks and
+    /// workers' reports. The peer has sent a barrier, and this node may answer it only after these
+    /// messages.
     pub(crate) fn note_barrier(&mut self, peer: Instance) {
         let messages = Vec::from_iter(std::iter::from_fn(|| self.take_message(peer)));
         self.context.outbox.note_barrier(peer, messages);
@@ -285,21 +295,24 @@ impl Queues {
         self.context.outbox.may_answer_barrier(peer)
     }
 
-    /// Whether a queue that belongs to a peer is not on its way there yet.
+    /// Whether this node has a copy of a queue that `peer` now owns, and has not yet begun to hand
+    /// that copy off to the peer.
     pub(crate) fn delays_handoff(&self, peer: Instance) -> bool {
         let mut merging = self.replicas.spares().merging();
         self.owner.delays_handoff(&self.context, peer)
             || merging.any(|(queue, _)| self.context.owner_of(queue) == peer)
     }
 
-    /// Notes that a peer now has the same ring as this node. Queues that it has sent here under an
-    /// older ring, but owns itself, are handed back at the next check.
+    /// Notes that a peer now has the same ring as this node. Under an older ring, the peer may have
+    /// handed off queues to this node that the peer now owns itself. The next tick hands these
+    /// queues back.
     pub(crate) fn note_same_ring(&mut self, peer: Instance) {
         self.owner.note_same_ring(&self.context, peer);
     }
 
-    /// Whether the link should ask for an immediate ack of this message. That is so for deliveries
-    /// of a queue with a short `time`, because a task cannot time out before the ack.
+    /// Whether the peer should be asked to ack this message at once. That is so if the message
+    /// delivers tasks of a queue with a short task timeout (`time`). A task cannot time out until
+    /// its message is acked, so a late ack would stretch that timeout.
     pub(crate) fn awaits_ack(&self, message: &Message) -> bool {
         let is_short = |queue: &[u8]| self.context.rule(queue).time < SHORT_TASK_TIME;
         matches!(message, Message::Give { queue, .. } if is_short(queue))
@@ -313,12 +326,14 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// How many tasks of this node's pushers are committed.
+    /// The number of tasks that this node's clients have pushed and that have been committed, since
+    /// the node started.
     pub(crate) fn committed(&self) -> u64 {
         self.pushes.committed()
     }
 
-    /// Whether this node owns tasks without a complete replica.
+    /// Whether this node owns a queue that has tasks but no complete replica, so that some tasks
+    /// may exist only here.
     pub(crate) fn has_only_copies(&self) -> bool {
         self.owner.has_only_copies()
     }

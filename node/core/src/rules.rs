@@ -1,12 +1,13 @@
-//! The rules of all members, so that differing rules destroy nothing.
+//! Collects the configured rules of all members, so that no data is lost if their configurations
+//! differ.
 //!
 //! Members tell each other their rules, before any other message, or by gossip if links fail
 //! (`gossiped`). Each node applies the merge of all topic rules that it knows (`merge`), and can
 //! name the settings that differ (`differences`).
 //!
-//! The rules of an absent member still count for a while, because it may be restarting. Nodes
-//! relay them to each other, and the newest version of a member's rules wins. A `keep` rule that no
-//! member has any longer leaves its values for the same time (`former`).
+//! The rules of an absent member still apply for an hour, because it may be restarting. Nodes
+//! forward them to each other, and the newest version of a member's rules wins. When no member has
+//! a `keep` rule any longer, its last values also stay stored for an hour (`former`).
 
 mod differences;
 mod flags;
@@ -29,37 +30,41 @@ use crate::settings::TopicRule;
 use crate::wire::Trailing;
 use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Settings, Topic};
 
-/// The maximum number of absent members whose rules are remembered. Each session repeats them.
+/// The maximum number of absent members whose rules are remembered. All these rules are sent to a
+/// peer whenever a session to it begins.
 const MOST_ABSENT: usize = 64;
 
-/// How many of the oldest members relay the rules of an absent member, if those rules equal their
-/// own. If all members did, the number of messages would grow quadratically.
+/// When a member goes away, its rules are forwarded to all peers. Of the members that have the same
+/// rules, only this many of the oldest forward them. If all did, the number of messages would grow
+/// quadratically.
 const RELAYING: usize = 3;
 
-/// A message with rules gets no further member's rules once it has this size. The rules of one
-/// member can be about as large.
+/// The size at which a message with members' rules is full, so that the remaining members' rules go
+/// into the next message. The rules of one member can be about as large.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// The id of a member, which stays the same after restarts.
 type Id = [u8; 16];
 
-/// The rules of this node, and those that it knows of others.
+/// The configured rules of this node and of the other members, and the merge of their topic rules.
 #[derive(Debug)]
 pub struct MeshRules {
     own: MemberRules,
     own_flags: Flags,
     others: BTreeMap<Id, Known>,
-    /// For each session, the members whose rules the peer still has to get.
+    /// For each peer with a session: the members whose rules this node has yet to send to it.
     due: BTreeMap<Instance, Due>,
-    /// The live processes whose gossip records have their rules. These must not expire, even if
-    /// the process counts as dead for lack of links.
+    /// The live peers that publish their topic rules in their gossip records. Their rules must not
+    /// expire, even if such a peer counts as dead because no link reaches it.
     gossiping: BTreeSet<Instance>,
-    /// The `min-copies` of the present processes. Those of 0.2.1 do not tell theirs.
+    /// The setting `min-copies` of this node and of each present peer. Peers that run release 0.2.1
+    /// do not send it, and have no entry.
     min_copies: BTreeMap<Instance, u8>,
-    /// The merge of all topic rules.
+    /// The topic rules of all members, merged into one set.
     merged: Vec<TopicRule>,
     former: Former,
-    /// The merged rules, plus the `keep` rules that were removed lately.
+    /// The merged topic rules of all members, plus the recently removed `keep` rules, whose last
+    /// values are still stored.
     applied: Vec<TopicRule>,
     /// Rises whenever the settings that differ between members may have changed.
     changes: u64,
@@ -70,7 +75,7 @@ pub struct MeshRules {
 struct Known {
     rules: MemberRules,
     flags: Flags,
-    /// Until when the member's rules count, if the member is absent.
+    /// If the member is absent: when this node forgets its rules.
     until: Option<Time>,
 }
 
@@ -102,7 +107,8 @@ impl MeshRules {
         &self.merged
     }
 
-    /// The merged topic rules, plus the `keep` rules that were removed lately.
+    /// The merged topic rules of all members, plus the recently removed `keep` rules, whose last
+    /// values are still stored.
     pub(crate) fn applied(&self) -> &[TopicRule] {
         &self.applied
     }
@@ -113,19 +119,21 @@ impl MeshRules {
         self.former.removed(now)
     }
 
-    /// Like [`Self::removed`], but empty unless a warning is due.
+    /// The topic prefixes whose `keep` rule was removed, each with the time until its values are
+    /// erased. Empty unless the periodic log warning about them is due.
     pub(crate) fn take_warnings(&mut self, now: Time) -> Vec<(String, Time)> {
         self.former.take_warnings(now)
     }
 
-    /// The prefixes for which any member has `when-full = refuse`.
+    /// The topic prefixes for which any member's rule has `when-full = refuse`.
     pub(crate) fn protected(&self) -> Vec<Vec<u8>> {
         let others = self.others.values().flat_map(|it| &it.flags.protected);
         let all = BTreeSet::from_iter(others.chain(&self.own_flags.protected));
         all.into_iter().map(|it| it.clone().into_bytes()).collect()
     }
 
-    /// This node's `kept-size`, which is not merged: a node cannot use another one's memory.
+    /// This node's memory limit for last values (`kept-size`). It is not merged with the limits of
+    /// other members, because a node cannot use their memory.
     pub(crate) fn kept_size(&self) -> usize {
         self.own.settings.kept_size as usize
     }
@@ -141,7 +149,8 @@ impl MeshRules {
         due.filter_map(|(peer, due)| (due.own || !due.others.is_empty()).then_some(*peer))
     }
 
-    /// Replaces this node's settings.
+    /// Replaces this node's own rules. If they have changed, schedules them for all peers, and
+    /// merges the topic rules again.
     pub(crate) fn handle_settings(&mut self, settings: Settings, flags: Flags, now: Time) {
         if settings != self.own.settings || flags != self.own_flags {
             (self.own.settings, self.own_flags) = (settings, flags);
@@ -150,8 +159,9 @@ impl MeshRules {
         }
     }
 
-    /// Takes this node's id, name and epoch from its gossip record. The epoch orders a member's
-    /// restarts, and gossip raises it if an earlier process had a higher one.
+    /// Copies this node's id, name and epoch from its gossip record into the rules that it sends to
+    /// peers. The epoch is a number that orders a member's restarts. It can change at runtime:
+    /// gossip raises it if an earlier process of this member had a higher one.
     pub(crate) fn handle_record(&mut self, record: &[u8]) {
         if let Ok(me) = Member::decode(record)
             && (me.id.0, me.epoch) != (self.own.id, self.own.version.epoch)
@@ -162,10 +172,10 @@ impl MeshRules {
         }
     }
 
-    /// Gives this node's rules a new version, which all peers get.
+    /// Raises the version of this node's rules, and schedules sending them to all peers.
     fn announce(&mut self) {
-        // Add 2, because odd revisions are reserved for the rules that other nodes derive from this
-        // node's gossip record.
+        // Add 2 to keep the revision even. A peer that only learns these rules by gossip stores
+        // them under the odd revision below, so that the exact rules from a link replace them.
         self.own.version.revision += 2;
         self.changes += 1;
         for peer in self.due.keys().copied().collect::<Vec<_>>() {
@@ -173,17 +183,20 @@ impl MeshRules {
         }
     }
 
-    /// A session to a peer begins. Earlier messages may be lost.
+    /// Schedules sending `peer` this node's rules, and the rules of other members that it may lack.
+    /// A new session needs this, because messages of the previous one may be lost.
     pub(crate) fn handle_session(&mut self, peer: Instance) {
-        // Send the rules of absent members, and all rules that differ from this node's own. Present
-        // members send theirs, too, but maybe after this node has sent values that depend on them.
+        // Also send the rules of absent members, and of members whose rules differ from this
+        // node's. A present member sends its rules itself, but they could reach the peer later than
+        // this node's last values that depend on them.
         let matters = |it: &&Known| it.until.is_some() || it.differs_from(&self.own);
         let others = self.others.values().filter(matters);
         let others = others.map(|it| it.rules.id).collect();
         self.due.insert(peer, Due { own: true, others });
     }
 
-    /// The next message for a peer, which must go before all others.
+    /// Takes the next message with members' rules for `peer`. It must be sent before any other kind
+    /// of message, because those may depend on the rules.
     pub(crate) fn take_message(
         &mut self,
         peer: Instance,
@@ -201,8 +214,8 @@ impl MeshRules {
                 notes.positions.push(known.positions());
             }
         }
-        // Send this node's own rules last. If it has dropped a rule, the peer then already knows
-        // which other members still have that rule.
+        // Send this node's own rules last. If this node has dropped a rule, the peer then already
+        // knows which other members still have it, and does not treat the rule as removed.
         if due.others.is_empty() && std::mem::take(&mut due.own) {
             members.push(self.own.clone());
             let own = self.own_flags.positions(&self.own.settings.topics);
@@ -215,8 +228,8 @@ impl MeshRules {
         (!members.is_empty()).then_some((members, notes))
     }
 
-    /// A peer has sent its rules, or those of other members. Returns whether the applied rules have
-    /// changed.
+    /// Stores and merges the rules that a peer has sent: its own, or those of other members.
+    /// Returns whether the topic rules that this node applies have changed.
     pub(crate) fn handle_message(
         &mut self,
         from: Instance,
@@ -234,9 +247,9 @@ impl MeshRules {
             let (id, instance) = (rules.id, rules.version.instance);
             let is_new = self.is_new(&rules, from, &is_present);
             let known = Known::new(rules, positions, is_present(instance), now);
-            // Accept a known version again if its own member sends it with other flags
-            // (`when-full`, `notify-expiry`). The node that relayed it earlier may not know all
-            // flags.
+            // Skip rules that are already known, unless their own member now sends them with other
+            // flags (`when-full`, `notify-expiry`). The known copy may have come through a node
+            // that does not know all flags.
             let lacks = |it: &Known| it.rules == known.rules && it.flags != known.flags;
             if !(is_new || instance == from && self.others.get(&id).is_some_and(lacks)) {
                 continue;
@@ -250,24 +263,25 @@ impl MeshRules {
             self.changes += 1;
         }
         let has_changed = needs_merge && self.merge(now);
-        // Forward rules that change what applies here, or that come first-hand and differ from the
-        // local ones: a peer must know a `keep` rule before it gets the values. Other rules stop
-        // here, so that they cannot circulate.
+        // Forward the new rules to all peers, because a peer must know a `keep` rule before it gets
+        // last values. So that rules cannot circulate, do so only if they have changed the merged
+        // rules, or if they are the sender's own and differ from this node's.
         news.retain(|(_, is_first_hand)| *is_first_hand || has_changed);
         news.into_iter().for_each(|(id, _)| self.relay(id));
         has_changed
     }
 
-    /// Whether these rules are newer than those that are known of their member.
+    /// Whether `rules` should be stored, because this node has no rules of that member, or only
+    /// older ones.
     fn is_new(
         &self,
         rules: &MemberRules,
         from: Instance,
         is_present: impl Fn(Instance) -> bool,
     ) -> bool {
-        // Prefer the rules of a running process to those of one that has gone, whatever their
-        // versions. Rules from a disk can have the higher version if the member's clock was set
-        // back.
+        // The higher version normally wins. But prefer the rules of a member's running process to
+        // those of its former process. Old rules that were restored from a disk can have the higher
+        // version, if the member's clock was set back.
         let replaces = |known: &MemberRules| {
             let (old, new) = (known.version.instance, rules.version.instance);
             match (is_present(old), is_present(new)) {
@@ -277,8 +291,8 @@ impl MeshRules {
             }
         };
         let mut all = self.others.values().map(|it| &it.rules).chain([&self.own]);
-        // Also refuse rules whose process is known under another member id, so that each running
-        // process has at most one entry.
+        // Refuse rules with this node's own id. Also refuse rules from a process that is already
+        // known under another member id, so that no process has two sets of rules here.
         rules.id != self.own.id
             && all.all(|known| match known.id == rules.id {
                 true => replaces(known),
@@ -286,8 +300,8 @@ impl MeshRules {
             })
     }
 
-    /// Notes which members are present, and forgets those that have been absent for too long.
-    /// Returns whether the applied rules have changed.
+    /// Records which members are present, and forgets the rules of those that have been absent for
+    /// too long. Returns whether the topic rules that this node applies have changed.
     pub(crate) fn review(&mut self, is_present: impl Fn(Instance) -> bool, now: Time) -> bool {
         self.due.retain(|peer, _| is_present(*peer));
         self.min_copies.retain(|node, _| is_present(*node));
@@ -301,8 +315,9 @@ impl MeshRules {
                 self.changes += 1;
             }
         }
-        // Relay the rules of members that have gone, because a node that has just joined may lack
-        // them.
+        // Forward the rules of members that have just gone to all peers, because a newly joined
+        // node may lack them. To save messages, only the oldest members forward rules that equal
+        // their own.
         gone.retain(|id| self.is_among_oldest() || self.others[id].differs_from(&self.own));
         gone.into_iter().for_each(|id| self.relay(id));
         let count = self.others.len();
@@ -326,8 +341,9 @@ impl MeshRules {
         }
     }
 
-    /// Forgets absent members beyond the limit: first those without topic rules of their own, and
-    /// of these the one that has been absent longest. Returns whether it has forgotten any.
+    /// Forgets the rules of absent members until at most [`MOST_ABSENT`] remain. Members go first
+    /// if they have no topic rules, or the same as another absent member. Among equals, the longest
+    /// absent goes first. Returns whether any rules were forgotten.
     fn limit_absent(&mut self) -> bool {
         let count = self.others.len();
         loop {
@@ -346,7 +362,7 @@ impl MeshRules {
         }
     }
 
-    /// Merges the topic rules again, after a change. Returns whether the result has changed.
+    /// Merges the topic rules of all members again. Returns whether the result has changed.
     fn merge(&mut self, now: Time) -> bool {
         self.changes += 1;
         for due in self.due.values_mut() {
@@ -390,7 +406,8 @@ impl Known {
         self.rules.settings.topics != other.settings.topics
     }
 
-    /// The rules as a peer gets them.
+    /// A copy of this member's rules to forward to a peer. It says for how long the member has been
+    /// absent.
     fn relayed(&self, now: Time) -> MemberRules {
         let left = self
             .until

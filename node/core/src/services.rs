@@ -61,7 +61,8 @@ use crate::wire::services::{Fence, Message, Waiting};
 use crate::wire::values::Page;
 use crate::workers::ReplyQueue;
 
-/// The request/reply state machine of a node, with all its roles.
+/// The request/reply state machine of a node. It acts as the requester's node, as the owner of
+/// services, and as the worker's node.
 #[derive(Debug)]
 pub struct Services {
     context: Context,
@@ -85,18 +86,20 @@ impl Services {
         }
     }
 
-    /// Replaces the service rules, also for waiting requests.
+    /// Replaces the `[[service]]` rules. The new rules also apply to requests that are already
+    /// waiting.
     pub fn handle_rules(&mut self, rules: &[ServiceRule]) {
         self.context.set_rules(rules);
     }
 
-    /// Replaces the topic rules, which say which topics have `keep`.
+    /// Replaces the topic rules. `$zmesh.get` needs them to know which topics have last values.
     pub fn handle_topic_rules(&mut self, rules: &[TopicRule]) {
         self.gets.orders.set_rules(rules);
     }
 
-    /// A node has sent last values for a client's get. In the `stale` partitions, the page is older
-    /// than messages that have already arrived here.
+    /// Handles a page of last values that node `from` has sent for a client's `$zmesh.get`. Its
+    /// values in the `stale` partitions are ignored, because newer messages have already arrived
+    /// here.
     pub fn handle_page(&mut self, from: Instance, page: &Page, stale: &PartitionSet, now: Time) {
         self.context.now = now;
         self.gets.handle_page(&mut self.context, from, page, stale);
@@ -131,7 +134,8 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// The knowledge of the other nodes has changed.
+    /// Handles a change of the ring or of the peers' states. Reroutes, retries or fails the
+    /// requests that depended on nodes that have gone.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
         let gone = self.context.set_mesh(mesh);
@@ -139,7 +143,8 @@ impl Services {
         let Some(gone) = gone else {
             return self.dispatch_local();
         };
-        // Unsent requests are rerouted first, so that they do not fail as lost with the node.
+        // Reroute the requests that still wait for the link to a node that has gone. Do so before
+        // `handle_gone`, which would fail them as lost although they were never sent.
         for node in &gone {
             self.report_interruption(*node);
             for message in self.context.links.forget(*node, now) {
@@ -187,14 +192,16 @@ impl Services {
         }
     }
 
-    /// A session to a node begins. Earlier messages may be lost.
+    /// Handles the start of a session to `peer`. Messages of the previous session may be lost, so
+    /// both nodes exchange their workers' registrations again, and search for lost requests.
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
         let context = &mut self.context;
         context.now = now;
         self.workers.send_registrations(context, peer);
         let links = &mut context.links;
-        // Drop unsent answers to the peer's searches for lost requests. If a reply was lost with
-        // the old session, such an answer would make that request look as if it had never run.
+        // Drop unsent `Found` messages, which tell the peer which of its requests are still here.
+        // They omit answered requests. If such a reply was lost with the old session, the peer
+        // would conclude that the request has never run, and resend it.
         links.remove(peer, |it| {
             matches!(
                 it,
@@ -215,11 +222,12 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Handles the messages between the roles of this node.
+    /// Handles the messages that this node has sent to itself, such as a request for a service that
+    /// it owns. Also routes the new requests of its clients.
     fn dispatch_local(&mut self) {
         loop {
-            // Route new requests only when this node's messages to itself are handled, so that no
-            // request overtakes a worker's registration.
+            // Route new requests only after all messages from this node to itself are handled, so
+            // that no request overtakes a worker's registration among those messages.
             if self.context.inbox.is_empty() {
                 self.asks.route(&mut self.context, &mut self.workers);
             }
@@ -305,8 +313,9 @@ impl Services {
         let (context, next) = (&mut self.context, fence.next.take());
         let is_opening = next.is_some_and(|it| it != context.owner_of(&fence.service));
         if is_opening && self.pools.has_waiting(&fence.service) {
-            // Drop the fence, which must stay behind earlier requests, because some still wait
-            // here. The shortcut that it would open was revoked anyway when they began to wait.
+            // Drop the fence, a marker that must not overtake earlier requests, because requests
+            // still wait here for a worker. The fence would only open a shortcut, and this owner
+            // revoked that shortcut when the requests began to wait.
             return;
         }
         self.workers.report_direct(context, &fence.service);
@@ -324,13 +333,13 @@ impl Services {
         next.or_else(|| self.workers.take_message(links, peer))
     }
 
-    /// A client with a DEALER socket has connected.
+    /// Adds a newly connected client with a DEALER socket.
     pub(crate) fn open_dealer(&mut self, client: ClientId, out: ReplyQueue) {
         let state = Client::new(Sender::Requester, out);
         self.context.clients.insert(client, state);
     }
 
-    /// A client with a REQ socket has connected.
+    /// Adds a newly connected client with a REQ socket.
     pub(crate) fn open_req(&mut self, client: ClientId, out: ReplyQueue) {
         let state = Client::new(Sender::Req, out);
         self.context.clients.insert(client, state);
@@ -360,7 +369,8 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// A client has read some of its waiting messages.
+    /// Continues sending requests and last values to a client, because it has read some of the
+    /// messages that were queued for it.
     pub fn handle_read(&mut self, client: ClientId, now: Time) {
         self.context.now = now;
         self.workers.handle_read(&mut self.context, client);
@@ -368,8 +378,9 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may. A worker
-    /// at this or another node is always read, because others wait for its replies.
+    /// Whether the driver may read from a client's socket now, or the client has too many open
+    /// requests. [`Output::Client`] signals when reading may resume. A client that is a worker,
+    /// here or at another node, is always read, because requesters wait for its replies.
     pub fn may_read(&self, client: ClientId) -> bool {
         let most = self.context.limits.client_in_flight;
         let asks = self.context.clients.get(&client);
@@ -397,7 +408,8 @@ impl Services {
             .contains(self.context.dialed_worker(client).unwrap_or(client))
     }
 
-    /// Whether requests are assigned to a client, and wait for its credit.
+    /// Whether requests are assigned to this worker, but wait at this node until it has free
+    /// credit.
     pub(crate) fn has_queued(&self, client: ClientId) -> bool {
         self.workers.has_queued(client)
     }

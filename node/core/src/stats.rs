@@ -1,4 +1,5 @@
-//! Counters that all patterns use.
+//! Types for the statistics of all messaging patterns: counts of messages and bytes, and histograms
+//! of durations.
 
 mod times;
 

@@ -1,4 +1,5 @@
-//! This node's disk. Its data may be outdated, so a start merges it like any other copy.
+//! Stores this node's tasks and last values on its disk. The stored data may be outdated after a
+//! restart, so the node merges it with the mesh's data like any other copy.
 
 pub(crate) mod backup;
 mod batch;
@@ -29,10 +30,12 @@ use crate::values::LastValues;
 use crate::wire::Carried;
 use crate::wire::mesh::{DiskNews, DiskStatus, Message};
 
-/// This node's disk, if it has one, and the status that members exchange about their disks.
+/// This node's disk, if it has one, and the status messages that members exchange about their
+/// disks.
 ///
-/// Invariant: once a disk is known in the mesh, a status is due in every new session, and for all
-/// members when this node has merged its disk.
+/// Invariant: once any member is known to have a disk, this node sends its `DiskStatus` in every
+/// new session with a peer. It also sends it to all peers when it has merged its stored data after
+/// a start.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     storage: Option<Box<Storage>>,
@@ -44,12 +47,14 @@ pub(crate) struct Disk {
 #[derive(Debug, Default)]
 struct Told {
     due: Due,
-    /// The last `Horizon::version` that the peer was sent, so that it gets only later changes.
+    /// The version of this node's record of forgotten finished ids (`Horizon::version`) that the
+    /// peer was last sent. The next `DiskNews` has only the later changes.
     version: Option<u64>,
 }
 
-/// Which message about this node's disk a peer gets next. `DiskNews` precedes `DiskStatus`, because
-/// a starting peer may merge its disk as soon as it has the status.
+/// Which message about this node's disk a peer gets next. `DiskNews` comes first, because it tells
+/// a starting peer which of its stored data is too old to merge. That peer may begin to merge as
+/// soon as it has the `DiskStatus`.
 #[derive(Debug, Default, PartialEq)]
 enum Due {
     #[default]
@@ -149,8 +154,9 @@ impl Disk {
         self.storage.as_ref().is_some_and(|it| it.lacks_room())
     }
 
-    /// Notes which finished ids the patterns have forgotten, sends peers the disk's status if that
-    /// is due, and continues to merge the disk of a starting node.
+    /// Does the disk's periodic work. Records up to which time queues and last values have
+    /// forgotten their finished ids, and schedules the status messages for peers that are due. At a
+    /// starting node, also merges the next stored rows into memory.
     pub(crate) fn handle_timeout(
         &mut self,
         context: &mut Context,
@@ -192,8 +198,8 @@ impl Disk {
         (self.storage.as_ref()).is_some_and(|it| it.members().contains(name))
     }
 
-    /// Takes the edges that the disk remembers. They are returned once, after a whole mesh's
-    /// restart.
+    /// Returns the encoded entries that this hub has stored on its disk about its edges. It returns
+    /// them only once, and only after the whole mesh has restarted.
     pub(crate) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
         self.storage.as_mut()?.groups.take_unread_edges()
     }
@@ -239,7 +245,8 @@ impl Disk {
         }
     }
 
-    /// Schedules this node's `DiskNews` and `DiskStatus` for all live peers.
+    /// Schedules the two messages about the state of this node's disk, `DiskNews` and `DiskStatus`,
+    /// for all live peers.
     pub(crate) fn announce(&mut self, context: &mut Context, patterns: &Patterns) {
         let mut peers = Vec::from_iter(context.mesh.live().iter().copied());
         peers.sort_unstable();
@@ -248,7 +255,9 @@ impl Disk {
         }
     }
 
-    /// Sends peers the `DiskStatus` again, without the `DiskNews`, whose size grows with the mesh.
+    /// Schedules another `DiskStatus` for the live peers, to keep the clock that they share in
+    /// step. Leaves out the `DiskNews` that usually precedes it, because that message grows with
+    /// the mesh.
     fn repeat_status(&mut self, context: &mut Context) {
         for (peer, told) in &mut self.peers {
             if told.due == Due::Nothing && context.mesh.is_live(*peer) {
@@ -258,8 +267,8 @@ impl Disk {
         }
     }
 
-    /// Schedules the `DiskNews` and `DiskStatus` for a peer again, because a new session to it
-    /// begins.
+    /// Handles the start of a new session with `peer`: schedules the full state of this node's disk
+    /// for it again, because earlier messages may be lost.
     pub(crate) fn handle_session(
         &mut self,
         context: &mut Context,
@@ -270,8 +279,9 @@ impl Disk {
         self.send_status(context, patterns, peer);
     }
 
-    /// Schedules the `DiskNews` and `DiskStatus` for a peer. Does nothing if the mesh has no disks
-    /// and no restored groups.
+    /// Schedules the messages about this node's disk, `DiskNews` and `DiskStatus`, for a peer. In a
+    /// mesh without disks, they are sent only after a backup was restored, to say for how long
+    /// groups without clients keep their restored messages.
     fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
         let (mesh, sessions) = (&context.mesh, &context.sessions);
         if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
@@ -282,8 +292,9 @@ impl Disk {
         }
     }
 
-    /// The news or status that is due for a peer. It must precede all acks, because the peer must
-    /// know whether to wait for this node's disk, too.
+    /// Takes the next message about this node's disk, `DiskNews` or `DiskStatus`, that is due for
+    /// `peer`. Send it before any ack. The peer must first know whether this node has a disk, to
+    /// decide whether to wait for that disk's sync.
     pub(crate) fn take_status(
         &mut self,
         context: &Context,
@@ -336,8 +347,9 @@ impl Disk {
             storage.note_news(&context.mesh, from, &news, context.now);
         }
         self.horizon.adopt(news.floor_ms, news.horizons);
-        // A peer with a full disk needs to know how much data this node has. Answer unless this
-        // disk is full, too, because the two nodes would then answer each other for ever.
+        // If the peer's disk is full, tell it how much data this node has, so that it notices when
+        // the mesh's data shrinks. Do not answer if this node's disk is full, too, because the two
+        // nodes would answer each other for ever.
         if news.lacks_room && !self.lacks_room() {
             self.send_status(context, patterns, from);
         }

@@ -1,13 +1,14 @@
 //! Converts names and other bytes that clients have chosen into text for answers, metrics and logs.
 //!
-//! Text is unchanged. Control characters and bytes that are not UTF-8 are written as `\xff`. So is
-//! a backslash that would look like the start of such an escape. So different bytes always have
-//! different texts.
+//! Printable UTF-8 stays unchanged. Control characters and invalid bytes become hex escapes such as
+//! `\xff`. A backslash is escaped, too, if it would look like the start of such an escape. So
+//! different bytes always give different texts.
 
-/// Length of `\xff`.
+/// The length of a hex escape such as `\xff`.
 const ESCAPE_BYTES: usize = 4;
 
-/// Converts bytes to text.
+/// Converts bytes to printable text. Control characters and invalid UTF-8 become hex escapes such
+/// as `\xff`.
 pub fn of(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -24,19 +25,22 @@ pub fn of(bytes: &[u8]) -> String {
     text
 }
 
-/// A position at or just before `near` where bytes can be cut without a change to their text.
+/// A position at or just before `near` at which `bytes` can be split without cutting through a
+/// UTF-8 character or a sequence like `\xff`. Converting the two halves to text then gives the same
+/// result as converting the whole.
 pub fn boundary(bytes: &[u8], near: usize) -> usize {
     if near >= bytes.len() {
         return bytes.len();
     }
-    // Search only the last four bytes. A character or an escape is no longer than that, and never
-    // contains the start of another.
+    // Look for the start of a UTF-8 character or of an escape like `\xff`, to split before it. The
+    // four bytes up to `near` suffice, because neither is longer than that or contains the start of
+    // another.
     let mut last = near.saturating_sub(ESCAPE_BYTES - 1)..=near;
     let start = last.rfind(|at| matches!(bytes[*at], b'\\' | 0xc0..));
     start.unwrap_or(near)
 }
 
-/// Converts a text back to its bytes.
+/// Reverses [`of`]: converts a text to bytes, and decodes its hex escapes such as `\xff`.
 pub fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -58,7 +62,7 @@ fn escape(text: &mut String, bytes: &[u8]) {
     }
 }
 
-/// The byte whose escape this text begins with, if it does.
+/// If `text` begins with a hex escape such as `\xff`, returns the byte that it stands for.
 fn escaped(text: &[u8]) -> Option<u8> {
     let digits = text.strip_prefix(b"\\x")?.first_chunk::<2>()?;
     let is_digit = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
@@ -66,7 +70,8 @@ fn escaped(text: &[u8]) -> Option<u8> {
     u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// A hint for the user if a prefix ends with a wildcard of NATS or MQTT.
+/// If `prefix` ends with a wildcard of NATS or MQTT (`*`, `>` or `#`), returns a hint for the user
+/// that zmesh has no wildcards and matches by prefix.
 pub fn wildcard_hint(prefix: &[u8]) -> Option<String> {
     let [start @ .., b'*' | b'>' | b'#'] = prefix else {
         return None;
@@ -101,7 +106,8 @@ mod tests {
     proptest! {
         #[test]
         fn different_bytes_have_different_texts(
-            // These bytes often form text that looks like an escape, or broken UTF-8.
+            // Draw the input from these few bytes, because they often form the hard cases: text
+            // that looks like a hex escape, and invalid UTF-8.
             raw in collection::vec(select(b"\\x0f5c\0\xff\xc3\xa4".to_vec()), 0..12)
         ) {
             let text = of(&raw);

@@ -24,16 +24,18 @@ use crate::pubsub::Router;
 use crate::wire::Carried;
 use crate::wire::tunnels::{Message, TunnelEnd};
 
-/// The credit that all tunnel connections of a node share, unless the memory limit lowers it.
+/// The flow-control credit that a node divides among its tunnel connections: the bytes that peers
+/// may send ahead of what the local programs have read. A low memory limit reduces it.
 const SHARED_CREDIT_BYTES: usize = 64 << 20;
 const MEMORY_DIVISOR: usize = 64;
 
 const MOVED: &str = "another node serves this tunnel now";
 const LOST: &str = "the node at the other end has stopped, or was silent for too long";
 
-/// The tunnels of a node.
+/// A node's tunnel connections, their queued messages, and the tunnels that it offers to serve.
 ///
-/// Invariant: the peer of each connection that is not closed has an outbox, or is this node.
+/// Invariant: each connection that is not closed leads to this node itself, or to a peer with a
+/// send queue in `outboxes`.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     connections: BTreeMap<TunnelId, Connection>,
@@ -69,7 +71,8 @@ impl<'a> Tunnels<'a> {
         self.state.offers.add(self.router, name);
     }
 
-    /// Undoes one `offer` of the named tunnel.
+    /// Undoes one call of `offer`, which has announced that this node can connect to the server of
+    /// the named tunnel.
     pub fn retract(&mut self, name: &str) {
         self.state.offers.remove(self.router, name);
     }
@@ -82,7 +85,8 @@ impl<'a> Tunnels<'a> {
             .server_of(self.router, &self.context.sessions, mesh, name)
     }
 
-    /// A program has connected to this node. Returns `None` if no node serves the name.
+    /// Opens a connection through the named tunnel, for a client program that has connected to this
+    /// node. Returns `None` if no node serves that tunnel.
     pub fn open(&mut self, name: &str, fingerprint: String) -> Option<TunnelId> {
         let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
         self.state.last_end = self.state.last_end.next_connection();
@@ -109,8 +113,9 @@ impl<'a> Tunnels<'a> {
         }
         let mut all = self.state.connections.values();
         if is_connected {
-            // Take precedence over the other nodes that offer this tunnel. A node in a minority
-            // does not, or it would displace the majority's choice when the network heals.
+            // This node has reached the server program, so let it take precedence over the other
+            // nodes that offer the tunnel. Skip that while it is cut off from most members, or it
+            // would displace their serving node when the network heals.
             if !self.context.mesh.is_in_minority() {
                 self.state.offers.move_to_front(self.router, &group);
             }
@@ -119,8 +124,8 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// Answers [`Output::DialTunnel`] with a final error, so that the client does not wait for
-    /// another attempt.
+    /// Refuses to connect to a tunnel's server program, in answer to [`Output::DialTunnel`]. The
+    /// error is final, so the client program does not wait for another attempt.
     pub fn refuse(&mut self, id: TunnelId, error: &str) {
         self.post(id, |to| Message::Credit(to, 0));
         self.close(id, Some(error));
@@ -134,12 +139,14 @@ impl<'a> Tunnels<'a> {
         Some(self.state.connections.get_mut(&id)?.status(is_waiting))
     }
 
-    /// The bytes of credit that all connections share. The driver may read as many ahead.
+    /// The bytes of flow-control credit that this node divides among its tunnel connections. The
+    /// driver uses the same number to limit how much it reads ahead from the programs' sockets.
     pub fn budget(&self) -> usize {
         SHARED_CREDIT_BYTES.min(self.state.memory.unwrap_or(usize::MAX) / MEMORY_DIVISOR)
     }
 
-    /// The program has sent bytes, at most [`TunnelStatus::room`].
+    /// Forwards bytes from the local program to the other end of its tunnel connection. The driver
+    /// must pass at most [`TunnelStatus::room`] bytes.
     pub fn handle_read(&mut self, id: TunnelId, bytes: Bytes) {
         let connection = self.state.connections.get_mut(&id);
         if let Some(body) = connection.and_then(|it| it.spend(bytes)) {
@@ -147,7 +154,7 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// The program sends no more.
+    /// Tells the other end of a tunnel connection that the local program has finished sending.
     pub fn handle_end(&mut self, id: TunnelId) {
         if let Some(connection) = self.state.connections.get_mut(&id) {
             connection.set_dialed(false);
@@ -155,7 +162,8 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// This many bytes of [`TunnelStatus::unwritten`] were written to the program.
+    /// Notes that the driver has written this many bytes of [`TunnelStatus::unwritten`] to the
+    /// local program's socket, so that the other end may send more.
     pub fn handle_written(&mut self, id: TunnelId, bytes: usize) {
         let share = self.budget() / self.state.connections.len().max(1);
         let connection = self.state.connections.get_mut(&id);
@@ -164,7 +172,8 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// Closes a connection at both nodes. Each still writes what it has received.
+    /// Closes a tunnel connection at both nodes. Each node still passes the bytes that it has
+    /// already received to its local program.
     pub fn close(&mut self, id: TunnelId, error: Option<&str>) {
         let connection = self.state.connections.get_mut(&id);
         if connection.is_some_and(|it| it.close(error)) {
@@ -173,7 +182,7 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// The driver is done with a connection. Returns why it has failed, if it has.
+    /// Closes and forgets a tunnel connection. Returns the connection's error, if it has failed.
     pub fn remove(&mut self, id: TunnelId) -> Option<String> {
         self.close(id, None);
         self.state.connections.remove(&id)?.into_error()
@@ -196,7 +205,8 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// A peer has acked messages of its session.
+    /// Updates the tunnels' congestion window after an ack from a peer. Notifies the driver if more
+    /// tunnel data can now be sent to that peer.
     pub(crate) fn handle_ack(&mut self, peer: Instance) {
         let outbox = self.state.outboxes.get_mut(&peer);
         if outbox.is_some_and(|it| {
@@ -236,8 +246,8 @@ impl<'a> Tunnels<'a> {
             .push_back(Output::DialTunnel(id, name, fingerprint));
     }
 
-    /// Closes the connections with a peer if a session has ended since the last call. Returns
-    /// whether there is a session now.
+    /// Closes the tunnel connections with a peer if a session to or from that peer has ended since
+    /// the last call, because bytes may be lost. Returns whether there is a session now.
     fn check_sessions(&mut self, peer: Instance) -> bool {
         if peer == self.context.mesh.me() {
             return true;
@@ -279,7 +289,8 @@ impl State {
         self.is_withdrawn = true;
     }
 
-    /// A write to a peer begins. Returns whether tunnels go first in it.
+    /// Call this before each write to a peer's link. Returns whether tunnel messages go before the
+    /// other messages in that write.
     pub(crate) fn begin_turn(&mut self, peer: Instance) -> bool {
         self.outboxes.get_mut(&peer).is_some_and(Outbox::begin_turn)
     }
@@ -298,8 +309,8 @@ impl State {
         Some(Carried::Tunnel(message))
     }
 
-    /// Whether tunnels let a drain continue. Open connections count only once the node has
-    /// withdrawn, so that they delay no hand-off.
+    /// Whether a drain need not wait for tunnel connections. It waits for them only after this node
+    /// has withdrawn as an owner, so that they do not delay the hand-off of its data.
     pub(crate) fn is_drained(&self, mesh: &Mesh) -> bool {
         let mut awaited = self.outboxes.iter().filter(|it| mesh.is_awaited(*it.0));
         !self.is_withdrawn || self.connections.is_empty() && awaited.all(|it| it.1.is_empty())

@@ -110,24 +110,25 @@ pub struct LastValues {
     readings: Readings,
     windows: BTreeMap<Instance, Window>,
     endings: Endings,
-    /// Limits the background work in each step, such as expiry and forgetting handed-off copies.
+    /// Limits how much background work, such as expiring topics, is done before the node serves its
+    /// clients again.
     chores: Budget,
-    /// The partitions whose changes did not fit into the current disk batch, although acks wait for
-    /// them.
+    /// The partitions whose changes did not fit into the current disk batch, although a publisher
+    /// or a peer waits for them to be written.
     lagging: PartitionSet,
-    /// How often owners have reported progress in writing the copies that this node has offered.
+    /// How often peers have reported that they are still writing this node's copies to disk.
     progress_reports: u64,
-    /// Whether the copies on this node's disk have yet to be merged.
+    /// Whether the values on this node's disk have yet to be merged into memory after the start.
     is_restoring: bool,
     has_joined: bool,
     /// When the next tick is due; `None` until the mesh uses last values.
     next_tick: Option<Time>,
 }
 
-/// Counters of a node, and sizes of what it stores.
+/// The number and size of the last values that a node stores, and how many it has evicted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Topics with last values, as owner or replica.
+    /// The number of topics whose last values this node stores, as owner or replica.
     pub topics: usize,
     /// The stored messages of all topics.
     pub messages: usize,
@@ -174,7 +175,8 @@ impl LastValues {
         }
     }
 
-    /// Sets which topics belong to each restricted client, so that none can evict all other values.
+    /// Sets which topics belong to each restricted client. If a client's topics take over half of
+    /// `kept-size`, they are evicted first, so that it cannot displace all other values.
     pub(crate) fn handle_shares(&mut self, shares: crate::settings::Shares) {
         self.copies.values_mut().set_shares(shares);
     }
@@ -220,8 +222,8 @@ impl LastValues {
     /// The next message for the link to a node.
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
         self.send_copies();
-        // Send urgent messages before the replica's ack. They include refusals, without which the
-        // owner would count refused records as stored.
+        // Send urgent messages before this node's ack as a replica. They say which records it has
+        // refused, and without them the owner would take the ack to mean that all are stored.
         let short = self.context.take_urgent(peer);
         let short = short.or_else(|| self.replicas.take_ack(peer));
         short.or_else(|| {
@@ -239,7 +241,7 @@ impl LastValues {
         self.context.may_answer_barrier(to)
     }
 
-    /// A reading of the stamp clock for the link to a node, if a reading is due.
+    /// A message that tells a peer the time of the clock that stamps values, if one is due.
     pub(crate) fn take_reading(&mut self, peer: Instance, now: Time) -> Option<Message> {
         self.readings.take(self.copies.values().clock(), peer, now)
     }
@@ -249,7 +251,8 @@ impl LastValues {
         self.copies.values().clock().start()
     }
 
-    /// Whether there are rules or records for last values, here or at another node.
+    /// Whether last values are in use: this node has seen a rule with `keep`, or a write, a read or
+    /// a peer's message about last values.
     fn is_active(&self) -> bool {
         self.next_tick.is_some()
     }
@@ -280,7 +283,8 @@ impl LastValues {
         self.copies.values_mut().set_wall(wall, now);
     }
 
-    /// Follows a change of the mesh: moves replicas, and claims or offers partitions.
+    /// Adapts to a change of the mesh: moves replicas, claims newly assigned partitions, and
+    /// schedules sending this node's copies to their owners.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
         let before = self.context.mesh.live().clone();
@@ -318,18 +322,18 @@ impl LastValues {
         let at = self.context.now + OFFER_DELAY;
         self.offers.check_all_at(self.copies.partitions(), at);
         if is_new {
-            // The new nodes can have values of the claimed partitions, so the claim begins again.
+            // Restart this node's claim, so that it also asks the new peers for their values.
             self.claims.cancel();
             if was_alone {
-                // This node took its partitions over without asking anybody, as after a restart
-                // without seeds. So it claims again all partitions of which it has no copy.
+                // Give up the partitions of which this node has no copy, so that it claims them
+                // from the new peers. It took them over while alone, without asking anybody.
                 self.copies.release_empty();
             }
         }
     }
 
-    /// A new session to a peer begins. Repeats the replication, offers and claims that may be lost
-    /// with the old session.
+    /// Handles the start of a new session to a peer. Resends the copies of partitions and the claim
+    /// that may have been lost with the old session.
     pub fn handle_session(&mut self, peer: Instance, now: Time) {
         self.context.now = now;
         self.context.forget_messages(peer);
@@ -367,22 +371,23 @@ impl LastValues {
         if !copies.owns(partition) && context.mine.contains(partition) {
             self.claims.hurry(context, std::iter::once(partition));
         }
-        // Claim the partitions for which records wait. If a claim is already open, its answers will
-        // resume the records.
+        // If records wait for this node to own their partitions, claim those partitions. A claim
+        // that is already in progress resumes the records when the peers answer it.
         if self.owner.holds_records() && !self.claims.is_open() {
             self.review();
         }
     }
 
-    /// All interested nodes have a record of an origin.
+    /// Notes that a record has reached all nodes with subscribers, so that it can leave the log.
     pub fn handle_finished(&mut self, origin: Instance, record: RecordAck) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner
             .handle_finished(context, copies, origin, record, Log::finish);
     }
 
-    /// Only dead nodes lack a record, so it is acked. The record stays in the log, because the next
-    /// owner must send it to those nodes before newer records.
+    /// Notes that a record has reached all live nodes with subscribers, so its origin can get the
+    /// ack. It stays in the log, because the next owner must send it to the nodes that count as
+    /// dead before any newer record.
     pub(crate) fn handle_reached(&mut self, origin: Instance, record: RecordAck) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner
@@ -407,9 +412,9 @@ impl LastValues {
             .handle(context, copies, &mut self.claims, from, fetch.clone());
     }
 
-    /// The last values of the topics with a prefix that this node owns, by name: those after a
-    /// name, and at most `limit` or some MiB. If there are more, also returns the last name that
-    /// was read.
+    /// Reads the last values of this node's owned topics that match `prefix`, in the order of their
+    /// names, starting behind `after`. Stops at `limit` topics or a few MiB. If topics remain, also
+    /// returns the name to pass as `after` in the next call.
     pub fn read(
         &mut self,
         prefix: &[u8],
@@ -430,8 +435,8 @@ impl LastValues {
         self.copies.ownership().readable(&self.context)
     }
 
-    /// Asks the peers to hand over the partitions that the ring newly assigns to this node, and
-    /// takes over those that all have granted.
+    /// Claims the partitions that the ring newly assigns to this node, and becomes the owner of
+    /// those that all peers have given up.
     fn review(&mut self) {
         if self.is_active() && self.has_joined {
             let owned = self.copies.ownership().owned();
@@ -440,7 +445,8 @@ impl LastValues {
         }
     }
 
-    /// Takes over granted partitions, and resumes the records and fetches that waited for them.
+    /// Makes this node the owner of the claimed partitions that all peers have given up. Resumes
+    /// the writes and reads that have waited for those partitions.
     fn check_claims(&mut self) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         for partition in self.claims.take_over(context, copies).iter() {
@@ -454,7 +460,7 @@ impl LastValues {
         self.fetches.retry(context, copies, &mut self.claims);
     }
 
-    /// How many records of its own clients this node has stored as their owner.
+    /// How many records this node has stored as both their origin and their partition's owner.
     pub(crate) fn own_records(&self) -> u64 {
         self.copies.own_records()
     }

@@ -47,22 +47,24 @@ use crate::mesh::Instance;
 /// The newest version of the link protocol. Two nodes use the newest that both support.
 pub const PROTOCOL: u16 = 15;
 
-/// The oldest version that this node supports: that of the previous release.
+/// The oldest link protocol version that this node supports: that of the previous release.
 pub const OLDEST: u16 = 14;
 
-/// The advice in the error for two nodes without a common version.
+/// The advice in the error message for two nodes without a common link protocol version.
 pub const UPGRADE_REMEDY: &str =
     "these releases cannot share a mesh: upgrade all nodes through 0.2.1 first";
 
-/// The maximum size of a first frame. Only clients' messages can be larger.
+/// The maximum size of a link message's first frame. Clients' messages travel in the second frame,
+/// which can be larger.
 const MAX_HEAD_BYTES: usize = 128 << 20;
 
-/// First frames up to this size get a small memory limit for decoding: see [`decode_head`].
+/// If a link message's first frame has at most this size, [`decode_head`] decodes it with the
+/// smallest memory limit.
 const SMALL_HEAD_BYTES: usize = 4 << 10;
 const LARGE_HEAD_BYTES: usize = 256 << 10;
 
-/// By how much a link message may exceed the largest client message, for headers and the rest of
-/// its batch.
+/// By how many bytes a link message may exceed the size limit for a client's message. This leaves
+/// room for headers, and for other messages in the same batch.
 pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 
 /// The kinds of link messages, which are the variant numbers of [`Head`].
@@ -73,14 +75,15 @@ const VALUES: u32 = 5;
 const TUNNEL: u32 = 7;
 const EDGE: u32 = 8;
 
-/// Identifies a node: the first message in both directions. Nodes of all versions can read it.
+/// The first message that each node sends on a link, to identify itself. Nodes of all versions can
+/// read it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Hello {
     /// The newest version of the link protocol that the node supports.
     pub protocol: u16,
-    /// Number of partitions.
+    /// The number of partitions that the node uses. It must be equal at both ends of a link.
     pub partitions: u16,
-    /// The node's cluster.
+    /// The name of the node's cluster. It must be equal at both ends of a link.
     pub cluster: String,
     /// The node's name.
     pub name: String,
@@ -92,17 +95,18 @@ pub struct Hello {
     pub more: More,
 }
 
-/// The end of a [`Hello`].
+/// The last fields of a [`Hello`]: the oldest supported version, and optional extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct More {
     /// The oldest version of the link protocol that the node supports.
     pub oldest: u16,
-    /// Fields of later versions, by number. Nodes ignore those that they do not know.
+    /// Optional fields that later protocol versions may add to the hello, by field number. Nodes
+    /// ignore those that they do not know.
     pub fields: BTreeMap<u16, Vec<u8>>,
 }
 
 impl Hello {
-    /// The hello of this process.
+    /// Builds the message with which this process identifies itself on a new link.
     pub fn new(cluster: String, name: String, id: [u8; 16], instance: Instance) -> Self {
         Self {
             protocol: PROTOCOL,
@@ -118,7 +122,7 @@ impl Hello {
         }
     }
 
-    /// Whether both nodes support a common version of the link protocol.
+    /// Whether this node and the sender of this hello share a version of the link protocol.
     pub fn is_understood(&self) -> bool {
         self.protocol >= OLDEST && self.more.oldest <= PROTOCOL
     }
@@ -133,62 +137,63 @@ pub enum Retired {}
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Head {
-    /// Identifies the sender: the first message in both directions.
+    /// Identifies the sender. It is the first message that each node sends on a link.
     Hello(Hello),
-    /// Refuses a hello that does not match.
+    /// Refuses a link because of the peer's `Hello`, for example if it names another cluster.
     Refused {
-        /// A text that names the mismatch, with the values of both nodes.
+        /// A text that says why the link is refused, such as the cluster names of both nodes.
         reason: String,
     },
-    /// About sessions, the mesh or publish/subscribe. Batches, pages and parts have a second frame.
+    /// A message about sessions, the mesh or publish/subscribe. If it carries published messages,
+    /// they follow in a second frame.
     Mixed(Mixed),
-    /// About requests. Some have a second frame.
+    /// A message about request/reply. Any request or reply in it follows in a second frame.
     Request(services::Message),
-    /// About work queues. Some have a second frame.
+    /// A message about work queues. Any bodies of tasks follow in a second frame.
     Queue(queues::Message),
-    /// About last values. Some have a second frame.
+    /// A message about last values. Any values in it follow in a second frame.
     Values(values::Message),
-    /// An LZ4 block of other messages, which the driver unpacks.
+    /// Other link messages, compressed into one LZ4 block. The driver unpacks them.
     Compressed,
-    /// About tunnels. Data has a second frame.
+    /// A message about a tunnel. Any tunnelled bytes follow in a second frame.
     Tunnel(tunnels::Message),
-    /// About edges. The second frame has the notice.
+    /// A message about uplinks between two nodes of one mesh. The second frame has its content.
     Edge(Body),
 }
 
-/// A link message after the hello, by the part of the core that handles it.
+/// A message on an established link. Its variant tells which part of the core handles it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Carried {
-    /// For the sessions.
+    /// A message that sets a session's next sequence number, or acks the session's messages.
     Session(sessions::Message),
-    /// For rules, disks, barriers and absences.
+    /// A message about topic rules, disks, barriers, or which nodes have copies of whose data.
     Mesh(mesh::Message),
-    /// For publish/subscribe.
+    /// A message about subscriptions or published messages.
     PubSub(Message),
-    /// For requests.
+    /// A message about request/reply.
     Request(services::Message),
-    /// For work queues.
+    /// A message about work queues.
     Queue(queues::Message),
-    /// For last values.
+    /// A message about last values.
     Values(values::Message),
-    /// For tunnels.
+    /// A message about a tunnel.
     Tunnel(tunnels::Message),
-    /// For edges: an encoded notice.
+    /// A message about uplinks between two nodes of one mesh: an encoded `edges::Notice`.
     Edge(Body),
 }
 
-/// Bytes that are not a link message.
+/// Why received bytes could not be decoded as a link message.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// The first frame cannot be read.
+    /// The first frame of the link message cannot be decoded.
     #[error("malformed link message; a --seed names the gossip port, not this one")]
     Malformed(#[from] bincode::error::DecodeError),
-    /// The number or length of the frames does not match the kind.
+    /// The number or length of the frames is wrong for this kind of link message.
     #[error("a link message has one frame, or two if it carries records")]
     Frames,
 }
 
-/// A peer broke the protocol: its link is closed.
+/// A peer's violation of the link protocol, after which this node closes the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadMessage {
     /// The headers of a batch do not match its messages.
@@ -197,21 +202,22 @@ pub enum BadMessage {
     /// The first message of a link was not [`sessions::Message::Begin`].
     #[error("the link did not begin with a sequence number")]
     Unnumbered,
-    /// The session continues after a gap.
+    /// Messages of the session are missing: the peer's next sequence number is too high.
     #[error("messages are missing: the next sequence number is too high")]
     Missing,
-    /// The message is only allowed in the other direction.
+    /// The message came from the wrong end of the link: the dialing node sends the session's
+    /// messages, and the accepting node sends only acks.
     #[error("a message that is only allowed in the other direction")]
     Direction,
 }
 
-/// Encodes a first frame.
+/// Encodes the first frame of a link message. `more` says whether a second frame follows.
 pub fn encode_head(head: &impl Encode, more: bool) -> Vec<u8> {
     encode_with_spare(head, more, 0)
 }
 
-/// Encodes a first frame into a buffer with exactly `spare` free bytes. A full buffer becomes
-/// `Bytes` without another allocation.
+/// Encodes the first frame of a link message, and reserves exactly `spare` bytes for the caller to
+/// append. A `Vec` without unused capacity becomes `Bytes` without another allocation.
 fn encode_with_spare(head: &impl Encode, more: bool, spare: usize) -> Vec<u8> {
     const FITS: &str =
         "encoding into memory fails only above a limit that the core stays far below";
@@ -224,8 +230,8 @@ fn encode_with_spare(head: &impl Encode, more: bool, spare: usize) -> Vec<u8> {
     out
 }
 
-/// Encodes a message, and passes its slices to `put` in order. Returns how many clients' messages
-/// it contains, not counting published messages.
+/// Encodes a link message, and passes the bytes to `put` in one or more slices. Returns how many
+/// requests, replies, tasks or bodies of last values it carries, and 0 for other kinds.
 pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
     match carried {
         Carried::Session(it) => put(encode_head(&(MIXED, it), false).into()),
@@ -240,7 +246,7 @@ pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
     0
 }
 
-/// Encodes a message of publish/subscribe, and passes its slices to `put` in order.
+/// Encodes a link message of publish/subscribe, and passes the bytes to `put` slice by slice.
 pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
     let body = match message {
         Message::Publish(batch, _) | Message::Deliver(batch, _) => Some(&batch.body),
@@ -259,12 +265,11 @@ pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
         .for_each(|bytes| put(bytes.clone()));
 }
 
-/// Decodes the first frame of a message in a buffer.
+/// Decodes the first frame of the link message at `span` in `chunk`.
 ///
-/// A list allocates its memory when its length is read, before its entries. A short frame that
-/// announces a long list, maybe from an unknown sender, must not cause a large allocation. So the
-/// limit depends on the frame's length: an entry takes at most four times the memory of its
-/// shortest encoding.
+/// The decoder allocates a list as soon as it reads its length, so a short frame from an unknown
+/// sender could demand much memory. The decoder's memory limit therefore depends on the frame's
+/// length. A valid list takes at most four times its encoded size.
 pub fn decode_head(chunk: &Bytes, span: &Span) -> Result<Head, WireError> {
     let (bytes, second) = (span.topic(chunk), second_frame(chunk, span));
     if bytes.len() <= SMALL_HEAD_BYTES {
@@ -277,8 +282,8 @@ pub fn decode_head(chunk: &Bytes, span: &Span) -> Result<Head, WireError> {
 }
 
 fn decode_within<const LIMIT: usize>(bytes: &[u8], second: Frame) -> Result<Head, WireError> {
-    // Ignore trailing bytes. A later version may add fields to its hello, and this node must still
-    // be able to read that hello's version.
+    // Decode the frame, and ignore any bytes that are left over. A later release may append fields
+    // to its `Hello`, and this node must still be able to read the protocol version in it.
     let read = bincode::decode_from_slice_with_context(bytes, config::<LIMIT>(), second);
     Ok(read.map_err(body::error)?.0)
 }
@@ -313,7 +318,8 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
     }
 }
 
-/// Adds the second frame to a message of publish/subscribe. Only batches, pages and parts have one.
+/// Puts the payload from the `second` frame into a message that was decoded from the first frame.
+/// Fails if the message needs a payload and has none, or the reverse.
 fn attach(message: Message, second: Frame) -> Result<Message, WireError> {
     Ok(match (message, second) {
         (Message::Publish(batch, stamps), Some(body)) => {
@@ -336,8 +342,8 @@ fn attach(message: Message, second: Frame) -> Result<Message, WireError> {
     })
 }
 
-/// The body of the second frame, if there is one. The flags say whether its header is short or
-/// long.
+/// The content of a link message's second frame, if it has one. The ZMTP frame header is skipped:
+/// it has 2 or 9 bytes, depending on its flags.
 fn second_frame(chunk: &Bytes, span: &Span) -> Frame {
     let header = span.topic_end as usize;
     (span.frames == 2).then(|| {

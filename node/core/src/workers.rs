@@ -1,5 +1,5 @@
-//! The parts that services and work queues share: queues for clients, and the relay of workers'
-//! reports.
+//! The parts that services and work queues share: the buffers of outgoing messages for clients, and
+//! the forwarding of workers' reports between nodes.
 
 mod outbound;
 pub(crate) mod relay;

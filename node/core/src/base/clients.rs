@@ -1,4 +1,5 @@
-//! The operations that the driver's clients share with the internal clients of hubs and edges.
+//! The operations on a client, such as opening it or taking its messages. They serve both clients
+//! with a socket and the internal clients of hubs and edges.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use crate::pubsub::SubscribeError;
 use crate::settings::ClientRule;
 
 impl Base {
-    /// A client has connected, or its kind has changed.
+    /// Registers a client with the patterns that its kind uses. Call it when the client connects,
+    /// and again if its kind changes.
     pub(crate) fn open(&mut self, client: ClientId, kind: ClientKind) {
         self.clients
             .open(&mut self.patterns, client, kind, self.context.now);
@@ -31,7 +33,7 @@ impl Base {
             .handle_messages(&mut self.context, &mut self.patterns, client, messages);
     }
 
-    /// This many bytes of tasks were written to a worker.
+    /// Tells the queues that this many bytes of tasks were written to a worker's connection.
     pub(crate) fn handle_written(&mut self, client: ClientId, bytes: usize) {
         self.patterns
             .queues
@@ -53,25 +55,27 @@ impl Base {
         rights.unsubscribe(&mut self.patterns.router, client, prefix);
     }
 
-    /// Whether the patterns have room for more messages of a client.
+    /// Whether the node may read more messages from this client, because the patterns have room for
+    /// them.
     pub(crate) fn may_read(&mut self, client: ClientId) -> bool {
         self.clients.may_read(&mut self.patterns, client)
     }
 
-    /// Whether neither the client nor the patterns wait for the other.
+    /// Whether a client has no unfinished work in the patterns, such as an unanswered request or a
+    /// task in flight.
     pub(crate) fn is_idle(&self, client: ClientId) -> bool {
         self.clients.is_idle(&self.patterns, client)
     }
 
-    /// The next messages that the patterns have for a client.
+    /// Takes the next messages that the patterns have queued for delivery to a client.
     pub(crate) fn take_segment(&mut self, client: ClientId) -> Option<Segment> {
         self.clients
             .take_segment(&mut self.patterns, client, self.context.now)
     }
 
-    /// The answers to a client's `$zmesh.sync` commands, or the notice `closed`. Both must follow
-    /// all other messages for the client. `closed` also waits while `is_busy` reports work of the
-    /// client across an uplink.
+    /// Takes the messages that a client must get after all others: the answers to its `$zmesh.sync`
+    /// commands, or the notice `closed`. That notice is held back while `is_busy` says that the
+    /// client has unfinished work across an uplink.
     pub(crate) fn take_last_segment(
         &mut self,
         client: ClientId,
@@ -81,8 +85,8 @@ impl Base {
         let synced = self.clients.notices_mut().take_synced(services, client);
         if synced.is_some() && self.mesh().is_draining() && self.clients.notices().has_asked(client)
         {
-            // Tell `services` that the client is moving to another node. After the notice
-            // `leaving`, a worker syncs and moves without sending `$zmesh.unserve`.
+            // Give this client no more requests, because it is moving to another node. A worker
+            // that leaves a draining node sends `$zmesh.sync`, but no `$zmesh.unserve`.
             self.patterns
                 .services
                 .handle_moving(client, self.context.now);

@@ -18,16 +18,17 @@ pub enum Input<'a> {
     Topology(Topology),
     /// This node has joined the mesh, even if some members have not answered its greeting.
     Joined,
-    /// Some settings have changed.
+    /// Sets this node's rules and memory budgets, at the start or after its settings have changed.
     Rules(Rules<'a>),
-    /// An event, for clients that subscribe to it.
+    /// Publishes an event of this node to the clients that subscribe to the event's system topic.
     Event {
         /// The name of the event.
         name: &'a str,
         /// The whole event, as JSON.
         json: &'a [u8],
     },
-    /// Sends a trace message, which every node on its way reports.
+    /// Sends a trace: a test message that shows the route of a topic, because every node on its way
+    /// reports it.
     Trace {
         /// The id by which the nodes report this trace.
         id: u64,
@@ -36,10 +37,11 @@ pub enum Input<'a> {
     },
     /// The node begins to drain.
     Leaving,
-    /// The draining node stops giving tasks and requests to its workers, and no longer waits for
-    /// running jobs.
+    /// The drain nears its end. The node stops giving tasks and requests to its workers, and no
+    /// longer waits for them to finish their tasks.
     Retiring,
-    /// The node is drained: its clients are disconnected once nothing waits for them.
+    /// The last step of a drain: the node refuses new work from its clients, and each client is
+    /// disconnected once it has got its pending messages.
     Withdrawal,
     /// The time of `Core::next_deadline` has come.
     Timeout,
@@ -56,57 +58,69 @@ pub enum Input<'a> {
     LinkClosed(Instance),
     /// The peer has answered a ping.
     LinkAlive(Instance),
-    /// Something was written to the peer.
+    /// The driver has written bytes on the link to this peer, which counts as progress of the
+    /// session.
     LinkWritten(Instance),
-    /// The link to this peer has taken this amount of requests, replies and tasks for sending.
+    /// The driver has passed this amount of requests, replies and tasks to the link to this peer.
+    /// The core adds it to the peer's traffic counters.
     LinkTook(Instance, Amount),
 
-    /// A client has connected, or its kind has changed.
+    /// A client has connected, or a connected client now has another `ClientKind`.
     ClientOpened(ClientId, ClientKind),
-    /// The client's permission rule, or `None` if everything is allowed.
+    /// Sets the client's permission rule. `None` allows everything.
     ClientAllowed(ClientId, Option<Arc<ClientRule>>),
     /// The client has disconnected.
     ClientClosed(ClientId),
-    /// A REP, ROUTER or PULL socket gets no more work. It finishes what it has.
+    /// Stops giving requests or tasks to this REP, ROUTER or PULL socket. It may finish those that
+    /// it already has.
     ClientRetired(ClientId),
     /// The client has sent messages.
     ClientSent(ClientId, ClientMessages<'a>),
-    /// The client has sent a message over the limits. The text explains the limit and the remedy.
+    /// The client has sent a message with too many bytes or frames. The `String` is an error text
+    /// that explains the limit and the remedy.
     ClientExceeded(ClientId, &'a Excess, String),
     /// The client unsubscribes from a prefix.
     Unsubscribe(ClientId, &'a [u8]),
-    /// This many bytes of tasks were written to the client.
+    /// The driver has written this many bytes of tasks to the client's socket.
     TasksWritten(ClientId, usize),
-    /// The client's host has acked the segments of published messages up to this number: 1 is the
-    /// first one that was taken from the core. Only named clients need this.
+    /// How many segments of published messages the client's host has confirmed with TCP acks,
+    /// counted from the first one that the driver took for this client. Only named clients need
+    /// this input.
     ClientAcked(ClientId, u64),
-    /// The client's host has stopped answering, although data waits for its TCP acks.
+    /// The client's host has stopped sending TCP acks, although data that was sent to it is still
+    /// unacked.
     ClientSilent(ClientId),
-    /// These messages were taken from the core, but not written before their client disconnected.
+    /// Counts messages that the driver took from the core for a client, but could not write to the
+    /// socket before the client disconnected.
     Unwritten {
-        /// The number of unwritten messages.
+        /// The number of messages that were not written to the client's socket.
         messages: u64,
-        /// The size of the unwritten messages.
+        /// The total size of the messages that were not written to the client's socket.
         bytes: usize,
     },
 
-    /// The wall clock, as the time since 1970. Pass it at the start, and with each timeout.
+    /// Sets the wall clock, as the time since 1970. Pass it when the node starts, and with each
+    /// `Input::Timeout`.
     Clock(Duration),
     /// Bytes have arrived on the link that this node dialed, if only a ping.
     LinkHeard(Instance),
     /// Bytes have arrived on the link that the peer dialed, if only a ping.
     LinkReceived(Instance),
-    /// Whether the data thread is almost never idle. Until the core gets this input, it treats no
-    /// link as slow.
+    /// Whether the data thread is almost never idle. If so, a backlog for a peer may be this node's
+    /// own fault, and does not prove that the link is slow. Before the first such input, no link
+    /// counts as slow.
     Busy(bool),
     /// The memory limit of the process, if it has one.
     Memory(Option<usize>),
-    /// The rules of all restricted clients.
+    /// Sets all `[[client]]` rules. The core uses them to limit the memory that restricted clients
+    /// may fill with tasks and last values.
     ClientRules(&'a [ClientRule]),
-    /// The publisher drops messages when it is not read, as a PUB socket does.
+    /// This publisher's socket drops messages while the node does not read from it, as a PUB socket
+    /// does.
     ClientLossy(ClientId),
-    /// This client's TCP acks ([`Input::ClientAcked`]) are only estimated and come late, so they
-    /// must not limit how much is written to it.
+    /// The driver can only estimate this client's TCP acks ([`Input::ClientAcked`]), and reports
+    /// them late. So the core must not wait for them before it delivers more messages to the
+    /// client.
     ClientAcksLate(ClientId),
     /// How many nodes must have a task or value before its ack: 1, the default, or 2.
     MinCopies(u8),
@@ -131,13 +145,15 @@ impl Input<'_> {
 /// Settings that can change while a node runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules<'a> {
-    /// The default queue of a subscriber.
+    /// The size limit and the overflow policy of a subscriber's queue, for topics without a queue
+    /// rule.
     pub queue: QueueConfig,
     /// The memory budget of all subscribers' queues, in bytes.
     pub queue_budget: usize,
-    /// Queue rules, for some topics.
+    /// The rules that give some topics their own size limit and overflow policy in a subscriber's
+    /// queue.
     pub queue_rules: &'a [QueueRule],
-    /// Rules for topics.
+    /// This node's rules for topics, which say for example which topics have last values.
     pub topics: &'a [TopicRule],
     /// The memory that last values may take, in bytes.
     pub kept_size: usize,

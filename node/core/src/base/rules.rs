@@ -1,4 +1,5 @@
-//! Passes the rules to the patterns. For topics, these are the merged rules of all members.
+//! Passes the rules from the settings to the patterns. The topic rules are first merged with those
+//! of all other members.
 
 use super::{Base, Rules};
 use crate::output::Output;
@@ -7,7 +8,7 @@ use crate::settings::{TopicRule, WorkQueueRule};
 use crate::wire::rules::Settings;
 
 impl Base {
-    /// This node's settings have changed.
+    /// Passes the rules and memory budgets from this node's settings to the patterns.
     pub(crate) fn take_rules(&mut self, rules: &Rules<'_>) {
         let router = &mut self.patterns.router;
         router.handle_kept_size(rules.kept_size);
@@ -19,7 +20,8 @@ impl Base {
         self.share_rules(rules.topics, rules.kept_size, rules.queues);
     }
 
-    /// Sets this node's part of the rules that all members merge.
+    /// Sets the rules that this node sends to the other members, and applies the result of merging
+    /// them with those members' rules.
     pub(crate) fn share_rules(
         &mut self,
         topics: &[TopicRule],
@@ -33,7 +35,8 @@ impl Base {
         self.warn_of_removed_rules();
     }
 
-    /// Wakes the links that have rules to send, and applies the merged rules if they have changed.
+    /// Tells the driver which peers have rules waiting to be sent to them. If `has_changed`, also
+    /// passes the merged topic rules of all members to the patterns.
     pub(crate) fn apply_rules(&mut self, has_changed: bool) {
         for peer in self.rules.waiting_peers() {
             if self.context.mesh.is_live(peer) {

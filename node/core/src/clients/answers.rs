@@ -7,7 +7,8 @@ use crate::mesh::ClientId;
 use crate::names::groups;
 use crate::output::PublishError;
 
-/// Tells a client that all nodes know of its membership in a group.
+/// Confirms to a client that it has joined the group `name`, and that all nodes know this. If
+/// `is_new` is set, the answer also says whether the group is `new` or `continued`.
 pub(crate) fn notify_joined(
     replies: &mut Replies,
     client: ClientId,
@@ -21,8 +22,8 @@ pub(crate) fn notify_joined(
     }
 }
 
-/// Sends the ack for a published message. If the publisher is behind a proxy, `id` begins with the
-/// publisher's address.
+/// Sends a publisher the ack for its message `id`. If the message came through a ZeroMQ proxy, `id`
+/// begins with the return address of the publisher.
 pub(crate) fn notify_published(replies: &mut Replies, client: ClientId, id: &[u8], receivers: u32) {
     let ((address, id), receivers) = (Address::split(id), receivers.to_string());
     let frames = [b"$zmesh.published", id, receivers.as_bytes()];
@@ -84,7 +85,8 @@ pub(crate) fn notify_unpublished(
     replies.send(client, &address, &frames);
 }
 
-/// Sends the error `bad_request` to a client. For a proxy, `address` names the socket behind it.
+/// Sends the error `bad_request` to a client. If the client is a ZeroMQ proxy, `address` names the
+/// socket behind it that gets the error.
 pub(crate) fn refuse(
     replies: &mut Replies,
     client: ClientId,

@@ -1,4 +1,4 @@
-//! The answers to cancellations.
+//! The answers to `$zmesh.cancel`, with which a client cancels a task.
 
 use super::pushing::{answer_push, refuse_push};
 use super::replies::Replies;
@@ -6,7 +6,8 @@ use crate::mesh::ClientId;
 use crate::output::{InquiryError, PushId};
 use crate::wire::queues::Verdict;
 
-/// Tells a client whether its cancellation was in time.
+/// Answers a client's command to cancel a task, with an error or with an outcome such as
+/// `cancelled`, `running` or `finished`.
 pub(crate) fn notify_cancelled(
     replies: &mut Replies,
     client: ClientId,

@@ -45,7 +45,8 @@ impl Clients {
         patterns.queues.handle_acked_pushes(client, pushes, now);
     }
 
-    /// Handles a message that is no push or cancellation. It may come from a socket behind a proxy.
+    /// Handles any message of a DEALER or REQ socket that neither pushes nor cancels a task. The
+    /// message may have come through a ZeroMQ proxy.
     fn handle_dealer_message(
         &mut self,
         context: &mut Context,
@@ -106,8 +107,8 @@ impl Clients {
         patterns.queues.handle_refusals_wanted(client);
     }
 
-    /// Executes a command that concerns the connection itself. Proxies cannot forward such
-    /// commands.
+    /// Executes a command that is tied to the client's own connection, such as joining a group or
+    /// reporting on a task. Such commands are not accepted through a ZeroMQ proxy.
     fn execute(
         &mut self,
         context: &mut Context,

@@ -1,5 +1,5 @@
-//! Durable subscribers: SUB sockets at an endpoint with a group. The node joins the group for each
-//! of their subscriptions.
+//! Durable subscribers: SUB sockets that connect to an endpoint with the setting `group`. For each
+//! prefix that such a socket subscribes to, the node joins that group on the socket's behalf.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,24 @@ use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, groups, is_reserved};
 use crate::pubsub::SubscribeError;
 
-/// The most prefixes that a durable subscriber can subscribe to. Each prefix is a work queue, so
-/// this equals the number of queues that a worker can have.
+/// The most prefixes that a SUB socket in a group can subscribe to. The group has a work queue for
+/// each prefix, so this equals the limit on the queues of one worker.
 const MAX_PREFIXES: usize = 1000;
 
-/// The subscriptions of all durable subscribers.
+/// The subscriptions of all durable subscribers, which are SUB sockets that get their messages
+/// through a group.
 #[derive(Debug, Default)]
 pub(crate) struct Members(BTreeMap<ClientId, Member>);
 
-/// One durable subscriber.
+/// The subscriptions of one SUB socket that gets its messages through a group. The group has a work
+/// queue for each prefix.
 ///
-/// Invariant: `joined` counts how often each queue occurs in `asked`.
+/// Invariant: for each queue, `joined` counts the subscriptions in `asked` that need it.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     group: Bytes,
-    /// The queues for each subscription. Permissions can narrow a subscription to several prefixes.
+    /// For each subscribed prefix, the names of the group's queues that serve it. There are several
+    /// queues if the client's rights narrow the prefix to several longer ones.
     asked: BTreeMap<Vec<u8>, Vec<Bytes>>,
     joined: BTreeMap<Bytes, usize>,
 }
@@ -55,7 +58,8 @@ impl Members {
 }
 
 impl Member {
-    /// Adds a subscription with its permitted parts. Returns the queues to join.
+    /// Adds a subscription to `prefix`, of which the client's rights allow the prefixes `parts`.
+    /// The group has a queue for each part. Returns those queues that the client has yet to join.
     pub(crate) fn subscribe(
         &mut self,
         prefix: &[u8],
@@ -79,7 +83,8 @@ impl Member {
         Ok(names)
     }
 
-    /// Removes a subscription. Returns the queues to leave.
+    /// Removes the subscription to `prefix`. Returns the group's queues that the client must leave,
+    /// because none of its other subscriptions needs them.
     pub(crate) fn unsubscribe(&mut self, prefix: &[u8]) -> Vec<Bytes> {
         let mut names = self.asked.remove(prefix).unwrap_or_default();
         names.retain(|name| match self.joined.get_mut(name) {

@@ -1,6 +1,8 @@
-//! Tells clients the state of their node, and answers their `$zmesh.sync` commands.
+//! Sends clients notices about the state of their node, such as `leaving`, and answers their
+//! `$zmesh.sync` commands.
 //!
-//! Only clients that have asked get notices, because others would take them for replies or tasks.
+//! Only clients that have asked for notices get them. Other clients would mistake a notice for a
+//! reply or a task.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +18,8 @@ use crate::mesh::{ClientId, Mesh};
 use crate::output::Output;
 use crate::services::Services;
 
-/// The most unanswered `$zmesh.sync` commands of a client. They pile up only if it does not read.
+/// The most `$zmesh.sync` commands of one client that may wait for an answer. They pile up only if
+/// the client does not read from its socket.
 const MAX_SYNCS: usize = 1000;
 
 const NOTICE: &[u8] = b"$zmesh.notice";
@@ -25,7 +28,7 @@ const NOTICE: &[u8] = b"$zmesh.notice";
 enum State {
     #[default]
     Ready,
-    /// The node can ack nothing, so clients should prefer another one.
+    /// This node cannot ack tasks or messages now, so its clients should prefer another node.
     Unreachable,
     Leaving,
     /// The node executes no further request, get, push or publish of this client.
@@ -43,17 +46,20 @@ impl State {
     }
 }
 
-/// The state of this node as clients are told it, and their unanswered `$zmesh.sync` commands.
+/// Tracks which state this node has announced to its clients, and which of their `$zmesh.sync`
+/// commands are unanswered.
 ///
-/// Invariant: a client is told `leaving` before any refusal that the drain causes, and `closed`
-/// only when it has the answers to all that the node has executed.
+/// Invariant: a client gets the notice `leaving` before a drain refuses any of its commands. It
+/// gets `closed` only after the answers to all its commands that the node has executed.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     state: State,
     is_disk_failing: bool,
-    /// The node refuses all new work of its clients.
+    /// Whether the drain has reached its last step, in which this node refuses all new work from
+    /// its clients.
     is_withdrawn: bool,
-    /// The clients that have asked for notices, each with the last state that it was told.
+    /// The clients that have asked for notices, each with the state of this node that was last
+    /// announced to it.
     told: BTreeMap<ClientId, State>,
     /// The ids of the unanswered `$zmesh.sync` commands of each client.
     syncs: BTreeMap<ClientId, Vec<Bytes>>,
@@ -65,8 +71,9 @@ impl Notices {
         replies.send(client, &Address::NONE, &[NOTICE, told.name()]);
     }
 
-    /// Queues a client's `$zmesh.sync`, or refuses it if too many are unanswered. The returned
-    /// output makes the driver fetch the client's messages, and so the answer.
+    /// Queues a client's `$zmesh.sync` command, or refuses it if too many are unanswered. Returns
+    /// an output that wakes the driver to write the client's pending messages, followed by the
+    /// answer.
     pub(crate) fn handle_sync(
         &mut self,
         replies: &mut Replies,
@@ -95,7 +102,8 @@ impl Notices {
         self.is_disk_failing = reason == Some(Standby::DiskFailing);
     }
 
-    /// The members or `min-copies` may have changed.
+    /// Checks whether this node can ack tasks and messages. If that has changed, sends clients the
+    /// notice `ready` or `unreachable`. Call it when the members or `min-copies` change.
     pub(crate) fn handle_mesh(&mut self, replies: &mut Replies, mesh: &Mesh) {
         let lacks_disk = self.is_disk_failing && !mesh.has_successor();
         let is_cut_off = mesh.own_standby() == Some(Standby::Unreachable);

@@ -1,4 +1,4 @@
-//! Acked pushes and cancellations of DEALER and REQ sockets: their envelope, and their answers.
+//! Checks and answers the commands with which DEALER and REQ sockets push or cancel a task.
 
 use bytes::Bytes;
 use zmesh_zmtp::address::Address;
@@ -15,32 +15,34 @@ use crate::queues::AckedPush;
 use crate::settings::Right;
 use crate::wire::queues::Verdict;
 
-/// A message with a push or a cancellation.
+/// A client's command to push or cancel a task, with the ZeroMQ envelope that routes the answer
+/// back.
 pub(crate) struct Enveloped {
     /// The address of the sending socket, if the message has come through a proxy.
     address: Address,
-    /// The frames before the command, with their headers. The answer begins with them.
+    /// The routing frames before the command, with their ZMTP headers. The answer to the client
+    /// must begin with the same frames.
     envelope: Bytes,
     command: Result<(Bytes, QueueCommand), Wrong>,
 }
 
-/// A push or cancellation that is valid and permitted.
+/// A command to push or cancel a task that is well-formed, and that the client's rights allow.
 pub(crate) enum Accepted {
     Push(AckedPush),
     Cancel(PushId, Cancel),
 }
 
 impl Enveloped {
-    /// Parses a push or cancellation, and returns `None` for other messages. `is_req` says whether
-    /// the client is a REQ socket.
+    /// Parses a command to push or cancel a task, and returns `None` for other messages. `is_req`
+    /// says whether the client is a REQ socket.
     pub(crate) fn parse(chunk: &Bytes, span: &Span, is_req: bool) -> Option<Self> {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
         let (mut frame, mut skipped) = (next()?, 0);
         if !command::is_queue_command(frame.1) {
-            // Skip the envelope before the command: an empty frame, before which a REQ socket may
-            // put a request number.
+            // The first frame is no push or cancel command, so look for one behind an envelope.
+            // That is an empty frame, before which a REQ socket may put a request number.
             let may_be_req = is_req || !address.is_empty();
             if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && may_be_req {
                 (frame, skipped) = (next()?, 1);
@@ -59,7 +61,8 @@ impl Enveloped {
         })
     }
 
-    /// Checks a command. If it is invalid or not permitted, the client gets an error.
+    /// Returns this push or cancel command if it is valid and the client's rights allow it. If not,
+    /// sends the client an error and returns `None`.
     pub(crate) fn accept(
         self,
         context: &mut Context,
@@ -114,8 +117,8 @@ impl Enveloped {
     }
 }
 
-/// Acks a push whose client has asked for the task's id. The id in the ack is empty if the queue's
-/// owner cannot tell it.
+/// Acks a push whose client has asked for the id that the mesh gave the task. If the queue's owner
+/// cannot name the task, the ack has an empty frame instead of the task id.
 pub(crate) fn notify_identified(
     replies: &mut Replies,
     client: ClientId,

@@ -11,7 +11,8 @@ use crate::mesh::ClientId;
 use crate::output::Output;
 use crate::workers::{OutboundStats, ReplyQueue};
 
-/// A queue for each open REQ, DEALER, REP or ROUTER socket. Answers for other clients are dropped.
+/// The queues of answers that wait to be written to clients, one for each connected REQ, DEALER,
+/// REP or ROUTER socket. An answer for a client without a queue is dropped.
 #[derive(Debug)]
 pub(crate) struct Replies {
     queues: HashMap<ClientId, ReplyQueue, FixedState>,
@@ -29,7 +30,8 @@ impl Replies {
         }
     }
 
-    /// Creates the queue of a client. Returns the handle for `services`.
+    /// Creates a client's reply queue. Returns a shared handle, through which `services` adds
+    /// requests and replies to that queue.
     pub(super) fn open(&mut self, client: ClientId) -> ReplyQueue {
         let queue = ReplyQueue::default();
         self.queues.insert(client, queue.clone());
@@ -40,12 +42,14 @@ impl Replies {
         self.queues.remove(&client);
     }
 
-    /// Queues an answer for a client. If the client is a proxy, `address` names a socket behind it.
+    /// Queues an answer for a client. If the client is a ZeroMQ proxy, `address` names the socket
+    /// behind it that gets the answer.
     pub(super) fn send(&mut self, client: ClientId, address: &Address, answer: &[&[u8]]) {
         self.push(client, address.frames().chain(answer.iter().copied()));
     }
 
-    /// Queues an answer behind an `envelope`, which consists of frames with their headers.
+    /// Queues a message for a client that consists of the routing frames in `envelope`, followed by
+    /// `answer`. `envelope` includes the ZMTP headers of its frames.
     pub(super) fn send_enveloped(&mut self, client: ClientId, envelope: &[u8], answer: &[&[u8]]) {
         let first = frames(envelope, 0..envelope.len()).map(|(_, body)| &envelope[body]);
         self.push(client, first.chain(answer.iter().copied()));

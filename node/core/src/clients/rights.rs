@@ -26,15 +26,15 @@ use crate::wire::keys;
 /// `$zmesh.denied`.
 const MOST_REFUSED: usize = 100;
 
-/// For a message with an idempotency key, this prefix and the topic or queue replace the
-/// publisher's routing id. HTTP requests use the same form, so a key deduplicates across both
-/// protocols.
+/// A message is deduplicated by a hash that includes its sender's routing id. If it has an
+/// idempotency key, this prefix and the name of the topic or queue are hashed instead of the
+/// routing id. The HTTP API does the same, so one key works across HTTP and ZMTP.
 const KEYED: &[u8] = b"$zmesh.http ";
 
-/// The clients with a permission rule. All others may do everything.
+/// The permission rules of the restricted clients. A client without a rule may do everything.
 ///
-/// Invariant: the router has only the permitted parts of a restricted client's subscriptions, even
-/// after its rule has changed.
+/// Invariant: the router subscribes a restricted client only to topics that its rule allows, even
+/// after the rule has changed.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     restricted: HashMap<ClientId, Restricted, FixedState>,
@@ -45,7 +45,8 @@ impl Rights {
         self.restricted.get(&client).map(|it| &it.rule)
     }
 
-    /// The queues and groups whose tasks a client may finish, or `None` if it may finish all.
+    /// The queues and groups whose tasks a client may report as done or failed, or `None` if all
+    /// are allowed.
     pub(crate) fn scope_of(&self, client: ClientId) -> Option<Arc<Scope>> {
         self.restricted.get(&client)?.scope.clone()
     }
@@ -54,8 +55,9 @@ impl Rights {
         self.restricted.remove(&client);
     }
 
-    /// The deduplication key of an acked message. A restricted client has ids of its own, so that
-    /// it cannot suppress the messages of others.
+    /// The hash of `publisher` and `id` by which a resent message or task is recognized. For a
+    /// restricted client, the hash also depends on its rule, so that it cannot make the messages of
+    /// other clients look like duplicates.
     pub(crate) fn message_key(&self, client: ClientId, publisher: &[u8], id: &[u8]) -> u128 {
         let key = message_key(publisher, id);
         let Some(restricted) = self.restricted.get(&client) else {
@@ -73,14 +75,15 @@ impl Rights {
         keys::restricted(u128::from_be_bytes(own))
     }
 
-    /// The deduplication key for an idempotency key on the topic or queue `name`. Clients get the
-    /// same result if their rules have the same name or scope, or if they have no rule.
+    /// The hash that deduplicates messages with the idempotency key `key` on the topic or queue
+    /// `name`. Two clients get the same hash if their `[[client]]` rules have the same name or
+    /// idempotency scope, or if neither has a rule.
     pub(crate) fn idempotency_key(&self, client: ClientId, name: &[u8], key: &[u8]) -> u128 {
         self.message_key(client, &[KEYED, name].concat(), key)
     }
 
-    /// Replaces the permissions of a client, and adapts its subscriptions. Without a rule,
-    /// everything is allowed.
+    /// Replaces a client's permission rule, and narrows or widens its active subscriptions to
+    /// match. Without a rule, everything is allowed.
     pub(crate) fn restrict(
         &mut self,
         context: &mut Context,
@@ -131,14 +134,15 @@ impl Rights {
             router.handle_unsubscribe(client, prefix);
         }
         for prefix in wanted.difference(&held) {
-            // Ignore an error at the limit of subscriptions. The client loses nothing, because this
-            // prefix was not active before either.
+            // Subscribe to the newly permitted prefix. Ignore the error if the client has too many
+            // subscriptions: it did not get these messages before either, so it loses nothing.
             let _ = router.handle_subscribe(client, prefix, context.now);
         }
         self.notify_refused(context, router, client);
     }
 
-    /// Whether a client has a permission. If not, the driver is notified.
+    /// Whether a client has `right` for the topic or queue `name`. If not, reports the denial to
+    /// the driver with `Output::Denied`.
     pub(crate) fn may(
         &self,
         context: &mut Context,
@@ -154,7 +158,9 @@ impl Rights {
         may
     }
 
-    /// The permitted parts of a subscription. If any part is denied, the driver is notified.
+    /// The prefixes that a client may subscribe to when it asks for `prefix`: that prefix itself,
+    /// or the longer ones that its rule allows. If any topics are denied, reports that to the
+    /// driver.
     pub(crate) fn narrowed(
         &self,
         context: &mut Context,
@@ -169,7 +175,7 @@ impl Rights {
         }
     }
 
-    /// A client subscribes to a prefix. Only the permitted parts become active.
+    /// Subscribes a client to those topics under `prefix` that its rights allow.
     pub(crate) fn subscribe(
         &mut self,
         context: &mut Context,
@@ -207,8 +213,8 @@ impl Rights {
         Ok(())
     }
 
-    /// Notifies a client of the subscriptions that are not or only partly permitted, if it
-    /// subscribes to `$zmesh.denied`.
+    /// Tells a client which of its subscriptions were wholly or partly denied. Does nothing until
+    /// the client subscribes to `$zmesh.denied`.
     fn notify_refused(&mut self, context: &Context, router: &mut Router, client: ClientId) {
         let restricted = self.restricted.get_mut(&client);
         let restricted = restricted.filter(|it| !it.refused.is_empty() && it.wants_refused());
@@ -221,7 +227,8 @@ impl Rights {
         }
     }
 
-    /// A client unsubscribes from a prefix.
+    /// Removes a client's subscription to `prefix`. The client still gets the permitted topics that
+    /// its other subscriptions cover.
     pub(crate) fn unsubscribe(&mut self, router: &mut Router, client: ClientId, prefix: &[u8]) {
         let Some(restricted) = self.restricted.get_mut(&client) else {
             return router.handle_unsubscribe(client, prefix);
@@ -237,7 +244,8 @@ impl Rights {
         }
     }
 
-    /// The messages of a publisher or pusher that it has permission for.
+    /// Returns those messages in `spans` for whose topic or queue the client has `right`. Reports
+    /// each other message to the driver as denied.
     pub(crate) fn permitted<'a>(
         &self,
         context: &mut Context,
@@ -278,9 +286,9 @@ impl Clients {
                 let prefix = Bytes::copy_from_slice(prefix);
                 (Right::Subscribe, prefix, Bytes::new())
             }
-            // Check a report against its task's queue. If the task is unknown here, the node that
-            // gave it out checks that. The right to subscribe is enough, as group members report,
-            // too.
+            // Allow a report only if the client may work for the task's queue. If this node does
+            // not know the task, the node that delivered it checks the queue. Here, any right to
+            // work or to subscribe then suffices, because a group's subscribers send reports, too.
             Command::Done { id }
             | Command::Working { id }
             | Command::Failed { id, .. }
@@ -302,9 +310,9 @@ impl Clients {
                 }
                 return may;
             }
-            // These commands concern only the client's own connection.
+            // Always allow these commands, because they affect only the client's own connection.
             Command::Notices | Command::Sync { .. } | Command::Resume { .. } => return true,
-            // `services` checks the permissions for these commands.
+            // Let these commands pass, because `services` checks their permissions itself.
             Command::Request { .. }
             | Command::RequestAll { .. }
             | Command::FailRequest { .. }
@@ -331,19 +339,21 @@ impl Clients {
 #[derive(Debug)]
 struct Restricted {
     rule: Arc<ClientRule>,
-    /// The queues and groups whose tasks the client may finish.
+    /// The queues and groups whose tasks the client may report as done or failed. `None` means all.
     scope: Option<Arc<Scope>>,
-    /// The subscriptions that the client asked for. Only the permitted parts of them are active.
+    /// The prefixes that the client has asked to subscribe to. It gets only those topics under them
+    /// that its rule allows.
     asked: BTreeSet<Vec<u8>>,
     asked_bytes: usize,
-    /// Subscriptions that are not or only partly permitted, and have not been reported to the
-    /// client.
+    /// The subscribed prefixes that were wholly or partly denied, as long as the client has not
+    /// been told of the denial.
     refused: Vec<Vec<u8>>,
 }
 
 impl Restricted {
-    /// Whether any remaining subscription of the client still needs the permitted prefix `allowed`.
-    /// Only subscriptions to `allowed` or to a prefix of it can.
+    /// Whether the client must stay subscribed to `allowed` in the router. That is so if the
+    /// client's rule turns any of its requested subscriptions into `allowed`. Only requests for
+    /// `allowed` or for a prefix of it need to be checked.
     fn wants(&self, allowed: &[u8]) -> bool {
         let mut shorter = (0..=allowed.len()).map(|end| &allowed[..end]);
         shorter.any(|prefix| {

@@ -1,7 +1,7 @@
-//! The beginning of Majordomo messages. In the RFCs, protocol, command and service are a frame
-//! each. The reference implementation of MDP/0.2 (github.com/zeromq/majordomo) packs all three into
-//! one frame, with its codec zproto. Each client and worker gets messages in the format that it
-//! uses itself.
+//! Reads and writes the headers of Majordomo messages. In the RFCs, the protocol name, the command
+//! and the service each have a frame. The reference implementation of MDP/0.2
+//! (github.com/zeromq/majordomo) packs all three into one frame, with its codec zproto. The node
+//! answers each client and worker in the format that it has received from them.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,15 +11,16 @@ use bytes::Bytes;
 use super::timers::{HEARTBEAT_EVERY, PACKED_HEARTBEAT_EVERY};
 use crate::mesh::Time;
 
-/// The first bytes of a zproto frame of this protocol: 0xAAA and the protocol's number.
+/// The first bytes of a Majordomo header that the codec zproto has packed into one frame: 0xAAA,
+/// followed by 4, which is zproto's number for Majordomo.
 const SIGNATURE: [u8; 2] = [0xAA, 0xA4];
 
-/// The version of the protocol.
+/// The version of the Majordomo protocol (MDP).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// MDP/0.1
+    /// Version 0.1 of the Majordomo protocol.
     V1,
-    /// MDP/0.2
+    /// Version 0.2 of the Majordomo protocol.
     V2,
 }
 
@@ -48,25 +49,25 @@ impl Version {
     }
 }
 
-/// The kind of client that a message comes from or goes to.
+/// Whether a Majordomo message is exchanged with a requesting client or with a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Client,
     Worker,
 }
 
-/// The first frame of a message.
+/// The parsed first frame of a Majordomo message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) version: Version,
     pub(crate) side: Side,
-    /// The positions of the command and the service in the first frame. Empty if they have frames
-    /// of their own.
+    /// The byte ranges of the Majordomo command and the service name within the message's first
+    /// frame. Empty if these two have frames of their own.
     pub(crate) packed: Vec<Range<usize>>,
 }
 
 impl Header {
-    /// Reads a first frame; `None` if it does not belong to a Majordomo message.
+    /// Parses the first frame of a message. Returns `None` if it is not a Majordomo header.
     pub(crate) fn read(frame: &[u8]) -> Option<Self> {
         let (name, packed) = match frame.strip_prefix(&SIGNATURE) {
             Some(packed) => unpack(packed)?,
@@ -83,9 +84,11 @@ impl Header {
     }
 }
 
-/// Reads the part after the signature: the message's number, the protocol's name with its length,
-/// the command, and an optional service with its length. Returns the name, and the positions of
-/// command and service in the frame.
+/// Parses a Majordomo header that is packed into one frame, given without its leading `SIGNATURE`.
+/// The fields are a message type, the protocol name with its length, the command, and an optional
+/// service name with its length.
+///
+/// Returns the protocol name, and the byte ranges of command and service in the whole frame.
 fn unpack(packed: &[u8]) -> Option<(&[u8], Vec<Range<usize>>)> {
     let (&[number, length], rest) = packed.split_first_chunk::<2>()?;
     let (name, rest) = rest.split_at_checked(length.into())?;
@@ -107,7 +110,8 @@ fn unpack(packed: &[u8]) -> Option<(&[u8], Vec<Range<usize>>)> {
     (number == number_of(side, *command)).then_some((name, fields))
 }
 
-/// The number that zproto gives a message: those of workers follow those of clients.
+/// The message type that the codec zproto writes for a Majordomo command. Types 1 to 3 are the
+/// commands of clients, and the commands of workers follow.
 fn number_of(side: Side, command: u8) -> u8 {
     match side {
         Side::Client => command,
@@ -115,7 +119,8 @@ fn number_of(side: Side, command: u8) -> u8 {
     }
 }
 
-/// The first frames of a message from the broker.
+/// Builds the header frames of a Majordomo message that this node sends. With `is_packed`, all
+/// fields share one frame.
 fn begin<'a>(
     version: Version,
     side: Side,
@@ -146,12 +151,13 @@ pub(crate) struct WorkerFormat {
     pub(crate) version: Version,
     /// The worker's messages begin with an empty frame.
     pub(crate) delimiter: bool,
-    /// The worker packs its header into one frame.
+    /// Whether the worker puts the protocol name, the command and the service into one frame,
+    /// instead of one frame each.
     pub(crate) is_packed: bool,
 }
 
 impl WorkerFormat {
-    /// The first frames of a message to the worker.
+    /// Builds the header frames of a Majordomo message to the worker, in the worker's dialect.
     pub(crate) fn begin(self, command: u8) -> Vec<Cow<'static, [u8]>> {
         let delimiter = self.delimiter.then_some(Cow::Borrowed(&b""[..]));
         let head = begin(self.version, Side::Worker, self.is_packed, command, None);
@@ -167,11 +173,12 @@ impl WorkerFormat {
     }
 }
 
-/// The format of replies to a client, which is that of its request.
+/// The Majordomo dialect of a client's request. The node replies in the same dialect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientFormat {
     pub(crate) version: Version,
-    /// The client packs its header into one frame.
+    /// Whether the client puts the protocol name, the command and the service into one frame,
+    /// instead of one frame each.
     pub(crate) is_packed: bool,
     /// The requested service.
     pub(crate) service: Bytes,

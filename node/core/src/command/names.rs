@@ -3,10 +3,10 @@
 use super::majordomo::Header;
 use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES, RESERVED_RULE, id, is_reserved};
 
-/// The prefix of the broker's own services.
+/// The name prefix of the Majordomo management services, which the mesh answers itself.
 const MANAGEMENT: &[u8] = b"mmi.";
 
-/// Why a service's name is not valid, if it is not.
+/// Why a service's name is invalid, or `None` if it is valid.
 pub fn wrong_service_name(service: &[u8]) -> Option<String> {
     if service.is_empty() || service.len() > MAX_SERVICE_BYTES {
         let bytes = service.len();
@@ -24,7 +24,7 @@ pub fn wrong_service_name(service: &[u8]) -> Option<String> {
     })
 }
 
-/// Why a worker may not offer a service with this name, if it may not.
+/// Why no worker may register for a service with this name, or `None` if the name is allowed.
 pub fn wrong_worker_name(service: &[u8]) -> Option<String> {
     wrong_service_name(service).or_else(|| {
         let own = is_management(service);
@@ -44,7 +44,7 @@ pub fn wrong_queue_name(queue: &[u8]) -> Option<String> {
     is_reserved(queue).then(|| RESERVED_RULE.into())
 }
 
-/// Whether this is a service of the mesh itself.
+/// Whether this is a Majordomo management service (`mmi.…`), which the mesh answers itself.
 pub(crate) fn is_management(service: &[u8]) -> bool {
     service.starts_with(MANAGEMENT)
 }

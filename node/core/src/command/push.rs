@@ -1,4 +1,4 @@
-//! The commands for acked pushes and cancellations.
+//! Parses the commands that push a task and ask for an ack, and the command that cancels a task.
 
 use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
@@ -26,13 +26,14 @@ const FORMATS: &str = "the formats are [$zmesh.push, id, queue, body…], [$zmes
 /// A task whose pusher wants an ack.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Push {
-    /// An idempotency key. If set, it deduplicates the task instead of the id.
+    /// An idempotency key. If set, a resent task is recognized by this key instead of by the
+    /// client's id for the push.
     pub(crate) key: Option<Bytes>,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
-    /// The task's frames with their headers.
+    /// The task's frames, with their ZMTP headers.
     pub(crate) body: Bytes,
-    /// Whether the ack has the id of the task.
+    /// Whether the client wants the ack to include the id that the mesh gives the task.
     pub(crate) is_tracked: bool,
 }
 
@@ -43,14 +44,14 @@ pub(crate) struct Cancel {
     pub(crate) task: TaskId,
 }
 
-/// A command that needs the right to push.
+/// A command to push or to cancel a task. Both need the right to push to the queue.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum QueueCommand {
     Push(Push),
     Cancel(Cancel),
 }
 
-/// Whether this first frame begins a push or a cancellation.
+/// Whether a message with this first frame is a command to push or to cancel a task.
 pub(crate) fn is_queue_command(first: &[u8]) -> bool {
     matches!(
         first,
@@ -59,7 +60,8 @@ pub(crate) fn is_queue_command(first: &[u8]) -> bool {
 }
 
 impl QueueCommand {
-    /// Parses a push or a cancellation. Returns the client's id for the command, and the command.
+    /// Parses a command to push or to cancel a task. Also returns the id that the client gave the
+    /// command.
     pub(crate) fn parse(message: &Parts<'_>) -> Result<(Bytes, Self), Wrong> {
         let is_cancel = message.first() == CANCEL;
         let id = message.get(1).filter(is_id);
@@ -128,7 +130,8 @@ impl Cancel {
     }
 }
 
-/// Parses a delay in milliseconds. The error text shows the command's `format`.
+/// Parses a task's delay, given in milliseconds. `format` is the syntax of the command, which the
+/// error text quotes.
 pub(super) fn delay(frame: Option<Bytes>, format: &str) -> Result<Time, String> {
     let millis = frame.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
     let delay = millis.map(Time::from_millis).filter(|it| *it <= MAX_DELAY);

@@ -1,4 +1,4 @@
-//! The commands for requests and gets.
+//! Parses the commands that send requests, register a service's worker, or read last values.
 
 use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;

@@ -1,4 +1,4 @@
-//! Tests of the parser.
+//! Tests of the parser for clients' commands.
 
 use super::*;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at, message};

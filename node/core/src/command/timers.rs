@@ -9,6 +9,7 @@ pub const MAX_DELAY: Time = Time::from_secs(366 * 24 * 3600);
 /// specify no interval, but their examples use this value.
 pub(super) const HEARTBEAT_EVERY: Time = Time::from_millis(2500);
 
-/// The interval of heartbeats to the reference implementation of MDP/0.2, which packs its headers.
-/// Its workers give up after 3 s.
+/// The interval of heartbeats to a Majordomo worker that packs its header into one frame. Such
+/// workers use the reference implementation of MDP/0.2, which gives up on a broker after 3 s of
+/// silence.
 pub(super) const PACKED_HEARTBEAT_EVERY: Time = Time::from_millis(1500);

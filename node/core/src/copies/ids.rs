@@ -8,19 +8,22 @@ use super::ranges::Ranges;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 
-/// The origin of a task or message, and its sequence number there.
+/// The id of a task or message: its origin, and the sequence number that the origin gave it.
 type Id = (Instance, u64);
 
-/// A placeholder origin. A node gives a message a made-up id with this origin if the real id must
-/// not decide the message's order. Made-up ids form no ranges, so [`Ids`] ignores them.
+/// The origin in made-up message ids. A last value gets such an id if it must be ordered by its
+/// stamp alone, not by its real origin's sequence numbers. [`Ids`] does not store these ids,
+/// because they are not consecutive and would each need a range.
 pub(crate) const STAND_IN: Instance = Instance(0);
 
-/// A set of ids in one queue or partition. An origin's numbers have few gaps, so it stays small.
+/// A set of task or message ids of one queue or partition, stored as ranges of sequence numbers for
+/// each origin. These numbers have few gaps, so the set needs little memory.
 ///
-/// Invariant: each origin has a range, and `ranges` counts the ranges of all origins.
+/// Invariant: each listed origin has at least one range, and `ranges` is the total number of
+/// ranges.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ids {
-    /// Sorted by origin.
+    /// The sequence numbers that the set contains for each origin, sorted by origin.
     origins: SmallVec<[Numbers; 1]>,
     ranges: usize,
 }
@@ -29,12 +32,14 @@ pub(crate) struct Ids {
 struct Numbers {
     origin: Instance,
     ranges: Ranges,
-    /// When an id of this origin was last in use.
+    /// The latest time that was passed to `Ids::insert` for this origin. It decides when the
+    /// origin's ids are forgotten.
     used_at: Time,
 }
 
 impl Ids {
-    /// Adds the numbers of an origin. Returns whether any of them is new.
+    /// Adds a range of an origin's sequence numbers. Raises the origin's timestamp, by which its
+    /// ids expire, to at least `at`. Returns whether any number was not in the set yet.
     pub(crate) fn insert(&mut self, origin: Instance, new: RangeInclusive<u64>, at: Time) -> bool {
         if origin == STAND_IN || new.is_empty() {
             return false;
@@ -63,7 +68,8 @@ impl Ids {
         ranges.is_ok_and(|it| it.overlap(number, number).is_some())
     }
 
-    /// All ranges in order, each with its origin and the time of its last use.
+    /// All ranges of sequence numbers, sorted by origin and number. Each comes with its origin, and
+    /// the timestamp by which that origin's ids expire.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
         self.origins.iter().flat_map(|it| {
             let ranges = it.ranges.iter();
@@ -89,8 +95,8 @@ impl Ids {
         origins.filter_map(|it| Some((it.origin, it.ranges.iter().next_back()?.1)))
     }
 
-    /// Forgets the origins that were last used at `until` or earlier, unless `stays` holds for
-    /// them.
+    /// Removes all ids of each origin whose latest timestamp from [`Self::insert`] is `until` or
+    /// earlier. Origins for which `stays` returns `true` are spared.
     pub(crate) fn forget_until_except(
         &mut self,
         until: Time,
@@ -101,8 +107,9 @@ impl Ids {
         self.ranges = self.origins.iter().map(|it| it.ranges.len()).sum();
     }
 
-    /// Forgets this many ranges: the lowest ones of the origins that have been unused longest.
-    /// Returns the last use of these origins.
+    /// Removes `count` ranges of ids, beginning with the lowest ranges of the least recently used
+    /// origin. Returns the latest timestamp that [`Self::insert`] has recorded for any of the
+    /// affected origins.
     pub(crate) fn forget_oldest(&mut self, count: usize) -> Time {
         let (left, mut used_at) = (self.ranges.saturating_sub(count), Time::ZERO);
         let mut origins = Vec::from_iter(&mut self.origins);
@@ -119,7 +126,8 @@ impl Ids {
         used_at
     }
 
-    /// The latest time at which any id of the set was used.
+    /// The latest timestamp that [`Self::insert`] has recorded for any origin in the set, or `None`
+    /// if the set is empty.
     pub(crate) fn newest(&self) -> Option<Time> {
         self.origins.iter().map(|it| it.used_at).max()
     }
@@ -148,7 +156,7 @@ mod tests {
             let (mut ids, mut model) = (Ids::default(), BTreeSet::new());
             for step in 0..30 {
                 let random = mix(seed * 1000 + step);
-                // The highest numbers must not overflow.
+                // With odd seeds, use numbers near `u64::MAX`, to check that nothing overflows.
                 let first = (seed % 2 * (u64::MAX - 42)) + random % 40;
                 let (new, count) = (first..=first + (random >> 16) % 4, model.len());
                 assert_eq!(ids.contains((origin, first)), model.contains(&first));

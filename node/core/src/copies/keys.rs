@@ -7,31 +7,34 @@ use std::ops::Range;
 use crate::memory::Shrink;
 use crate::mesh::Time;
 
-/// How many idempotency keys a node remembers at most. Tasks, values and delivered messages each
-/// have this limit.
+/// How many idempotency keys a node remembers at most. The limit applies separately to the keys of
+/// tasks, of last values, and of messages delivered to subscribers.
 pub(crate) const MOST_KEYS: usize = 1_000_000;
 
-/// Idempotency keys, sorted by their times, so that the oldest keys expire first.
+/// Idempotency keys in the order in which they expire, oldest first.
 ///
-/// Invariant: `new` is sorted by time.
+/// Invariant: the keys in the field `new` are sorted by their timestamps.
 #[derive(Debug, Default)]
 pub(crate) struct KeyOrder<K> {
     new: VecDeque<(Time, K)>,
-    /// Keys that arrived out of order. They come only from other copies, so most keys avoid the
-    /// cost of a tree.
+    /// The idempotency keys that were too old to be appended to the sorted queue `new`. Such keys
+    /// come only from merging another copy, so most keys avoid the cost of this tree.
     merged: BTreeSet<(Time, K)>,
-    /// How many keys have left `new`.
+    /// How many keys were ever popped from the front of the queue `new`. With this offset, the
+    /// indexes in a `KeyCursor` stay valid after a pop.
     popped: u64,
 }
 
-/// How far the keys of a [`KeyOrder`] have been read.
+/// The position of an iteration over the idempotency keys in a [`KeyOrder`]. It stays valid while
+/// keys are added and removed.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum KeyCursor<K> {
     #[default]
     Start,
-    /// The last key that was read from `KeyOrder::merged`.
+    /// The cursor is in `KeyOrder::merged`, and has last returned the key with this time and value.
     Merged(Time, K),
-    /// The unread part of `KeyOrder::new`, as indexes that also count the keys popped from it.
+    /// The cursor is in the queue `KeyOrder::new`, and has yet to read these indexes. They count
+    /// from the first key ever added to that queue, so popping keys does not shift them.
     New(Range<u64>),
     End,
 }
@@ -48,7 +51,7 @@ impl<K: Copy + Ord> KeyOrder<K> {
         }
     }
 
-    /// Removes the oldest key, unless its time is later than `until`.
+    /// Removes and returns the oldest idempotency key, unless its timestamp is later than `until`.
     pub(crate) fn pop(&mut self, until: Time) -> Option<(Time, K)> {
         let firsts = self.new.front().into_iter().chain(self.merged.first());
         let oldest = *firsts.min().filter(|(at, _)| *at <= until)?;
@@ -60,7 +63,8 @@ impl<K: Copy + Ord> KeyOrder<K> {
         Some(oldest)
     }
 
-    /// The next key for a cursor. The cursor misses no key that is present during its whole pass.
+    /// Returns the next idempotency key, and advances `cursor`. Keys may be added and removed
+    /// between calls, but no key that is present throughout the iteration is skipped.
     pub(crate) fn next(&self, cursor: &mut KeyCursor<K>) -> Option<K> {
         let after = match cursor {
             KeyCursor::Start => Unbounded,

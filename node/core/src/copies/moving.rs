@@ -1,14 +1,14 @@
-//! How much data of a node is not yet where it belongs.
+//! Counts the tasks and last values that a node has yet to replicate or to hand off.
 
 use std::iter::Sum;
 use std::ops::Add;
 
-/// A number of tasks or topics, and the bytes that they count as.
+/// A number of tasks or topics, and their accounted size in memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
     /// The number of tasks or topics.
     pub items: usize,
-    /// The bytes that the tasks or topics count as.
+    /// The accounted size of the tasks or topics in memory.
     pub bytes: usize,
 }
 
@@ -16,12 +16,13 @@ pub struct Amount {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Moving {
-    /// This node owns the data, and the node where the replica belongs has not confirmed it yet.
+    /// The data that this node owns, and whose receipt the replica's node has not confirmed yet.
     pub unreplicated: Amount,
-    /// This data belongs to another owner, which has not confirmed two copies of it yet.
+    /// The data that this node is handing off to another owner, until that owner confirms that both
+    /// it and its replica have the data.
     pub handing_off: Amount,
-    /// The data that this node has as a replica. A draining node keeps it until the next replica
-    /// has it.
+    /// The data that this node stores as a replica for other owners. A draining node keeps this
+    /// data until the node that replaces it as the replica has a copy.
     pub replicas: Amount,
 }
 

@@ -2,13 +2,15 @@
 
 use crate::mesh::{Mesh, Time};
 
-/// Decides whether this node *parks* the data that it hands off: leaves that data on its disk.
+/// Decides whether this node *parks* the data that it hands off, which means leaving that data on
+/// its disk.
 ///
-/// Invariant: an owner's request to park holds for as long as this node leaves or has failed.
+/// Invariant: once a new owner has asked this node to park, it does so for as long as it is
+/// draining, or has given up ownership because of a failure.
 #[derive(Debug, Default)]
 pub(crate) struct Parking {
-    /// An owner has asked this node to leave handed-off data on its disk. That owner may have a
-    /// newer view of the members.
+    /// Whether a new owner has asked this node to leave handed-off data on its disk. That overrides
+    /// this node's own judgement, because the owner may have a newer view of the members.
     is_required: bool,
     ask_at: Time,
 }
@@ -26,8 +28,8 @@ impl Parking {
         self.is_required || mesh.parks()
     }
 
-    /// Whether it is time to ask the owners which of the handed-off entries on this node's disk are
-    /// finished. If so, restarts the timer.
+    /// Whether it is time to ask the owners which of the tasks or values parked on this node's disk
+    /// are finished. If so, the next question becomes due after `every`.
     pub(crate) fn take_ask_due(&mut self, every: Time, now: Time) -> bool {
         let is_due = now >= self.ask_at;
         if is_due {

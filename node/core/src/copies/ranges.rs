@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::invariants::invariant;
 
-/// The first and the last number of each range.
+/// A set of numbers, stored as inclusive ranges.
 ///
-/// Invariant: no two ranges touch, and `lower` is empty while `highest` is `None`.
+/// Invariant: no two ranges overlap or are adjacent, and `highest` is `None` only if the set is
+/// empty.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ranges {
-    /// The highest range is outside the tree, because most sets have only one range, and most
-    /// insertions extend the highest range.
+    /// The first and the last number of the highest range. It is stored outside the map `lower` for
+    /// speed: most sets have only one range, and most insertions extend the highest one.
     highest: Option<(u64, u64)>,
     lower: BTreeMap<u64, u64>,
 }
@@ -35,7 +36,7 @@ impl Ranges {
         lower.chain(self.highest.filter(|it| it.1 >= number))
     }
 
-    /// The highest range that contains any of these numbers.
+    /// The highest range that contains any number from `first` to `last`.
     pub(super) fn overlap(&self, first: u64, last: u64) -> Option<(u64, u64)> {
         let lower = || {
             self.lower

@@ -1,8 +1,9 @@
-//! Holds acks back until the disk has the changes that they stand for.
+//! Holds acks back until the disk has synced the changes that they confirm.
 
 /// The acks that wait for the disk's next batch, and those that wait for the batch being written.
 ///
-/// Invariant: an ack leaves only after the sync of a batch that began after the ack was added.
+/// Invariant: an ack is released only when the disk has synced a batch that began after the ack was
+/// added.
 #[derive(Debug, Default)]
 pub(crate) struct SyncWaiters<T> {
     next: T,
@@ -22,17 +23,20 @@ impl<T: Default> SyncWaiters<T> {
         &self.writing
     }
 
-    /// The waiters of both batches, so that the caller can remove acks that no node needs any more.
+    /// The acks that wait for the disk's next batch, and those that wait for the batch being
+    /// written. The caller uses this to remove acks that no node needs any more.
     pub(crate) fn both_mut(&mut self) -> [&mut T; 2] {
         [&mut self.next, &mut self.writing]
     }
 
-    /// The disk begins to write a batch with all changes so far. The previous batch must be synced.
+    /// Assigns all waiting acks to the batch that the disk now begins to write. The previous batch
+    /// must already be synced.
     pub(crate) fn note_batch(&mut self) {
         self.writing = std::mem::take(&mut self.next);
     }
 
-    /// The disk has synced its batch. Returns the acks that have waited for this sync.
+    /// Takes the acks that have waited for the batch being written. Call it when the disk has
+    /// synced that batch.
     pub(crate) fn take_synced(&mut self) -> T {
         std::mem::take(&mut self.writing)
     }

@@ -2,6 +2,7 @@
 
 use crate::mesh::Time;
 
-/// Starts when a node first sees an idempotency key. Until it ends, a message with the same key is
-/// a resend. Afterwards, a client may use its id for another message.
+/// How long a node remembers an idempotency key after first seeing it. During this time, a message
+/// with the same key counts as a resend. Afterwards, a client may reuse the key for another
+/// message.
 pub(crate) const KEY_LIFETIME: Time = Time::from_secs(120);

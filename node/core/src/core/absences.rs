@@ -1,4 +1,5 @@
-//! Feeds the [`Absences`], and passes their records between the nodes.
+//! Keeps the [`Absences`] up to date, which judge whether data may be missing. Exchanges with the
+//! peers each process's statement of who has its copies.
 
 use super::Core;
 use crate::mesh::{Absences, Attestation, Copies, Holdings, Instance, Record, Time};
@@ -7,13 +8,13 @@ use crate::wire::mesh::Message;
 use crate::wire::{Carried, Trailing};
 
 impl Core {
-    /// The members whose data may be missing.
+    /// What this node knows about absent members, and whether data may be missing without them.
     pub fn absences(&self) -> &Absences {
         &self.base.absences
     }
 
-    /// Notes that none of these seed addresses answered when gossip started, so their nodes' data
-    /// may be missing. Call it before passing each topology.
+    /// Notes that none of these seed addresses answered when gossip started, so the data of their
+    /// nodes may be missing. Call it before each `Input::Topology`.
     pub fn handle_silent_seeds(&mut self, seeds: &[String], now: Time) {
         self.base.absences.note_silent_seeds(seeds, now);
     }
@@ -34,12 +35,14 @@ impl Core {
         self.base.absences.copies_of(self.mesh(), node)
     }
 
-    /// Whether data may be missing without this member, and no operator has accepted that.
+    /// Whether data may be missing because the member `name` is absent, and no operator has
+    /// accepted that loss.
     pub fn is_loss_open(&self, name: &str) -> bool {
         self.base.absences.is_loss_open(self.mesh(), name)
     }
 
-    /// Whether this node reports a member as absent, or would wait for that member after a restart.
+    /// Whether this node still counts on the member `name`: it reports that member as absent, or
+    /// would wait for it when this node restarts.
     pub fn remembers(&self, name: &str) -> bool {
         self.base.absences.disks().contains(name)
             || self.base.absences.unreturned().contains(name)
@@ -82,15 +85,15 @@ impl Core {
         self.review_absences();
     }
 
-    /// Whether this node has got its first queue or value, while its statement to the other members
-    /// still says that it has never had data.
+    /// Whether this node now has a queue or a last value, but still tells the other members that it
+    /// has never had data.
     pub(super) fn is_newly_used(&self) -> bool {
         self.base.absences.is_unused()
             && (self.queues().sizes().next().is_some() || self.values().stats().topics > 0)
     }
 
     /// Renews this node's statement of who has its copies, and judges whether data may be missing.
-    /// The patterns must already have the current mesh.
+    /// Any change of the `Mesh` must have been passed to the patterns first.
     pub(super) fn review_absences(&mut self) {
         if self.is_newly_used() {
             self.base.absences.note_use();

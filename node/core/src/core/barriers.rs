@@ -8,10 +8,11 @@ use crate::output::Output;
 use crate::wire::Carried;
 use crate::wire::mesh::Message;
 
-/// The last barrier of each peer.
+/// The latest barrier that each peer has sent to this node, and the state of its answer.
 ///
-/// Invariant: an answer follows all messages that were queued for the peer when this node decided
-/// on that answer. Requests do not count, because they have deadlines.
+/// Invariant: an answer is sent behind all messages that were queued for the peer when this node
+/// decided on that answer. Requests to services are exempt, because their deadlines limit how late
+/// they can be.
 #[derive(Debug, Default)]
 pub(super) struct Barriers(BTreeMap<Instance, Barrier>);
 
@@ -45,7 +46,8 @@ impl Core {
         self.answer_barrier(peer, true);
     }
 
-    /// Answers a peer's barrier again if this node had disagreed, and agrees by now.
+    /// Sends a new answer to each peer whose barrier this node has answered without agreeing, if
+    /// this node agrees by now.
     pub(super) fn review_barriers(&mut self) {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let all = &mut self.barriers.0;
@@ -74,7 +76,8 @@ impl Core {
         }
     }
 
-    /// The barrier or the answer to send to a peer now.
+    /// Takes the next barrier message that is due for a peer: this node's own barrier, or its
+    /// answer to the peer's barrier.
     pub(super) fn next_barrier(&mut self, peer: Instance) -> Option<Carried> {
         if let Some(number) = self.base.context.mesh.take_barrier(peer) {
             let ring = self.base.context.mesh.ring().digest();

@@ -1,12 +1,12 @@
-//! The inputs and questions about single clients that concern several parts of the core.
+//! The driver's calls about a single client that involve several parts of the core.
 
 use super::Core;
 use crate::mesh::{ClientId, Time};
 use crate::workers::OutboundStats;
 
 impl Core {
-    /// A REP or ROUTER socket has stopped answering PINGs, or answers again. It gets no requests
-    /// meanwhile, but its replies still count.
+    /// Sets whether a worker's REP or ROUTER socket has stopped answering PINGs. A stalled worker
+    /// gets no new requests, but its replies are still accepted.
     pub fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
         self.enter(now);
         self.base
@@ -15,8 +15,9 @@ impl Core {
             .handle_stalled(client, is_stalled, now);
     }
 
-    /// Whether a leaving node should disconnect this client as soon as it is idle. That applies to
-    /// a worker that gets no more work here, and has no other way to learn that.
+    /// Whether a draining node should disconnect this client as soon as the client is idle, so that
+    /// it moves to another node. That applies to a queue's worker that gets no notices, and so
+    /// cannot know that it will get no more tasks here.
     pub fn must_reconnect(&self, client: ClientId) -> bool {
         let queues = self.queues();
         let acks = queues.works(client) && !queues.is_silent(client) || self.works_for_hub(client);
@@ -28,13 +29,13 @@ impl Core {
         self.base.clients.replies().stats(client)
     }
 
-    /// Whether a client has asked for notices.
+    /// Whether a client has sent `$zmesh.notices`, to be told when the state of this node changes.
     pub fn has_notices(&self, client: ClientId) -> bool {
         self.base.clients.notices().has_asked(client)
     }
 
-    /// Turns notices on for a connection that has got a new client id, and had asked for notices
-    /// under its old id.
+    /// Turns on the notices about this node's state for `client`. The driver calls this when it
+    /// gives a new client id to a connection that had already asked for notices.
     pub fn continue_notices(&mut self, client: ClientId) {
         self.base
             .clients

@@ -1,12 +1,13 @@
-//! The calls with which the driver opens the disk, takes batches, and reports their outcome.
+//! The calls with which the driver opens the disk, takes batches of changes to write, and reports
+//! how each write went.
 
 use super::{Batch, Core};
 use crate::disk::Rows;
 use crate::mesh::Time;
 
 impl Core {
-    /// Gives the node a disk with these rows. Call it once, after the first [`Input::Clock`] and
-    /// before the node meets others.
+    /// Tells the core that this node has a disk, and passes the rows that were read from it. Call
+    /// it once, after the first [`Input::Clock`] and before the node meets other nodes.
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
         let has_data = rows.tasks() + rows.topics() > 0;
@@ -23,17 +24,20 @@ impl Core {
         }
     }
 
-    /// Whether the node may not join yet, because it has not merged its disk.
+    /// Whether this node has yet to merge the data from its disk into its copies in memory. Until
+    /// then, it may not join the mesh.
     pub fn is_restoring(&self) -> bool {
         self.base.disk.is_restoring()
     }
 
-    /// Since when the disk has had a batch without making progress, or has lacked room.
+    /// Since when the disk has been full, or else since when its current write has made no
+    /// progress. `None` if the disk has room and is not writing.
     pub(crate) fn disk_failing_since(&self) -> Option<Time> {
         self.base.disk.failing_since()
     }
 
-    /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
+    /// Takes the next batch of changes to write to the disk. Call it after
+    /// [`Output::Disk`](crate::output::Output::Disk).
     pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
         self.enter(now);
         self.base
@@ -41,9 +45,10 @@ impl Core {
             .take_batch(&self.base.context, &mut self.base.patterns)
     }
 
-    /// The last batch does not fit on the disk, where this node can use `room_bytes` in all. The
-    /// driver has written only [its erasures](Batch::take_erasures). Returns the newer changes,
-    /// which the batch must [absorb](Batch::absorb) before the next attempt.
+    /// Reports that the last batch did not fit on the disk, so the driver has written only [its
+    /// erasures](Batch::take_erasures). `room_bytes` is the total disk space that this node can
+    /// use. Returns the changes since that batch, which it must [absorb](Batch::absorb) before the
+    /// driver retries the write.
     pub fn handle_full(&mut self, room_bytes: u64, now: Time) -> Option<Batch> {
         self.enter(now);
         self.base
@@ -51,7 +56,8 @@ impl Core {
             .handle_full(&mut self.base.context, &mut self.base.patterns, room_bytes)
     }
 
-    /// The disk has made progress with the last batch, so the disk does not count as hanging.
+    /// Notes that the write of the current batch has made progress, so that a slow disk is not
+    /// mistaken for a hanging one.
     pub fn handle_disk_progress(&mut self, now: Time) {
         self.enter(now);
         self.base.disk.handle_progress(now);
@@ -70,19 +76,21 @@ impl Core {
             .handle_synced(&mut self.base.context, &mut self.base.patterns);
     }
 
-    /// Sets whether the disk has lost synced data. If so, a drain does not rely on the disk.
+    /// Sets whether the disk has lost data that it had synced. If so, a draining node does not
+    /// count on the disk to preserve its data.
     pub fn handle_disk_loss(&mut self, is_lost: bool, now: Time) {
         self.enter(now);
         self.base.context.mesh.handle_disk_loss(is_lost);
         self.base.patterns.share_mesh(&mut self.base.context);
     }
 
-    /// Whether the disk is full, and retries have not helped.
+    /// Whether the disk is full, and retrying the write has not helped.
     pub(crate) fn disk_stays_full(&self) -> bool {
         self.base.disk.stays_full()
     }
 
-    /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.
+    /// Whether the disk is full, and was already full before this node restarted. In that case,
+    /// there is no point in waiting for space to become free.
     pub(crate) fn is_disk_full_again(&self) -> bool {
         self.base.disk.is_full_again()
     }

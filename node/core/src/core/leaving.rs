@@ -1,11 +1,13 @@
-//! The inputs of a drain, and its questions about what is left.
+//! Passes the steps of a drain to the parts of the core, and tells what the drain must still wait
+//! for.
 
 use super::Core;
 use crate::mesh::{ClientId, Time};
 use crate::services::Pause;
 
 impl Core {
-    /// Whether this node has finished everything for clients and other nodes.
+    /// Whether a drain has nothing left to wait for in the patterns, the disk, the tunnels and the
+    /// uplinks.
     pub fn is_drained(&self) -> bool {
         self.base.patterns.is_drained()
             && self.is_disk_drained()
@@ -13,8 +15,8 @@ impl Core {
             && self.edges.is_drained(&self.base)
     }
 
-    /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
-    /// nodes take over.
+    /// Whether a drain need not wait for the disk. Either the disk has synced all changes, or it is
+    /// stuck and other nodes take over the data.
     pub fn is_disk_drained(&self) -> bool {
         self.base
             .disk
@@ -38,8 +40,8 @@ impl Core {
         self.review_absences();
     }
 
-    /// Whether other nodes have taken over this node's tasks, values, ordered topics and edges,
-    /// although clients may still be sending.
+    /// Whether other nodes have taken over this draining node's tasks, values, ordered topics and
+    /// uplinks. Its clients may still be sending new messages.
     pub(crate) fn has_moved(&self) -> bool {
         self.queues().has_moved_copies()
             && self.values().is_drained()
@@ -47,12 +49,14 @@ impl Core {
             && self.edges.is_drained(&self.base)
     }
 
-    /// Whether a worker that gets no new tasks still has some.
+    /// Whether the drain must wait for a worker at this node to finish the tasks that it has
+    /// already received.
     pub(crate) fn has_jobs(&self) -> bool {
         self.queues().has_jobs() || self.edges.has_jobs_of_hub()
     }
 
-    /// Whether new tasks could neither be stored nor done before this node ends.
+    /// Whether a task that is pushed now would be lost when this draining node stops, because no
+    /// other node, disk, hub or worker could take it in time.
     pub(crate) fn would_lose_tasks(&self) -> bool {
         let is_stored = self.mesh().has_successor() || self.mesh().has_intact_disk();
         !is_stored && !self.edges.reaches_hub() && !self.queues().has_silent_workers()
@@ -63,19 +67,21 @@ impl Core {
         self.base.patterns.services.pause_workers(pause, now);
     }
 
-    /// Remembers how far clients have sent messages and tasks, so that a drain can wait until all
-    /// these are forwarded.
+    /// Notes which messages and tasks this node's clients have sent so far, so that a drain can
+    /// wait until these have reached other nodes.
     pub(crate) fn mark_sent(&mut self, now: Time) {
         self.base.patterns.router.mark_published(now);
         self.base.patterns.queues.mark_pushed();
     }
 
-    /// Whether other nodes have all messages and tasks that [`Core::mark_sent`] has marked.
+    /// Whether all messages and tasks that clients sent before the call of [`Core::mark_sent`] have
+    /// reached the other nodes.
     pub(crate) fn has_forwarded_marked(&self) -> bool {
         !self.router().has_marked() && !self.queues().has_marked()
     }
 
-    /// The position behind the last message that now waits in a subscriber's queue.
+    /// The position that the next entry in a subscriber's queue will get. Positions only rise, so
+    /// the driver can later check whether everything queued until now has left the queue.
     pub fn backlog_end(&self, client: ClientId) -> u64 {
         self.router().client_positions(client).end
     }

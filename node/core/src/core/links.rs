@@ -1,4 +1,5 @@
-//! The messages on the links between nodes, and their order.
+//! Chooses which message to send next on a link to another node, and passes received messages to
+//! the parts of the core.
 
 use std::rc::Rc;
 
@@ -14,8 +15,8 @@ impl Core {
         &self.base.context.sessions
     }
 
-    /// The next message for the link that this node dialed. After a break, unacked messages come
-    /// first.
+    /// Takes the next message to send on the link that this node has dialed to `peer`. After a
+    /// reconnect, the unacked messages are resent first.
     pub fn take_message(&mut self, peer: Instance, turn: &mut Turn) -> Option<Rc<Carried>> {
         if !self.base.context.sessions.is_linked(peer) {
             return None;
@@ -85,8 +86,8 @@ impl Core {
         self.base.context.number(peer, message)
     }
 
-    /// The next ack for the link that the peer dialed. [`Sessions::reply_urgency`] tells how soon
-    /// to send it.
+    /// Takes the next ack to send back on the link that `peer` has dialed to this node.
+    /// [`Sessions::reply_urgency`] tells how soon to send it.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Carried> {
         self.base
             .context
@@ -166,14 +167,15 @@ impl Core {
                 .handle_status(context, patterns, peer, status, paused_ms),
             Carried::Session(_) | Carried::PubSub(_) => {}
         }
-        // With its first data, this node renews its statement of who has its copies. That happens
-        // before the first ack, because an owner hears from its replica before it acks.
+        // If this message has brought this node its first data, stop stating to the peers that it
+        // has never had any. This precedes the first ack to a client, because an owner gets a
+        // message from its replica before it acks.
         if is_data && self.is_newly_used() {
             self.review_absences();
         }
     }
 
-    /// A message has arrived over the link that this node dialed.
+    /// Handles an ack that `peer` has sent back on the link that this node dialed.
     pub fn handle_reply(
         &mut self,
         peer: Instance,
@@ -189,7 +191,8 @@ impl Core {
         Ok(())
     }
 
-    /// A session to a peer begins. Earlier messages may be lost.
+    /// Tells the parts of the core that a new session to `peer` begins, so that they resend what
+    /// may have been lost with the previous one.
     pub(super) fn begin_session(&mut self, peer: Instance) {
         self.base
             .absences

@@ -1,4 +1,5 @@
-//! Joins and leaves groups for durable subscribers, and follows the absences of members.
+//! Joins and leaves groups on behalf of SUB sockets at an endpoint with `group`. Also checks
+//! regularly for groups whose subscribers are away.
 
 use super::{Core, Segment};
 use crate::clients::answers::notify_joined;
@@ -75,9 +76,10 @@ impl Core {
         }
     }
 
-    /// The next messages for a client, also from across an uplink. A durable subscriber does not
-    /// get the hub's answers to the commands that its edge has sent for it, because the program
-    /// would take them for published messages.
+    /// Takes the next messages to write to a client, including those from across an uplink.
+    ///
+    /// An edge joins the hub's groups on behalf of SUB sockets. The hub's answers to these commands
+    /// are dropped here, because a SUB socket would mistake them for published messages.
     pub(super) fn take_wanted_segment(&mut self, client: ClientId) -> Option<Segment> {
         let is_member = self.base.clients.members_mut().contains(client);
         std::iter::from_fn(|| self.edges.take_segment(&mut self.base, client))

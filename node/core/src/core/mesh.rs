@@ -1,4 +1,5 @@
-//! Feeds the [`Mesh`](crate::mesh::Mesh), and passes its changes to the parts of the core.
+//! Updates the [`Mesh`](crate::mesh::Mesh) when members or links change, and passes the result to
+//! the other parts of the core.
 
 use super::Core;
 use crate::mesh::{Awake, Instance, LinkEvent, PAUSE, Time, Topology};
@@ -6,7 +7,8 @@ use crate::wire::Carried;
 use crate::wire::rules::RuleNotes;
 
 impl Core {
-    /// Sets the time of an input. If this node was paused, all parts learn of the pause first.
+    /// Advances the core's time to `now`, before an input is handled. If the gap since the last
+    /// input reveals that this node was paused, tells all parts of the core.
     pub(crate) fn enter(&mut self, now: Time) {
         self.base.share_clock(now);
         let before = std::mem::replace(&mut self.base.context.now, now);
@@ -18,14 +20,14 @@ impl Core {
         }
     }
 
-    /// The time of the last input, without this node's pauses.
+    /// The time of the core's latest input, on the clock that stops while this node is paused.
     pub(crate) fn awake_time(&self) -> Awake {
         self.base.context.mesh.awake_time(self.base.context.now)
     }
 
     pub(super) fn take_link_event(&mut self, peer: Instance, event: LinkEvent) {
-        // Pass every change of a link to the sessions and the router. The other patterns learn only
-        // of lasting changes, through `share_mesh`.
+        // Record the link's new state, and pass even a brief change to the sessions and the router.
+        // Queues, services and values learn only of lasting changes, through `share_mesh`.
         if self
             .base
             .context
@@ -81,8 +83,8 @@ impl Core {
             .router
             .handle_topology(&mut context.sessions, topology, context.now);
         patterns.share_mesh(context);
-        // Treat each returned peer as if its session were new, because it missed requests and tasks
-        // while it was considered dead.
+        // Resend this node's state to each peer that was considered dead and is live again, as for
+        // a new session. Requests and tasks for that peer were dropped meanwhile.
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.review_absences();
         self.review_barriers();

@@ -1,12 +1,14 @@
-//! What is left of a node's hand-offs and new replicas, and whether they make progress.
+//! Measures how much data this node has yet to hand off or to replicate, and whether that transfer
+//! makes progress.
 
 use serde::{Deserialize, Serialize};
 
 use super::Core;
 use crate::mesh::{Awake, Time};
 
-/// A move counts as progressing when the node's copies have grown by this much, even if the node
-/// has no less to send.
+/// A transfer of data between nodes also counts as progressing when this node's tasks and values
+/// have grown by this many bytes. The node is then receiving data, even if the amount that it must
+/// send has not shrunk.
 const RECEIVED_BYTES: usize = 1 << 20;
 
 /// The data that a node is still handing off or replicating. The amounts can be 0 while the nodes
@@ -14,30 +16,34 @@ const RECEIVED_BYTES: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Move {
-    /// Tasks, with dead letters and messages of groups.
+    /// The number of tasks that this node has yet to hand off or replicate, including dead letters
+    /// and messages of groups.
     pub tasks: u64,
-    /// Topics with last values.
+    /// The number of topics whose last values this node has yet to hand off or replicate.
     pub topics: u64,
-    /// The memory of the tasks and topics that have yet to move.
+    /// The size in memory of the tasks and topics that this node has yet to hand off or replicate.
     pub bytes: u64,
-    /// For how long the move has made no progress.
+    /// For how long this node's hand-offs and replication have made no progress.
     pub stalled_seconds: u64,
 }
 
-/// The progress of a move at its last review, by which the next review detects a stall.
+/// The progress of this node's hand-offs and replication at the last call of `Core::review_move`.
+/// The next call compares with it to detect a stall.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Course {
-    /// The bytes that had yet to move at the last review.
+    /// The bytes that this node had yet to hand off or replicate at the last call of
+    /// `Core::review_move`.
     left_bytes: usize,
     reports: u64,
-    /// When the move last made progress.
+    /// When this node's hand-offs or replication last made progress.
     advanced_at: Awake,
     held_bytes: usize,
 }
 
 impl Core {
-    /// The state of this node's hand-offs and new replicas, if any are under way. Call it every few
-    /// seconds, because it measures progress between calls.
+    /// Returns how much data this node has yet to hand off or replicate, or `None` if no such
+    /// transfer is under way. Call it every few seconds, because it measures progress between
+    /// calls.
     pub fn review_move(&mut self, now: Time) -> Option<Move> {
         self.enter(now);
         let earlier = self.course.take();
@@ -73,7 +79,8 @@ impl Core {
         })
     }
 
-    /// The size of the replicas that a draining node keeps until other nodes have them.
+    /// The size of the replicas that this node stores for other owners, which a drain keeps until
+    /// other nodes have them. It is 0 if no node can take them over.
     pub fn replica_bytes(&self) -> usize {
         let replicas = self.queues().moving().replicas + self.values().moving().replicas;
         usize::from(self.mesh().has_successor()) * replicas.bytes

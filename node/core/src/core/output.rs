@@ -72,8 +72,9 @@ impl Core {
             Inner::Unpublished { client, id, .. } if client == NOBODY => {
                 self.deletions.handle_answer(&id, false);
             }
-            // Answer with a timeout instead of an ack if this node is stopping and cannot preserve
-            // the data. While a whole mesh stops, each node commits without a replica.
+            // Answer with a timeout instead of an ack if this node is stopping with the only copy,
+            // and cannot preserve it. The data can count as committed even so, because nodes commit
+            // without a replica while a whole mesh stops.
             Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
                 if mesh.withholds_acks() =>
             {
@@ -121,7 +122,8 @@ impl Core {
     }
 }
 
-/// Tells a client that its timeout is due to `min-copies`.
+/// Turns the timeout of a push or publish into the error `NoReplica` if this node lacks the second
+/// node that `min-copies = 2` requires. So the client learns the cause.
 fn name_missing_replica(mut inner: Inner, mesh: &Mesh) -> Inner {
     match &mut inner {
         Inner::Pushed(_, _, Some(why @ PushError::Late)) if mesh.awaits_replica() => {

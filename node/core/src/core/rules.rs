@@ -6,20 +6,21 @@ use crate::wire::Carried;
 use crate::wire::mesh::Message;
 use crate::wire::rules::{MemberRules, RuleNotes};
 
-/// Maximum number of topics that a search for values without a rule reads, because each scrape
-/// repeats it. Further topics are assumed to have values.
+/// The most topics that `Core::values_without_rule` examines in one call, because it runs for every
+/// scrape of the metrics. Topics beyond this limit are assumed to have values.
 const SEARCHED_TOPICS: usize = 10_000;
 
 impl Core {
-    /// Whether some topics with this prefix can have values to delete. Unlike
-    /// [`Core::may_keep`], this includes those whose rule was removed lately.
+    /// Whether any topic with this prefix can have stored last values. Unlike [`Core::may_keep`],
+    /// this includes topics whose `keep` rule was removed recently, because their values can still
+    /// exist and be deleted.
     pub fn may_store(&self, prefix: &[u8]) -> bool {
         let mut rules = self.base.rules.applied().iter();
         rules.any(|it| it.keep > 0 && it.overlaps(prefix))
     }
 
-    /// The prefixes that have values at this node but no `keep` rule, each with the time until
-    /// these are erased.
+    /// The prefixes whose `keep` rule was removed, but which still have last values at this node.
+    /// Each comes with the time that is left until its values are erased.
     pub fn values_without_rule(&self, now: Time) -> Vec<(String, Time)> {
         if !self.knows_all_rules() {
             return Vec::new();
@@ -39,13 +40,14 @@ impl Core {
         removed
     }
 
-    /// Whether the rules of all members and of the hub have arrived. Until then, a rule that seems
-    /// removed may only be late.
+    /// Whether this node has received the topic rules of all members and, at an edge, those of the
+    /// hub. Until then, a rule that seems to be removed may just not have arrived yet.
     fn knows_all_rules(&self) -> bool {
         self.base.patterns.values.has_joined() && !self.edges.awaits_hub_rules()
     }
 
-    /// A peer has sent rules of members.
+    /// Merges and applies the topic rules that the peer `from` has sent. They can be its own, or
+    /// those of other members.
     pub(super) fn take_member_rules(
         &mut self,
         from: Instance,
@@ -67,7 +69,8 @@ impl Core {
         self.finish_rules(has_changed);
     }
 
-    /// Updates the merged rules after members have come or gone, or time has passed.
+    /// Updates the merged topic rules of all members. Call it when members come or go, and on each
+    /// tick, because the rules of absent members expire.
     pub(super) fn review_rules(&mut self) {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let is_present = |it| mesh.is_live(it) || sessions.has_member(it);
@@ -79,7 +82,7 @@ impl Core {
         self.finish_rules(has_changed);
     }
 
-    /// The next message with rules for a peer.
+    /// Takes the next message with topic rules that is due to be sent to `peer`.
     pub(super) fn next_rules(&mut self, peer: Instance) -> Option<Carried> {
         if !self.base.context.mesh.is_live(peer) {
             return None;
@@ -88,9 +91,11 @@ impl Core {
         Some(Carried::Mesh(Message::Rules(members, notes)))
     }
 
-    /// The topic rules to put into this node's gossip record, for `members` that have no link to it
-    /// and may lack them. Empty if no member needs them. An edge gossips no rules, because a rule
-    /// alone would not bring values to the hub.
+    /// Encodes this node's topic rules for its gossip record, so that they reach those `members`
+    /// that have no link to this node. Empty if no member needs them.
+    ///
+    /// Always empty at an edge: knowing the rules would not help a node without a link to get its
+    /// values to the hub.
     pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let is_rules = |it: &Carried| matches!(it, Carried::Mesh(Message::Rules(..)));
@@ -100,8 +105,9 @@ impl Core {
                 || sessions.unacked_by(peer).any(is_rules)
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
-        // Also gossip the rules if nobody can link to this node. The peers count it as dead, and
-        // would otherwise drop its rules after an hour.
+        // Gossip the rules only if an unlinked member may lack them, or if no peer can link to this
+        // node. In the second case, the peers count this node as dead, and would drop its rules
+        // after an hour without this gossip.
         if !self.base.rules.keeps()
             || self.edges.is_edge()
             || !(mesh.is_unreachable() || unlinked.any(may_lack))

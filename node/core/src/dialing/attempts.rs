@@ -5,15 +5,16 @@ use std::collections::VecDeque;
 use crate::mesh::Instance;
 use crate::wire::Hello;
 
-/// The optional field of a dialer's hello that names its relay.
+/// The number of the optional field in a `Hello` that names the relay through which the sender has
+/// dialed.
 const RELAY_FIELD: u16 = 1;
 
-/// The way to a peer.
+/// How a connection reaches a peer: directly, or through a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Route {
     /// Straight to the peer's link address.
     Direct,
-    /// Through this member, which copies the bytes.
+    /// Through this member as a relay, which forwards the connection's bytes in both directions.
     Through(Instance),
 }
 
@@ -26,14 +27,15 @@ impl Route {
         }
     }
 
-    /// The route that a dialer has announced.
+    /// Reads from a peer's `Hello` by which route that peer has dialed this node.
     pub fn of(hello: &Hello) -> Self {
         let field = hello.more.fields.get(&RELAY_FIELD);
         let relay = field.and_then(|it| Some(Instance(u64::from_le_bytes(*it.first_chunk()?))));
         relay.map_or(Self::Direct, Self::Through)
     }
 
-    /// Adds the route to a dialer's hello.
+    /// Writes this route into the `Hello` that this node sends, so that the peer can use the same
+    /// relay to dial back.
     pub fn announce(self, mut hello: Hello) -> Hello {
         let field = self
             .relay()
@@ -43,7 +45,8 @@ impl Route {
     }
 }
 
-/// One connection that this node makes. No two are equal.
+/// Identifies one connection that this node dials. Each attempt is unique, even for the same peer
+/// and route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attempt {
     number: u64,
@@ -63,37 +66,42 @@ impl Attempt {
     }
 }
 
-/// Why an attempt has ended.
+/// Why a dialed connection has failed or ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The address refuses connections. On a route through a relay, that is the relay's address.
     Refused,
     /// The other side has closed or reset the connection.
     Broken,
-    /// The relay has no link to the peer, or no room.
+    /// The relay has refused to forward the connection, because it has no direct link to the peer,
+    /// or already relays too many connections.
     Declined,
-    /// Another process has answered the hello.
+    /// A different process than the expected one has answered at the peer's address.
     OtherProcess,
     /// A timeout, or anything else.
     Other,
 }
 
-/// An order to the driver, which limits the time of each step and reports the outcome.
+/// An instruction from `Dialing` to the driver. The driver applies a timeout to each step of a
+/// connection attempt, and reports the step's outcome back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Connect, and wait for the peer's first bytes.
     Connect(Attempt),
-    /// Shake hands, and exchange hellos.
+    /// Perform the ZMTP handshake on this connection, and exchange `Hello` messages with the peer.
     Open {
-        /// An attempt that has reached its peer.
+        /// The connection to open, on which the peer's first bytes have already arrived.
         attempt: Attempt,
-        /// Use no key, if the settings allow that. While a mesh is being secured, only some nodes
-        /// have the key, so both ways are tried in turn.
+        /// Whether to try the handshake without encryption, if the settings allow that. While a key
+        /// is being rolled out, only some nodes have it, so attempts with and without the key
+        /// alternate.
         tries_plain: bool,
     },
-    /// Tell the core that the link is up, and carry its messages.
+    /// Use this connection as the link to its peer: tell the core that the link is up, and send the
+    /// core's messages over it.
     Carry(Attempt),
-    /// Close the connection. If it carries messages, tell the core that the link is down.
+    /// Close this connection. If it is the current link to its peer, tell the core that the link is
+    /// down.
     Close(Attempt),
     /// Tell the core that the process has probably ended, with `Input::LinkRefused`.
     Gone(Instance),
@@ -103,7 +111,8 @@ pub enum Output {
     Reset(String),
 }
 
-/// The outputs that the driver has not taken.
+/// The queue of dialing instructions that wait for the driver, and the counter that numbers
+/// connection attempts.
 #[derive(Debug, Default)]
 pub(super) struct Outputs {
     waiting: VecDeque<Output>,

@@ -1,4 +1,5 @@
-//! The link to one peer, and the attempts that race to become it.
+//! Maintains the link to one peer. Connection attempts on several routes race, and the winner
+//! becomes the link.
 
 use zmesh_gossip::State;
 
@@ -11,8 +12,8 @@ use super::timers::{FIRST_REDIAL_PAUSE, LINK_OVERDUE_AFTER, MAX_REDIAL_PAUSE, US
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 
-/// After this many failed handshakes on the direct route, with and without a key, relays are
-/// preferred.
+/// After this many failed handshakes on the direct route to a peer, relays are preferred. It allows
+/// one try with the encryption key and one without.
 const MOST_FAILED_HANDSHAKES: u8 = 2;
 
 #[derive(Clone, Copy, Debug)]
@@ -23,19 +24,23 @@ struct Link {
 
 #[derive(Debug)]
 enum Phase {
-    /// No search for a route is running: the link works, or this node waits after a failure.
+    /// No search for a route to the peer is running. Either the link works, or this node pauses
+    /// before it redials after a failure.
     Resting,
-    /// This node searches for a route, because the link is missing or its answers are overdue.
+    /// This node searches for a route to the peer, because it has no link, or no ack or PONG has
+    /// arrived on the link for too long.
     Searching(Search),
-    /// This attempt has reached the peer through a relay. It is opened at the given time, unless
-    /// the usual route answers first.
+    /// This attempt has reached the peer through a relay, and begins its handshake at the given
+    /// time. Until then, the current link's route can still win, or the direct route if there is no
+    /// link.
     Found(Attempt, Time),
     Opening(Attempt),
 }
 
-/// The link to one peer, and the attempts to open or replace it.
+/// The link to one peer, and the connection attempts to establish or replace it.
 ///
-/// Invariant: one attempt is opened at a time, and a link is only given up for an opened one.
+/// Invariant: only one attempt is in its handshake at a time, and an attempt replaces the link only
+/// after its handshake has succeeded.
 #[derive(Debug)]
 pub(super) struct Dial {
     peer: Instance,
@@ -43,16 +48,17 @@ pub(super) struct Dial {
     state: State,
     link: Option<Link>,
     phase: Phase,
-    /// The attempts that have not reached the peer yet.
+    /// The connection attempts that still wait for the peer's first bytes.
     racing: Vec<Attempt>,
     /// When the direct route may be tried again after a failure.
     retry_at: Time,
     pause: Time,
     tries_plain: bool,
-    /// The failed handshakes on the direct route, since a relay last had its turn or a link was
-    /// opened.
+    /// How many handshakes with the peer have failed on the direct route. It is reset when a link
+    /// opens, or when these failures make this node try a handshake through a relay.
     failed_handshakes: u8,
-    /// The last relay between the two nodes, in either direction.
+    /// The relay that this node or the peer last used to dial the other. A search for a relay tries
+    /// it first.
     preferred: Option<Instance>,
     probation: Probation,
     refusal: Refusal,
@@ -106,8 +112,9 @@ impl Dial {
         }
     }
 
-    /// An answer has arrived on the link's route. Returns whether a search for a relay is running,
-    /// which is now needless.
+    /// Notes that the peer has answered on the current link's route, which restarts the link's
+    /// silence timer. Returns whether a search for a relay is running, which the caller should then
+    /// end.
     pub(super) fn note_answer(&mut self, now: Time) -> bool {
         let Some(link) = &mut self.link else {
             return false;
@@ -137,8 +144,9 @@ impl Dial {
             return;
         }
         match (attempt.route(), &self.phase) {
-            // The current link's route works, so the link is only slow. Keep it, because a new link
-            // would have to resend all unacked messages.
+            // The attempt has reached the peer on the current link's route, so that link is only
+            // slow. Close the attempt and keep the link, because a new link would have to resend
+            // all unacked messages.
             (route, _) if Some(route) == self.route() => {
                 outputs.close([attempt]);
                 self.note_answer(now);
@@ -200,8 +208,8 @@ impl Dial {
             self.back_off(now);
             if let Phase::Searching(search) = &mut self.phase {
                 search.renew(now);
-                // Close the pending direct attempts. They may be waiting to retransmit their first
-                // packet, so a new attempt is faster.
+                // Close the pending direct attempts, so that a new one starts. They may be waiting
+                // for TCP to retransmit their first packet, which takes longer.
                 outputs.close(self.racing.extract_if(.., |it| it.route() == Route::Direct));
             }
         } else if self.chosen() == Some(attempt) {
@@ -222,9 +230,9 @@ impl Dial {
         }
     }
 
-    /// Counts a failed handshake. After repeated failures, searches for a relay while the direct
-    /// route backs off. Otherwise, a route that connects but completes no handshake would always
-    /// win.
+    /// Counts a failed handshake. After repeated failures on the direct route, starts a search for
+    /// a relay. Without this, a direct route that connects but completes no handshake would always
+    /// win the race against the relays.
     fn note_failed_handshake(&mut self, route: Route, failure: Failure, now: Time) {
         (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
         self.back_off(now);
@@ -241,8 +249,9 @@ impl Dial {
         self.link.is_none() && self.failed_handshakes >= MOST_FAILED_HANDSHAKES
     }
 
-    /// Reports a failure of the direct route to gossip at once. That is safe, because gossip asks
-    /// other members before it declares the peer dead.
+    /// Notes a failed connection to the peer. A refusal or reset on the direct route is reported to
+    /// gossip at once. That is safe, because gossip asks other members before it declares the peer
+    /// dead.
     fn report(&mut self, route: Route, failure: Failure, outputs: &mut Outputs) {
         self.refusal.note_failure(route, failure);
         let address = || self.target.address.clone();
@@ -255,7 +264,8 @@ impl Dial {
         }
     }
 
-    /// Starts or continues the search for a route, and opens the winning attempt.
+    /// Does what is due for this peer: starts or continues the search for a route, or begins the
+    /// handshake on the connection that has won the search.
     pub(super) fn advance(&mut self, relays: Relays<'_>, outputs: &mut Outputs, now: Time) {
         invariant("no attempt races while another is opened", || {
             !matches!(self.phase, Phase::Opening(_)) || self.racing.is_empty()
@@ -300,9 +310,12 @@ impl Dial {
         }
     }
 
-    /// Whether no member can relay to the peer. One failed round is enough if gossip suspects the
-    /// peer, too. Otherwise all members must have failed, and the peer must have had a link before:
-    /// the links to a new peer may just not be up yet.
+    /// Whether the search has shown that no member can relay to the peer. If gossip suspects that
+    /// the peer is dead, one failed round of attempts is enough.
+    ///
+    /// If gossip considers it alive, all `usable` members must have failed. This node must also
+    /// have had a link to the peer before, because the members may just not have linked to a new
+    /// peer yet.
     fn has_no_relay(&self, usable: &[Instance]) -> bool {
         let Phase::Searching(search) = &self.phase else {
             return false;
@@ -317,7 +330,8 @@ impl Dial {
         self.link.map_or(self.retry_at, |it| it.overdue_at)
     }
 
-    /// When to try the direct route, while the link is missing or relayed.
+    /// When to dial the peer directly next. `Time::MAX` if a direct link or attempt exists, or if
+    /// another attempt has already been chosen as the next link.
     fn direct_at(&self) -> Time {
         let is_used = self.route() == Some(Route::Direct) || self.is_racing(Route::Direct);
         match is_used || self.chosen().is_some() {

@@ -3,9 +3,10 @@
 use super::timers::{MAX_PROBATION, MIN_PROBATION, PROBATION_RESET_AFTER};
 use crate::mesh::Time;
 
-/// The time for which the direct route must answer before a relayed link returns to it.
+/// The trial period in which the direct route to a peer must work before a relayed link switches
+/// back to that route.
 ///
-/// Invariant: a probation passes only after its whole length without a failure.
+/// Invariant: any failed direct connection restarts the period.
 #[derive(Debug, Default)]
 pub(super) struct Probation {
     length: Time,
@@ -14,8 +15,8 @@ pub(super) struct Probation {
 }
 
 impl Probation {
-    /// Starts the probation of the direct route, because the link has moved to a relay. The
-    /// probation doubles if the last one has ended only recently.
+    /// Starts the trial period in which the direct route must work before a newly relayed link
+    /// switches back to it. The period doubles if the link last switched back only recently.
     pub(super) fn begin(&mut self, now: Time) {
         self.answers_since = None;
         self.length = match self.ended_at {
@@ -24,12 +25,14 @@ impl Probation {
         };
     }
 
-    /// The link is direct again.
+    /// Records when the link has switched back to the direct route, so that another failure soon
+    /// afterwards doubles the next probation.
     pub(super) fn end(&mut self, now: Time) {
         self.ended_at = Some(now);
     }
 
-    /// The direct route has answered. Returns whether the link should return to that route.
+    /// Notes that a test connection has reached the peer directly. Returns whether the direct route
+    /// has now worked for long enough that the relayed link should switch back to it.
     pub(super) fn note_answer(&mut self, now: Time) -> bool {
         now >= *self.answers_since.get_or_insert(now) + self.length
     }

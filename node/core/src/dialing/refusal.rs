@@ -1,19 +1,23 @@
-//! Decides whether a refused connection can mean that a process has ended. Firewalls refuse, too.
+//! Decides whether a refused connection can mean that the peer's process has ended. A refusal alone
+//! is no proof, because it may come from a firewall.
 
 use super::attempts::{Failure, Route};
 
-/// The evidence that a peer's process has ended, collected since the last link was opened.
+/// The evidence that a peer's process has ended, collected since the last link to that peer was
+/// opened.
 ///
-/// Invariant: only a refusal on the direct route ever counts.
+/// Invariant: a refused connection counts only if it was dialed directly, not through a relay.
 #[derive(Debug, Default)]
 pub(super) struct Refusal {
     had_link: bool,
-    /// The last link was relayed. So the direct route has failed while the peer ran, and a refusal
-    /// alone proves nothing.
+    /// Whether the last link to the peer was relayed. If so, the direct route already failed while
+    /// the peer was running, so a refused connection alone does not show that the peer has ended.
     was_relayed: bool,
-    /// The last link was closed or reset. A link to a paused process would fall silent instead.
+    /// Whether the last link to the peer was closed or reset, which suggests that the peer has
+    /// ended. A link to a paused process would fall silent instead.
     has_broken: bool,
-    /// A relay has said that it has no link to the peer either.
+    /// Whether a member has declined to relay to the peer, which suggests that this member cannot
+    /// reach the peer either.
     has_witness: bool,
     is_unreported: bool,
 }
@@ -39,7 +43,8 @@ impl Refusal {
         self.has_broken = failure == Failure::Broken;
     }
 
-    /// An attempt has failed while there is no link.
+    /// Records what a failed connection attempt says about the peer: that its address refuses
+    /// connections, or that a relay has declined. Call it only while there is no link to the peer.
     pub(super) fn note_failure(&mut self, route: Route, failure: Failure) {
         match route {
             Route::Direct => self.is_unreported = failure == Failure::Refused,
@@ -47,8 +52,9 @@ impl Refusal {
         }
     }
 
-    /// Whether an unreported refusal shows that the peer has ended, provided that no relay reaches
-    /// the peer.
+    /// Whether the peer's address has refused a connection in a way that suggests that its process
+    /// has ended, and the core has not been told yet. The caller must still check that no relay
+    /// reaches the peer.
     pub(super) fn counts(&self) -> bool {
         self.is_unreported && (!self.was_relayed || self.has_broken && self.has_witness)
     }

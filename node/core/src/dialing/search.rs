@@ -1,15 +1,17 @@
-//! The search for a relay: which members are asked, and when.
+//! The search for a relay to a peer: through which members this node tries to connect, and when.
 
 use zmesh_gossip::State;
 
 use super::timers::{FIRST_RELAY_PAUSE, MAX_RELAY_PAUSE};
 use crate::mesh::{Instance, Time};
 
-/// How many members a round asks. The fastest becomes the relay.
+/// How many members are tried at once in a round of the search for a relay. The first one to reach
+/// the peer becomes the relay.
 const ROUND: usize = 3;
 
-/// How many rounds of relays are tried for a peer that is reported dead. More are not needed: if
-/// the report is wrong, the peer refutes it through any member that could be its relay.
+/// How many rounds the search for a relay has if gossip reports the peer as dead. More are not
+/// needed: if any member could reach the peer, the peer would refute its death through that member,
+/// and the search would resume.
 const ROUNDS_IF_DEAD: u32 = 2;
 
 /// The members that could relay a link.
@@ -17,16 +19,19 @@ const ROUNDS_IF_DEAD: u32 = 2;
 pub(super) struct Relays<'a> {
     /// Lists the members to which this node has a working direct link.
     pub(super) usable: &'a dyn Fn() -> Vec<Instance>,
-    /// A relay that has worked before, and is therefore asked in every round.
+    /// A member that has relayed a link before, and is therefore tried in every round of the search
+    /// for a relay.
     pub(super) proven: Option<Instance>,
-    /// Where to begin in the list, so that different pairs use different relays.
+    /// The index in the list of usable members at which the search for a relay begins. It differs
+    /// between pairs of nodes, so that they do not all use the same relay.
     pub(super) offset: usize,
 }
 
-/// The rounds in which members are asked to relay a link.
+/// The search for a member that can relay the link to one peer. It tries a few members in each
+/// round.
 ///
-/// Invariant: the members are asked in turn, so a relay is found even if only one member reaches
-/// the peer.
+/// Invariant: the rounds rotate through all members, so a relay is found even if only one member
+/// reaches the peer.
 #[derive(Debug)]
 pub(super) struct Search {
     next_at: Time,
@@ -53,8 +58,9 @@ impl Search {
         self.asked >= usable.len()
     }
 
-    /// Restarts the count of rounds, because the link has ended and earlier answers are outdated.
-    /// The next round continues with the next members.
+    /// Restarts the count of this relay search's rounds, because the link to the peer has just
+    /// ended, so earlier results are outdated. The rotation through the members continues where it
+    /// was.
     pub(super) fn renew(&mut self, now: Time) {
         self.rounds = 0;
         self.hurry(now);
@@ -66,7 +72,8 @@ impl Search {
         }
     }
 
-    /// Brings the next round forward, because a relay may get through now.
+    /// Shortens the wait for the next round of this relay search. Call it when a change suggests
+    /// that a relay may reach the peer now.
     pub(super) fn hurry(&mut self, now: Time) {
         (self.next_at, self.pause) = (self.next_at.min(now + FIRST_RELAY_PAUSE), FIRST_RELAY_PAUSE);
     }
@@ -78,7 +85,8 @@ impl Search {
         }
     }
 
-    /// The members to ask now.
+    /// Returns the members to try as relays now, and schedules the next round. Empty if no round is
+    /// due.
     pub(super) fn take_round(
         &mut self,
         peer: State,
@@ -89,8 +97,8 @@ impl Search {
             return Vec::new();
         }
         let usable = (relays.usable)();
-        // Ask more members in each round, until all were asked. If gossip does not suspect the
-        // peer, some member must reach it.
+        // While gossip considers the peer alive, try ever more relays per round, until all members
+        // were tried. Some member must be able to reach a peer that is alive.
         let size = match peer == State::Alive && self.asked < usable.len() {
             true => ROUND.max(self.asked),
             false => ROUND,

@@ -1,5 +1,6 @@
-//! A node that lacks a link tests whether the fault is its own: it connects to itself through a
-//! member. That needs a new connection and a full packet in each direction, which old links hide.
+//! A node that lacks a link to a peer tests whether the fault is its own: it connects to itself
+//! through a member. The test needs a new connection and a full-size packet in each direction. So
+//! it reveals faults that established links do not show.
 
 use std::collections::BTreeSet;
 
@@ -8,25 +9,28 @@ use super::attempts::{Attempt, Failure, Output, Outputs, Route};
 use super::timers::SELF_TEST_PAUSE;
 use crate::mesh::{Instance, Time, mix};
 
-/// Through how many members the self-test first tries to connect. One success is enough.
+/// How many members the self-test tries as relays at first, before it tries all others. One
+/// successful connection passes the test.
 const FIRST: usize = 3;
 
 /// This node's attempts to connect to itself through other members.
 ///
-/// Invariant: the test fails only without any direct link, or when the attempts through all members
-/// have failed. So a slow route passes it.
+/// Invariant: the test fails only if this node has no direct link to any member, or if the attempts
+/// through all linked members have failed. So a route that is merely slow passes the test.
 #[derive(Debug)]
 pub(super) struct SelfTest {
     pub(super) me: Instance,
     pub(super) target: Target,
-    /// When a link went missing, or the test last passed.
+    /// When the test began because a link to a peer was missing, or when it last passed. `None`
+    /// while the test is not running.
     since: Option<Time>,
     has_failed: bool,
-    /// An attempt of this round has failed although its relay was willing.
+    /// Whether a connection of this node to itself has failed in the current round, other than by
+    /// the relay declining it. Only such a failure points to a fault of this node.
     has_evidence: bool,
     racing: Vec<Attempt>,
     next_at: Time,
-    /// The relays of this round.
+    /// The members that were already tried as relays in the current round of the test.
     asked: BTreeSet<Instance>,
 }
 
@@ -52,7 +56,8 @@ impl SelfTest {
         self.since.filter(|_| self.has_failed)
     }
 
-    /// Continues the test while a link is missing. `relays` are the members with a direct link.
+    /// Starts the connections of this node to itself that are due. Call it repeatedly while a link
+    /// to a peer is missing. `relays` are the members to which this node has a direct link.
     pub(super) fn run(&mut self, mut relays: Vec<Instance>, outputs: &mut Outputs, now: Time) {
         self.since.get_or_insert(now);
         self.has_failed |= relays.is_empty();
@@ -61,9 +66,9 @@ impl SelfTest {
         }
         relays.retain(|it| !self.asked.contains(it));
         if relays.is_empty() && self.racing.is_empty() {
-            // All members have been tried. Fail the test only if an attempt failed through a
-            // willing relay, because members also decline while their link to this node is merely
-            // slow.
+            // End this round, because no member has connected this node to itself. Do not fail the
+            // test if they all just declined to relay: members also decline while their link to
+            // this node is merely slow.
             self.has_failed |= std::mem::take(&mut self.has_evidence);
             return self.asked.clear();
         }

@@ -6,48 +6,53 @@
 
 use crate::mesh::Time;
 
-// The direct route
+// Timers for dialing a peer directly
 
 /// The pause before a node dials a peer again after a first failure. It is short, because most
-/// failures end at once.
+/// faults are brief.
 pub const FIRST_REDIAL_PAUSE: Time = Time::from_millis(50);
 
-/// The pause between failed attempts to dial a peer doubles up to this time. A relayed link also
-/// tests the direct route this often.
+/// The pause between failed attempts to dial a peer doubles up to this time. While a link is
+/// relayed, the node also tests the direct route at this interval.
 pub const MAX_REDIAL_PAUSE: Time = Time::from_secs(1);
 
 /// When a link has brought no ack or PONG for this long, the node tries other routes. So a relay
 /// takes over before 2 s of silence make the two nodes count as cut off.
 pub(super) const LINK_OVERDUE_AFTER: Time = Time::from_millis(1300);
 
-// Relays
+// Timers for the search for a relay
 
-/// When a link is missing or overdue, its usual route gets this head start before relays are asked.
-/// This is also the first pause between two rounds of relays.
+/// The head start before relays are tried: for the direct route if a link is missing, or for the
+/// link's own route if the link has fallen silent. This is also the first pause between two rounds
+/// of the search for a relay.
 pub(super) const FIRST_RELAY_PAUSE: Time = Time::from_millis(200);
 
 /// The pause between two rounds of the search for a relay doubles up to this time.
 pub(super) const MAX_RELAY_PAUSE: Time = Time::from_secs(2);
 
-/// When a relay has reached the peer, a new attempt on the usual route gets this long to win. The
-/// peer or the network may just have returned.
+/// After a relay has reached the peer, the node waits this long before it uses that relay.
+/// Meanwhile, it retries the current link's route, or the direct route if there is no link, because
+/// the peer or the network may just have recovered.
 pub(super) const USUAL_ROUTE_GRACE: Time = Time::from_millis(100);
 
-// The return from a relay
+// Timers for switching a relayed link back to the direct route
 
-/// A relayed link returns to the direct route when that route has answered every attempt for this
-/// long.
+/// A relayed link switches back to the direct route when all test connections on that route have
+/// reached the peer for at least this long.
 pub(super) const MIN_PROBATION: Time = Time::from_secs(4);
 
-/// The probation of a direct route doubles up to this time whenever the route fails again soon,
-/// because each failure stalls the link.
+/// The longest time for which a direct route must work before a relayed link switches back to it.
+/// The required time doubles whenever the route fails soon after a switch, because each failure
+/// stalls the link.
 pub(super) const MAX_PROBATION: Time = Time::from_secs(64);
 
-/// When a direct route has worked for this long, its next probation lasts only [`MIN_PROBATION`].
+/// When a link has been direct for this long, the earlier failures of that route are forgotten.
+/// After its next failure, the route must work for only [`MIN_PROBATION`] before the link switches
+/// back to it.
 pub(super) const PROBATION_RESET_AFTER: Time = Time::from_secs(120);
 
-// The self-test
+// Timers for the self-test, in which a node connects to itself through a member
 
-/// A self-test waits this long for its first relays before it asks all other members. After a
-/// success, the next test waits just as long.
+/// The self-test first tries a few members as relays, and waits this long before it tries all
+/// others. This is also the pause between a passed test and the next one.
 pub(super) const SELF_TEST_PAUSE: Time = Time::from_secs(1);

@@ -1,11 +1,13 @@
-//! Combines successive changes of a disk, so that what has come and gone needs no space.
+//! Merges successive batches of disk changes into one. So data that one batch adds and a later
+//! batch erases never needs disk space.
 
 use std::collections::BTreeMap;
 
 use super::{PartitionRows, QueueRows, Rows};
 
 impl Rows {
-    /// Adds later changes. Writing the result equals writing both in turn.
+    /// Merges a later batch of disk changes into this one. Writing the result has the same effect
+    /// as writing both batches in turn.
     pub(crate) fn absorb(&mut self, later: Self) {
         self.header = later.header;
         self.groups = later.groups.or(self.groups.take());
@@ -21,7 +23,8 @@ impl Rows {
         self.horizons.extend(later.horizons);
     }
 
-    /// The changes that erase these tasks and partitions.
+    /// Returns the changes that erase from the disk all tasks and partitions that these rows
+    /// contain.
     pub(crate) fn erasure(&self) -> Self {
         let mut erasure = Self::default();
         for (name, rows) in &self.queues {

@@ -1,5 +1,5 @@
-//! The keys and values of [`Rows`]. Keys sort like their fields, and values are in the Postcard
-//! format.
+//! Encodes [`Rows`] as the keys and values of the database, and decodes them. Keys are big-endian,
+//! so that their bytes sort like the numbers in them. Values are in the Postcard format.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use serde::de::DeserializeOwned;
 use super::{BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The first byte of a key tells the kind of its row. Kind 0 is reserved for the driver.
+/// The first byte of the header row's database key. Each kind of row has such a byte, and 0 is
+/// reserved for the driver.
 const HEADER: u8 = 1;
 const GROUPS: u8 = 2;
 const FINISHED: u8 = 3;
@@ -20,21 +21,21 @@ const ENTRY: u8 = 6;
 const RECENT: u8 = 7;
 const HORIZON: u8 = 8;
 
-/// A change of the table.
+/// One change to the key-value table in which a disk or a backup stores its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write<'a> {
     /// Inserts or replaces a row: its key and its value.
     Put(&'a [u8], &'a [u8]),
-    /// Erases a row, if it exists.
+    /// Erases the row with this key, if it exists.
     Erase(&'a [u8]),
-    /// Erases the rows from the first key up to the second, which stays.
+    /// Erases the rows from the first key (inclusive) to the second key (exclusive).
     EraseRange(&'a [u8], &'a [u8]),
 }
 
-/// Why rows cannot be read.
+/// Why the rows of a disk or a backup cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// A later version of zmesh has written the rows, in this format.
+    /// A later release of zmesh has written the rows, in this version of the storage format.
     #[error("it has format {0}, but this version of zmesh only reads up to format {FORMAT}")]
     Newer(u32),
     /// The rows are damaged.
@@ -52,12 +53,13 @@ fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, FormatError> {
     postcard::from_bytes(value).map_err(|_| FormatError::Malformed)
 }
 
-/// Decodes a value, and returns the bytes after it.
+/// Decodes a `T` from the start of `value`, and returns it with the remaining bytes.
 fn decode_start<T: DeserializeOwned>(value: &[u8]) -> Result<(T, &[u8]), FormatError> {
     postcard::take_from_bytes(value).map_err(|_| FormatError::Malformed)
 }
 
-/// Decodes a value whose last `fields` fields may be absent. They then read as 0, `None` or empty.
+/// Decodes a row's value that may lack up to `fields` trailing fields, as earlier releases wrote
+/// it. Missing fields read as 0, `None` or empty.
 fn decode_padded<T: DeserializeOwned>(value: &[u8], fields: usize) -> Result<T, FormatError> {
     decode(value).or_else(|_| decode(&[value, &vec![0; fields]].concat()))
 }
@@ -66,7 +68,8 @@ fn encode(value: &impl Serialize, buffer: Vec<u8>) -> Vec<u8> {
     postcard::to_extend(value, buffer).expect("rows have only lists of known length")
 }
 
-/// Builds keys and values in buffers that it reuses.
+/// Encodes the keys and values of database rows in reused buffers, and passes each change to the
+/// callback `F`.
 struct Writer<F> {
     key: Vec<u8>,
     value: Vec<u8>,
@@ -86,7 +89,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         self
     }
 
-    /// Writes the row of the key, or erases it.
+    /// Writes `value` to the row whose key was last built with `Self::key`. `None` erases that row.
     fn set(&mut self, value: Option<&impl Serialize>) -> Result<(), E> {
         let Some(value) = value else {
             return (self.write)(Write::Erase(&self.key));
@@ -96,7 +99,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         (self.write)(Write::Put(&self.key, &self.value))
     }
 
-    /// Erases the rows whose keys consist of the current key and a suffix below `numbers`.
+    /// Erases the rows whose keys begin with the key last built with `Self::key`, and continue with
+    /// numbers that sort below `numbers`.
     fn erase_below(&mut self, numbers: &[u64]) -> Result<(), E> {
         let start = self.key.len();
         self.key
@@ -124,7 +128,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(SEEN, None, &[partition.get().into()])
                 .set(rows.seen.as_ref())?;
         }
-        // Write the topics in key order, so that topics on the same database page change together.
+        // Sort the topics like their database keys, so that the writes to one database page follow
+        // each other.
         let mut topics = Vec::from_iter(all.values().flat_map(|it| &it.topics));
         topics.sort_unstable_by_key(|(name, _)| (name.len(), *name));
         for (name, topic) in topics {
@@ -152,7 +157,8 @@ fn take_name<'a>(key: &mut &'a [u8]) -> Result<&'a [u8], FormatError> {
 }
 
 impl Rows {
-    /// Passes all changes of the table to `write`. They must take effect together or not at all.
+    /// Encodes these rows as changes to the database, and calls `write` for each change. The caller
+    /// must apply them all atomically.
     pub fn write<E>(&self, write: impl FnMut(Write<'_>) -> Result<(), E>) -> Result<(), E> {
         let (key, value) = (Vec::new(), Vec::new());
         let mut writer = Writer { key, value, write };
@@ -180,7 +186,8 @@ impl Rows {
         Ok(())
     }
 
-    /// Adds a row of the table. Pass them in the order of their keys.
+    /// Decodes one row of the database, and adds it to `self`. Pass the rows in the order of their
+    /// keys.
     pub fn read(&mut self, mut key: &[u8], value: &[u8]) -> Result<(), FormatError> {
         match key.try_get_u8()? {
             HEADER => {
@@ -222,8 +229,8 @@ impl Rows {
                 let (row, rest) = decode_start(value)?;
                 let shown = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
                 if topic.entries.is_empty() {
-                    // Reserve just one entry: most topics have no more, and `push` would allocate
-                    // four.
+                    // Save memory by reserving room for just one value. Most topics have only one,
+                    // and `push` would allocate room for four.
                     topic.entries.reserve_exact(1);
                 }
                 topic.entries.push((rank, EntryRow { shown, ..row }));
@@ -242,7 +249,7 @@ impl Rows {
         self.queues.get_mut(name).expect("it was just added")
     }
 
-    /// The rows as one message, for the HTTP API.
+    /// Encodes these rows as one byte string, in which the HTTP API transfers a part of a backup.
     pub fn to_bytes(&self) -> Vec<u8> {
         encode(&(BACKUP_FORMAT, self), Vec::new())
     }
@@ -293,7 +300,8 @@ mod tests {
             let mut rows = Rows::default();
             let key = [&[kind, 0, 0, 0, 1][..], &key].concat();
             if rows.read(&key, &value).is_ok() {
-                // Before the round trip, remove the parts that only disks store and backups do not.
+                // Remove what only disks store, because the round trip below uses the backup
+                // format, which would lose it.
                 let topics = rows.partitions.values_mut().flat_map(|it| it.topics.values_mut());
                 topics.for_each(super::super::TopicRows::remove_hidden);
                 (rows.header.extension, rows.horizons) = Default::default();

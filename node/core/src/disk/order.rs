@@ -1,10 +1,11 @@
-//! Lets a starting node merge its stored tasks a few at a time.
+//! Sorts the tasks that were read from a disk into queue order, so that a starting node can load
+//! them a few at a time.
 
 use super::{QueueRows, Rows, TaskRow};
 
 impl Rows {
-    /// Sorts the tasks of a disk. That takes long for a backlog, so a driver does it before the
-    /// node starts.
+    /// Sorts each queue's stored tasks into queue order. That takes long if there are many, so the
+    /// driver calls this before the node starts.
     pub fn put_in_order(&mut self) {
         self.queues.values_mut().for_each(QueueRows::put_in_order);
     }

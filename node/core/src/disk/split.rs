@@ -1,4 +1,5 @@
-//! Puts stored tasks in order, and splits a backup into parts that a node can add one at a time.
+//! Sorts stored tasks into queue order, and splits a backup into parts that a node can restore one
+//! at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,19 +7,23 @@ use super::{Header, QueueRows, Rows, TaskRow, TopicRows};
 use crate::mesh::Time;
 use crate::names::groups::GROUP;
 
-/// A part has about this many bytes, or one larger task or topic.
+/// A backup is restored in parts of about this size. A task or topic that is larger gets a part of
+/// its own.
 const PART_BYTES: usize = 1 << 20;
 
-/// The size that a row counts as, beside its body. This limits the work of a part with small rows.
+/// When a backup is split into parts, each task or value counts as this many bytes plus its body.
+/// So a part with tiny bodies cannot have so many rows that restoring it takes long.
 const ROW_BYTES: usize = 256;
 
-/// The size that a queue or a topic counts as, beside its rows. Each can change another page of a
-/// disk, and the acks of other clients wait until these pages are written.
+/// When a backup is split into parts, each queue or topic counts as this many bytes plus its rows.
+/// That limits their number in a part: restoring each can change another database page, and acks to
+/// clients wait until all these pages are written.
 const NAME_BYTES: usize = 512;
 
 impl QueueRows {
-    /// Takes the tasks in queue order. The tasks of one origin are sorted by sequence number.
-    /// `position` only interleaves the origins, because it changes when a row is rewritten.
+    /// Removes all tasks, and returns them in queue order. The tasks of one origin are sorted by
+    /// sequence number. `TaskRow::position` only decides which origin comes next, because it
+    /// changes when a row is rewritten, and could reorder an origin's tasks.
     pub(crate) fn take_tasks(&mut self) -> impl Iterator<Item = ((u64, u64), TaskRow)> + use<> {
         let mut tasks = std::mem::take(&mut self.tasks);
         tasks.sort_by_key(|(id, _)| *id);
@@ -34,13 +39,15 @@ impl QueueRows {
 }
 
 impl TopicRows {
-    /// How many of the first rows are overwritten entries, which only a merge can show again.
+    /// How many of the topic's oldest rows are hidden. These are overwritten values, which stay
+    /// stored only because a merge may restore them.
     pub(crate) fn hidden(&self) -> usize {
         let shown = self.entries.last().and_then(|it| it.1.shown);
         shown.map_or(0, |it| self.entries.len().saturating_sub(it.max(1)))
     }
 
-    /// Removes the overwritten entries, because a backup cannot mark rows as hidden.
+    /// Removes the overwritten values that were stored in case a merge restores them. The backup
+    /// format could not tell them from current values.
     pub(crate) fn remove_hidden(&mut self) {
         self.entries.drain(..self.hidden());
         self.entries.iter_mut().for_each(|it| it.1.shown = None);
@@ -48,15 +55,16 @@ impl TopicRows {
 }
 
 impl Rows {
-    /// Advances a backup's clocks to the wall-clock time `wall`. The nodes that restore the backup
-    /// then add no further time by their own clocks.
+    /// Ages a backup's data by the time from its creation until the wall-clock time `wall`. The
+    /// nodes that restore the backup then do not age it again by their own wall clocks.
     pub fn resume_at(&mut self, wall: Time) {
         self.header.clocks = self.header.clocks.resumed(wall);
         self.header.clocks.wall = u64::MAX;
     }
 
-    /// The groups, tasks and entries of topics, in parts. Finished ids are left out, because a
-    /// restore removes nothing.
+    /// Splits a backup's groups, tasks and last values into parts that can be restored one at a
+    /// time. The ids of finished tasks are left out, because a restore never removes data from the
+    /// mesh.
     pub fn into_parts(self) -> Vec<Self> {
         let header = Header {
             clocks: self.header.clocks,
@@ -67,7 +75,8 @@ impl Rows {
             all: Vec::new(),
             bytes: PART_BYTES,
         };
-        // Keep each group's name in one part with the entries after it, which describe that group.
+        // In the list of groups, each name is followed by entries that describe that group. Put
+        // them into the same part of the backup, so that they are restored together.
         let groups = self.groups.unwrap_or_default();
         for group in groups.chunk_by(|_, next| !next.starts_with(GROUP)) {
             let part = parts.with_room(group.iter().map(|it| NAME_BYTES + it.len()).sum());
@@ -85,7 +94,8 @@ impl Rows {
         for (partition, rows) in self.partitions {
             topics.extend(rows.topics.into_iter().map(|it| (it.0, partition, it.1)));
         }
-        // Sort the topics in key order, so that restoring one part changes few pages of the disk.
+        // Sort the topics like their database keys, so that restoring one part of the backup
+        // changes few database pages.
         topics.sort_unstable_by(|(a, ..), (b, ..)| (a.len(), a).cmp(&(b.len(), b)));
         for (name, partition, mut topic) in topics {
             topic.remove_hidden();
@@ -102,7 +112,7 @@ impl Rows {
 struct Parts {
     header: Header,
     all: Vec<Rows>,
-    /// The size of the last part so far.
+    /// The size so far of the backup part that is being filled.
     bytes: usize,
 }
 

@@ -1,9 +1,10 @@
-//! Drops the late messages of a session for topics once its edge has opened the next session.
+//! Drops published messages that arrive late from an uplink session which the edge has replaced.
 //!
-//! The messages of the former session can still wait on an uplink, in a paused node or on a link.
-//! They would follow newer ones, or return to their edge. So both ends announce the internal client
-//! of each session to their members, ahead of its messages, and every receiver drops those of
-//! earlier epochs. The new session reports the gap.
+//! Such messages can still wait on an uplink, in a paused node or on a link. They would arrive
+//! after newer messages, or return to their edge. So hub and edge tell their nodes which internal
+//! client publishes for each session, before it publishes anything. Every node then drops the
+//! messages from the clients of earlier sessions. The new session tells subscribers that messages
+//! are missing.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +13,16 @@ use super::timers::{CARRIER_LIFETIME, CARRIER_RENEW_EVERY};
 use crate::mesh::{ClientId, Instance, Time, mix};
 use crate::wire::edges::{Carrier, Epoch, Notice};
 
-/// A node remembers at most this many carriers (internal clients of uplink sessions for topics).
-/// Late messages of further sessions are not dropped.
+/// A node remembers at most this many carriers: internal clients that publish the messages from an
+/// uplink session. Beyond this limit, late messages of replaced sessions are no longer dropped.
 const MAX_CARRIERS: usize = 200_000;
 
-/// The carriers at all members, each with its expiry. A *carrier* is the internal client of an
-/// uplink session for topics. Once it is *fenced*, all receivers drop its messages.
+/// The carriers at all nodes of this mesh, each with the time at which it is forgotten. A *carrier*
+/// is the internal client that publishes the messages from an uplink session. When a newer session
+/// replaces it, the carrier is *fenced*: all nodes drop its late messages.
 ///
-/// Invariant: a carrier is fenced if one with the same rule and edge has a higher number. Equal
-/// numbers coexist, so that both sides of a split edge stay online.
+/// Invariant: a carrier is fenced if another one with the same client rule and edge id has a higher
+/// epoch number. Equal numbers coexist, so that both sides of a split edge stay online.
 #[derive(Debug, Default)]
 pub(super) struct Carriers {
     all: BTreeMap<Carrier, Time>,
@@ -28,16 +30,16 @@ pub(super) struct Carriers {
 }
 
 impl Carriers {
-    /// The epoch of an edge's next uplink session for topics: the edge's id, and a number above all
-    /// known ones.
+    /// Chooses the epoch that ranks this edge's next uplink session for topics above its earlier
+    /// ones. The epoch has the edge's id, and a higher number than any epoch that this node knows.
     pub(super) fn next_epoch(&self, context: &Context<'_>) -> Epoch {
         let last = self
             .all
             .keys()
             .map(|it| it.epoch)
             .max_by_key(|it| it.number);
-        // Mix the time into a new edge id, so that it differs from this node's earlier ids. The hub
-        // may still remember higher epochs under those.
+        // If no edge id is known, make one from this node's id and the time. An earlier edge id
+        // must not be reused, because the hub may remember higher epoch numbers for it.
         let new = || mix(context.base.mesh().me().0) ^ context.now.as_nanos() as u64;
         Epoch {
             edge: last.map_or_else(new, |it| it.edge),
@@ -45,8 +47,9 @@ impl Carriers {
         }
     }
 
-    /// Tells all members which internal client carries an edge's topics from now on. Returns the
-    /// clients at this node that it replaces, whose uplink sessions must end.
+    /// Tells all nodes of this mesh that the internal `client` now publishes the messages from an
+    /// edge's uplink. Returns the internal clients at this node that `client` replaces. The caller
+    /// must end their uplink sessions.
     pub(super) fn announce(
         &mut self,
         context: &mut Context<'_>,
@@ -65,8 +68,9 @@ impl Carriers {
         self.merge(context, carriers)
     }
 
-    /// Notes which internal clients now carry the topics of edges, and drops further messages of
-    /// their predecessors. Returns the newly replaced clients at this node.
+    /// Records announced carriers: the internal clients that now publish the messages from uplinks.
+    /// From now on, this node drops the messages of the clients that they replace. Returns those
+    /// newly replaced clients that are at this node.
     pub(super) fn merge(&mut self, context: &mut Context<'_>, new: Vec<Carrier>) -> Vec<ClientId> {
         let mut own = Vec::new();
         for carrier in new {
@@ -98,8 +102,8 @@ impl Carriers {
             if node == context.base.mesh().me() {
                 own.push(client);
             } else {
-                // Tell the old carrier's node about the newest carrier, so that it ends the old
-                // uplink session even if it has missed the announcement.
+                // Tell the node of the replaced internal client which client has replaced it. That
+                // node must end the old uplink session, and may have missed the broadcast.
                 let notice = Notice::Carriers(vec![newest.clone()]);
                 context.common.members.send(context.base, node, notice);
             }

@@ -23,7 +23,8 @@ use crate::settings::ClientRule;
 use crate::wire::edges::clocks::{Nanos, nanos, stamp_of};
 use crate::wire::edges::{Failure, Notice, Packet, encode_into, encoded_bytes};
 
-/// Identifies an uplink session: the edge's node, and the session's number there.
+/// Identifies an uplink session: the instance of the edge's node that has opened it, and the
+/// session's number at that node.
 pub(super) type SessionId = (u64, u64);
 
 /// The state that a node needs both as a hub and as an edge.
@@ -40,12 +41,14 @@ pub(super) struct Common {
     pub(super) hub_start: Option<Nanos>,
     owners: BTreeMap<ClientId, SessionId>,
     last: u32,
-    /// The packets for each connection, and their bytes.
+    /// For each uplink, the packets that wait to be written to its socket, and their total size.
     unwritten: BTreeMap<ClientId, (VecDeque<Bytes>, usize)>,
-    /// The bytes that were buffered since a hub has last checked its budget.
+    /// By how many bytes the buffers of all uplinks have grown since this hub node last checked its
+    /// memory budget.
     pub(super) grown: usize,
     pub(super) is_leaving: bool,
-    /// The drain has reached the step in which even workers that do not ack get no more tasks.
+    /// Whether this node drains, and has reached the step in which no worker gets new tasks.
+    /// Workers that ack their tasks stop getting them earlier.
     pub(super) is_retiring: bool,
 }
 
@@ -78,12 +81,12 @@ impl Common {
         self.unwritten.entry(connection).or_default();
     }
 
-    /// Returns whether the client was an uplink.
+    /// Drops the unsent packets of a closed connection. Returns whether it was an uplink.
     pub(super) fn disconnect(&mut self, client: ClientId) -> bool {
         self.unwritten.remove(&client).is_some()
     }
 
-    /// The bytes that wait for a client, if it is an uplink.
+    /// How many bytes wait to be written to an uplink's socket. `None` if `client` is no uplink.
     pub(super) fn unwritten(&self, client: ClientId) -> Option<usize> {
         self.unwritten.get(&client).map(|it| it.1)
     }
@@ -101,7 +104,8 @@ pub(super) struct Context<'a> {
     pub(super) now: Time,
 }
 
-/// The uplink session that an internal client works for, and its rights.
+/// The uplink session that an internal client works for, and the client rule that limits the
+/// client's rights.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Owner {
     pub(super) session: SessionId,
@@ -109,7 +113,7 @@ pub(super) struct Owner {
 }
 
 impl Context<'_> {
-    /// The clock that stamps the values of this mesh.
+    /// The current time of the clock that stamps this mesh's last values, in nanoseconds.
     pub(super) fn clock(&self) -> u64 {
         self.base
             .values()
@@ -118,7 +122,8 @@ impl Context<'_> {
             .saturating_add(self.now.as_nanos() as u64)
     }
 
-    /// The hub's clock, at either side.
+    /// The current time of the hub's clock, in nanoseconds. An edge returns its estimate, or `None`
+    /// until it has measured that clock.
     pub(super) fn hub_time(&self) -> Option<u64> {
         match self.common.settings.local {
             Some(_) => Some(stamp_of(self.common.hub_start? + nanos(self.now))),
@@ -126,8 +131,8 @@ impl Context<'_> {
         }
     }
 
-    /// The time since the other side took this `reading` of [`Self::hub_time`]. A jump of the hub's
-    /// clock does not count as elapsed time.
+    /// The time since the other end of the uplink took this `reading` of [`Self::hub_time`], or
+    /// zero if that is unknown. A jump of the hub's clock does not count as elapsed time.
     pub(super) fn since(&self, reading: Option<u64>) -> Time {
         let both = self.hub_time().zip(reading);
         let passed = Time::from_nanos(both.map_or(0, |(now, then)| now.saturating_sub(then)));
@@ -188,20 +193,20 @@ impl Context<'_> {
         self.enter().close(client);
     }
 
-    /// Returns the base after updating the clock with which the router stamps messages. That clock
-    /// may have jumped since the last input.
+    /// Returns the base, ready for an input from an internal client. It first updates the router's
+    /// copy of the clock for stamps, because that clock may have jumped since the last input.
     pub(super) fn enter(&mut self) -> &mut Base {
         self.base.share_clock(self.now);
         self.base
     }
 
-    /// The next messages for an internal client.
+    /// Takes the next messages that the patterns have queued for an internal client.
     pub(super) fn take_segment(&mut self, client: ClientId) -> Option<Segment> {
         let segment = self.enter().take_segment(client);
         segment.or_else(|| self.base.take_last_segment(client, || false))
     }
 
-    /// An internal client sends messages.
+    /// Passes messages to the patterns as if the internal `client` had sent them over a socket.
     pub(super) fn send(&mut self, client: ClientId, chunk: &Bytes, spans: &[Span]) {
         let identity = b"$zmesh.uplink";
         self.enter().handle_sent(
@@ -231,7 +236,8 @@ impl Context<'_> {
         self.send(client, &message.into(), &spans);
     }
 
-    /// Passes on all messages that wait for an internal DEALER socket.
+    /// Takes all messages that wait for an internal client of type DEALER, and calls `each` for
+    /// every one.
     pub(super) fn read(&mut self, client: ClientId, mut each: impl FnMut(&Parts<'_>)) {
         let mut all = Vec::new();
         while let Some(segment) = self.take_segment(client) {
@@ -244,7 +250,7 @@ impl Context<'_> {
     }
 }
 
-/// The messages in a buffer, which must be whole and within the limits.
+/// The position of each message in `chunk`. Fails if a message is incomplete or exceeds `limits`.
 pub(super) fn spans(chunk: &[u8], limits: FrameLimits) -> Result<Vec<Span>, Broken> {
     let mut all = Vec::new();
     for_each_message(chunk, 0..chunk.len(), limits, |span| all.push(span)).map_err(|_| Broken)?;
@@ -257,8 +263,8 @@ pub(super) fn fits(body: &[u8], limits: FrameLimits) -> bool {
     for_each_message(body, 0..body.len(), limits, |_| count += 1).is_ok() && count <= 1
 }
 
-/// Parses the answer to a command into the command's id, and either the remaining frames or the
-/// error.
+/// Parses the answer that an internal client has got to a `$zmesh.…` command. Returns the command's
+/// id, and either the frames after that id or the error.
 pub(super) fn answer_in(message: &Parts<'_>) -> (Bytes, Result<Bytes, Failure>) {
     let frame = |index| message.get(index).unwrap_or_default();
     let text = |index| String::from_utf8_lossy(&frame(index)).into_owned();

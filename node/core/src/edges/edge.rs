@@ -1,9 +1,10 @@
 //! A node of an edge.
 //!
-//! Each node has its own sessions for its `requests`, its workers (`proxies`) and the queues that
-//! it owns (`outboxes`). The *holder* has the `uplink`, relays the sessions of the others, and
-//! carries the `topics`. The `keeper` owns the outboxes of last values and of acked `messages`, and
-//! carries these.
+//! Each node has its own uplink sessions for its `requests`, its workers (`proxies`) and the queues
+//! that it owns (`outboxes`). One node, the *holder*, has the connection to the hub (`uplink`). It
+//! relays the sessions of the other nodes, and exchanges published messages with the hub
+//! (`topics`). One node, the `keeper`, owns the outboxes of last values and of acked `messages`,
+//! and sends their content to the hub.
 
 mod clients;
 mod clock;
@@ -65,15 +66,17 @@ use crate::output::Grouped;
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Fact, Notice, Packet, Terms};
 
-/// An edge asks for at most this many prefixes, of topics and of values.
+/// An edge subscribes to at most this many prefixes at its hub. The limit applies separately to
+/// ordinary topics and to last values.
 const MAX_PREFIXES: usize = 4096;
 
 const MEMBERS_DIFFER: &str = "a member of this mesh has no uplink, or another local: give all \
     nodes of an edge the same settings, and keep them out of the hub's mesh (see `zmesh members`)";
 
-/// One node of an edge.
+/// The state of this node as a part of an edge.
 ///
-/// Invariant: its uplink sessions go through the node that holds the uplink according to `facts`.
+/// Invariant: this node's uplink sessions go through the edge's node that has announced, in
+/// `facts`, that it is connected to the hub.
 #[derive(Debug, Default)]
 pub(crate) struct Edge {
     name: String,
@@ -96,14 +99,17 @@ pub(crate) struct Edge {
     messages: Messages,
     proxies: Proxies,
     waits: Waits,
-    /// The subscriptions that are not ready until the hub knows them, or until this time.
+    /// The new subscriptions (client and prefix) that are not reported as ready until the hub has
+    /// confirmed them. Each has the time at which it becomes ready anyway.
     withheld: BTreeMap<(ClientId, Bytes), Time>,
-    /// The prefixes that operators read, and until when their values are fetched from the hub.
+    /// The prefixes whose last values an operator has recently read. The edge subscribes to each at
+    /// the hub until the given time.
     fetched: BTreeMap<Bytes, Time>,
     lingering: Lingering,
     review: Review,
     is_due: bool,
-    /// The edge has begun without data, and the hub may not know that yet.
+    /// Whether this edge has started without stored data, and the hub may not know that yet. From
+    /// this fact, the hub can tell that a known edge has lost its data.
     is_founder: bool,
 }
 
@@ -166,8 +172,8 @@ impl Edge {
         }
         let is_session = matches!(packet, Packet::Session(..));
         self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.base);
-        // Stop reporting that this edge began without data once a packet of an uplink session
-        // arrives. Sessions open only after that report, so the hub has it.
+        // Stop telling the hub that this edge has started without stored data once the hub answers
+        // in an uplink session. Sessions open only after that news was sent, so the hub has it.
         self.is_founder &= !is_session;
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
@@ -196,9 +202,9 @@ impl Edge {
         }
     }
 
-    /// Routes this node's uplink sessions through the node that holds the uplink. If `renewed`
-    /// names that node, the sessions are resumed even on an unchanged route, because data may have
-    /// been lost.
+    /// Routes this node's uplink sessions through the edge's node that is connected to the hub.
+    /// `renewed` is a node that has just announced its uplink. If the route already leads through
+    /// that node, the sessions still resend their unacked data, which may have been lost.
     fn follow_holder(&mut self, context: &mut Context<'_>, renewed: Option<Instance>) {
         let holder = self.facts.holder(context.base.mesh());
         let node = holder.map(|it| it.0);
@@ -277,7 +283,8 @@ impl Edge {
         self.wake();
     }
 
-    /// Puts the values that programs have written into their outbox.
+    /// Readdresses the last values among `messages`, which programs at the edge have written, to
+    /// the outbox of values for the hub.
     pub(super) fn redirect_writes(
         &mut self,
         context: &mut Context<'_>,
@@ -332,7 +339,7 @@ impl Edge {
         self.wake();
     }
 
-    /// Lets all uplink sessions send and receive. Returns whether any work was due.
+    /// Lets all uplink sessions send and receive. Returns `false` if none of them needed to run.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
         self.report_custody(context);
         if self.review.is_due(context.now) {
@@ -406,9 +413,9 @@ impl Edge {
     }
 }
 
-/// The prefixes that the edge subscribes to at the hub to get the `wanted` topics, within its
-/// rights. They use less than half of the hub's limit, because old and new prefixes overlap during
-/// a change.
+/// The prefixes that the edge subscribes to at the hub to get the `wanted` topics, within the
+/// edge's rights. They use less than half of the hub's limit on subscriptions, because the old and
+/// the new prefixes are both subscribed during a change.
 fn permitted(wanted: &Prefixes, terms: &Terms) -> Rc<Prefixes> {
     let allowed = terms.allowed(Right::Subscribe);
     let limited = wanted

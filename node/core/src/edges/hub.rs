@@ -1,4 +1,4 @@
-//! A node that accepts uplinks: their connections and sessions.
+//! A node of a hub: it accepts the uplinks of edges, and runs their uplink sessions.
 
 mod budget;
 mod connection;
@@ -40,24 +40,24 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::{Kind, Notice, Packet, Step};
 
-/// The most uplink sessions of one edge. It needs five per node, and one per worker or open get.
+/// The most uplink sessions per edge. An edge needs five per node, and one per worker or open get.
 const MAX_SESSIONS: usize = 4096;
 
-/// The most internal clients for all edges together. When half are in use, each edge gets only
-/// [`FEW_CLIENTS`].
+/// The most internal clients at this node for all edges together. Once half are in use, an edge
+/// gets another one only if it has fewer than [`FEW_CLIENTS`].
 const MAX_CLIENTS: usize = 200_000;
 const FEW_CLIENTS: usize = 32;
 
-/// The longest name or version of an edge.
+/// The most bytes in the name or the program version that an edge reports.
 const MAX_NAME_BYTES: usize = 160;
 
 const OWN_MEMBER: &str = "this node is a member of its own hub: remove its uplink, or remove its \
                           seeds and give it another cluster";
 
-/// One node of a hub, with the uplinks and sessions of its edges.
+/// One node of a hub, with the connections and uplink sessions of its edges.
 ///
-/// Invariant: a connection lists exactly the sessions that are attached to it, and they have its
-/// rule.
+/// Invariant: each connection lists exactly the uplink sessions that run on it, and these sessions
+/// have the connection's client rule.
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
     connections: BTreeMap<ClientId, Connection>,
@@ -65,13 +65,13 @@ pub(crate) struct Hub {
     due: BTreeSet<SessionId>,
     rules: HubRules,
     review: Review,
-    /// The version of the members' subscriptions at the last review.
+    /// The version of the mesh's subscriptions when last checked for changes that edges must learn.
     version: u64,
     /// The time of the last jump of the hub's clock that the edges were told of.
     steady_since: Time,
     roster: Roster,
     custodies: custodies::Custodies,
-    /// The revision of the list of edges that was last stored on the disk.
+    /// The change count of the list of known edges when that list was last stored on the disk.
     stored: Option<u64>,
     waits: waits::Waits,
     carriers: Carriers,
@@ -184,7 +184,7 @@ impl Hub {
         packet: Packet,
     ) -> Result<(), Broken> {
         let connection = self.connections.get_mut(&client).ok_or(Broken)?;
-        // Close a timed-out uplink: this node was paused, so the edge's packets are outdated.
+        // Close an uplink that timed out while this node was paused: its packets are outdated.
         if connection.is_silent(context.now) {
             return Err(Broken);
         }
@@ -228,8 +228,7 @@ impl Hub {
                     self.end(context, id);
                 }
             }
-            // Refuse a node that is a member of this hub, because its messages would circle for
-            // ever.
+            // Refuse an edge node that is also a member of this hub: messages would loop for ever.
             (Packet::Session(node, ..), Some(_)) if context.base.mesh().is_live(Instance(node)) => {
                 context.write(client, &Packet::Refused(OWN_MEMBER.into()));
             }
@@ -247,8 +246,8 @@ impl Hub {
     }
 
     /// Ends the uplink sessions of these internal clients, whose edges have opened newer sessions
-    /// for topics. The old connections may be dead without a sign, so their workers get nothing
-    /// until an edge resumes their sessions.
+    /// for topics. Also suspends the other sessions on the old connections, which may be dead. So
+    /// the edges' workers get no new work until the edges resume those sessions.
     fn end_fenced(&mut self, context: &mut Context<'_>, carriers: Vec<ClientId>) {
         for carrier in carriers {
             let Some(id) = context.common.owner_of(carrier) else {
@@ -280,8 +279,8 @@ impl Hub {
             self.connections.get_mut(&client).ok_or(Broken)?,
             owner.session,
         );
-        // Refuse a session for topics until this node has caught up after a pause. Members resend
-        // what it has missed, which the edge may already have got through another node.
+        // Refuse an uplink session for topics while this node catches up after a pause. It would
+        // forward old messages, which the edge may already have got through another node.
         let is_behind = context.base.mesh().was_paused();
         let epoch = match kind {
             Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
@@ -315,8 +314,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Handles a packet of an uplink session. Fails if the session is unknown, exceeds a limit, or
-    /// belongs to another client rule.
+    /// Handles a packet of an uplink session. Fails if the session is unknown, the edge has too
+    /// many sessions, or the session was opened under another client rule than that of `client`.
     fn take_step(
         &mut self,
         context: &mut Context<'_>,
@@ -379,8 +378,8 @@ impl Hub {
         }
     }
 
-    /// Takes an output about an internal client. Denials and slowness are returned as outputs about
-    /// the edge's connection, which operators know.
+    /// Handles an output of the patterns about an internal client. `Denied` and `Slow` are returned
+    /// with the id of the edge's connection instead, because operators know no internal clients.
     pub(super) fn handle_output(
         &mut self,
         context: &mut Context<'_>,
@@ -400,7 +399,7 @@ impl Hub {
         None
     }
 
-    /// Advances one uplink session. Returns whether any was due.
+    /// Lets the next uplink session with work to do send and receive. Returns `false` if none has.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
         if self.is_idle() {
             self.due.clear();
@@ -473,8 +472,8 @@ impl Hub {
 
     fn follow_rules(&mut self, context: &mut Context<'_>) {
         let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.base));
-        // Also resend the welcome if the hub's clock has jumped, so that each edge measures the
-        // clock again. The deadlines of requests depend on that.
+        // Resend `Welcome` to all edges if the rules have changed or the hub's clock has jumped.
+        // The edges then measure that clock again, on which the deadlines of requests depend.
         let since = context.common.steady.since();
         let has_stepped =
             since <= context.now && std::mem::replace(&mut self.steady_since, since) != since;
@@ -488,7 +487,7 @@ impl Hub {
     }
 }
 
-/// Whether an edge with this many internal clients gets another one.
+/// Whether this node may open another internal client for an edge that already has `clients`.
 fn has_room(context: &Context<'_>, clients: usize) -> bool {
     context.common.internal_clients()
         < if clients < FEW_CLIENTS {

@@ -1,4 +1,4 @@
-//! Joins the pieces that an uplink session receives into frames.
+//! Reassembles the frames of an uplink session from the received pieces of its byte stream.
 
 use std::collections::VecDeque;
 
@@ -9,23 +9,24 @@ use super::Broken;
 use crate::invariants::invariant;
 use crate::wire::edges::Frame;
 
-/// The bytes of a frame's length.
+/// The size of the length prefix in front of each frame.
 const HEADER_BYTES: usize = 4;
 
-/// The memory of a frame, without its bytes.
+/// The estimated memory overhead of a buffered frame, in addition to its content.
 const FRAME_BYTES: usize = 64;
 
-/// A long run of messages is taken in parts of this size, which is about one read of a client's
-/// connection.
+/// A large frame with many messages is processed in parts of about this size. That is about as much
+/// as one read from an ordinary client's socket.
 const READ_BYTES: usize = 512 << 10;
 
-/// The received frames of an uplink session that are not taken yet.
+/// The received frames of an uplink session that have not been processed yet.
 ///
-/// Invariant: each frame has a buffer of its own, so its messages keep no others in memory. An
-/// empty inbox has no memory, because most sessions are idle.
+/// Invariant: each frame has a buffer of its own, so a message that lives long pins no other frames
+/// in memory. An empty inbox allocates nothing, because most sessions are idle.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    /// The messages that remain of the last frame that was taken.
+    /// The remaining messages of a large frame of which `take_part` has returned only the
+    /// beginning.
     rest: Bytes,
     whole: VecDeque<Bytes>,
     whole_bytes: usize,
@@ -51,7 +52,8 @@ impl Inbox {
         self.rest.len() + whole + self.partial.capacity()
     }
 
-    /// The length that the partial frame will have.
+    /// The full length of the frame that is being received, or `None` until its length prefix has
+    /// arrived.
     pub(super) fn next_length(&self) -> Option<usize> {
         let length = self.partial.first_chunk().copied().map(u32::from_le_bytes);
         length.map(|it| HEADER_BYTES.saturating_add(it as usize))
@@ -91,8 +93,8 @@ impl Inbox {
         frame.map(Some).map_err(|_| Broken)
     }
 
-    /// Like [`Self::take`], but divides a long run of messages, so that a client's limits apply in
-    /// between.
+    /// Like [`Self::take`], but returns a large frame of messages in several parts. So the caller
+    /// can apply back-pressure between the parts, as for an ordinary client.
     pub(super) fn take_part(&mut self) -> Result<Option<Frame>, Broken> {
         let mut frame = self.take()?;
         if let Some(Frame::Messages(chunk)) = &mut frame

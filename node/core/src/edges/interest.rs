@@ -1,4 +1,5 @@
-//! Subscriptions across an uplink: one side asks for prefixes, and the other subscribes for it.
+//! Subscriptions across an uplink: one end asks for prefixes, and the other end subscribes to them
+//! in its own mesh and forwards the messages.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -15,9 +16,10 @@ use crate::mesh::{ClientId, Coverage};
 use crate::names::{Prefixes, is_reserved};
 use crate::wire::edges::Frame;
 
-/// The prefixes that this side has asked for.
+/// The prefixes whose messages this end of an uplink has asked the other end to send.
 ///
-/// Invariant: at most one change is unanswered, and `confirmed` is within `asked`.
+/// Invariant: at most one request to change them is unanswered, and the `asked` prefixes cover the
+/// `confirmed` ones.
 #[derive(Debug, Default)]
 pub(super) struct Interest {
     asked: Rc<Prefixes>,
@@ -38,8 +40,9 @@ impl Interest {
         self.is_waiting
     }
 
-    /// Whether `wanted` differs from the requested prefixes, and no change is unanswered. The check
-    /// is cheap if `wanted` is the same `Rc` as before.
+    /// Whether the other end of the uplink should be asked for `wanted` now: the prefixes differ
+    /// from the last request, and that request is answered. The check is cheap if `wanted` is the
+    /// same `Rc` as before.
     pub(super) fn is_behind(&mut self, wanted: &Rc<Prefixes>) -> bool {
         if !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted) && self.asked == *wanted {
             self.asked = Rc::clone(wanted);
@@ -47,7 +50,8 @@ impl Interest {
         !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted)
     }
 
-    /// Asks the other side for the `wanted` prefixes, if they have changed.
+    /// Asks the other end of the uplink for the messages of the `wanted` prefixes, if these have
+    /// changed and the previous request is answered.
     pub(super) fn update(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         if self.is_behind(wanted) {
             self.ask(wanted, stream);
@@ -75,20 +79,21 @@ impl Interest {
     }
 }
 
-/// An internal client that subscribes for the other side. It can publish, too, and does not get its
-/// own messages.
+/// An internal client that subscribes on behalf of the other end of an uplink. It can publish, too,
+/// and does not get its own messages.
 ///
-/// Invariant: an answer follows the last values of all subscriptions, and all messages that were
-/// queued before it.
+/// Invariant: an answer to the other end, such as the ack of a write, never overtakes messages. It
+/// follows the last values of all subscriptions, and all messages that were queued before it.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     client: ClientId,
-    /// The prefixes to unsubscribe from once the new subscriptions are ready, so that a replacement
-    /// leaves no gap.
+    /// While the subscriptions are being changed: the old prefixes to unsubscribe from once the new
+    /// ones are ready. So no message is missed in between.
     removed: Option<Vec<Bytes>>,
     unplaced: Vec<Frame>,
-    /// The answers for the other side of the uplink. Each is sent when `taken` reaches its number,
-    /// so that it follows the messages that were queued before it.
+    /// The answers for the other end of the uplink, each with a count of messages. An answer is
+    /// sent once that many messages were `taken` from this subscriber's queue, so it overtakes
+    /// none.
     placed: VecDeque<(u64, Frame)>,
     taken: u64,
 }
@@ -97,8 +102,8 @@ impl Subscriber {
     pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
         let client = context.open(ClientKind::Publisher, owner);
         for topic in [&b"$zmesh.ready"[..], b"$zmesh.dropped"] {
-            // Ignore an error at the limit of subscriptions, because the client's later
-            // subscriptions then fail, too.
+            // Subscribe to this system topic. An error can be ignored: it means that the limit of
+            // subscriptions is reached, so the client's real subscriptions will fail, too.
             let _ = context
                 .base
                 .patterns
@@ -142,7 +147,8 @@ impl Subscriber {
         self.unplaced.push(frame);
     }
 
-    /// The next frame for the other side: an answer, a gap, or messages of about `bytes` in all.
+    /// Takes the next frame for the other end of the uplink: up to about `bytes` of published
+    /// messages, a notice that messages were dropped, or an answer to a subscription or write.
     pub(super) fn take(&mut self, context: &mut Context<'_>, bytes: usize) -> Option<Frame> {
         self.place_answers(context);
         let (mut parts, mut length) = (Vec::new(), 0);

@@ -1,5 +1,6 @@
-//! Lets the frames of one uplink session overtake each other. A *lane*, such as a queue, keeps the
-//! order of its frames. Lanes take turns, and a frame that is longer than a turn crosses in parts.
+//! Lets the frames of one uplink session overtake each other. Frames stay in order only within
+//! their *lane*, such as the tasks of one queue. Lanes take turns to send a limited number of
+//! bytes, and a longer frame is sent in parts.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -10,17 +11,17 @@ use super::Broken;
 use crate::invariants::invariant;
 use crate::wire::edges::{Frame, MAX_ITEMS, encode, encode_into, encoded_bytes};
 
-/// The most bytes in all lanes, not counting the longest frame. This also limits the receiver's
-/// memory for incomplete frames.
+/// The most bytes that wait to be sent in all lanes of an uplink session, not counting the longest
+/// frame. This also limits the receiver's memory for incomplete frames.
 const MAX_BYTES: usize = 16 << 20;
 
-/// The memory of an incomplete frame, without its bytes.
+/// The estimated memory overhead of a partly received frame, in addition to its content.
 const FRAME_BYTES: usize = 64;
 
-/// The frames that wait for their turn.
+/// The unsent frames of an uplink session, in lanes that take turns.
 ///
-/// Invariant: each lane has a frame and one place in `turns`. A frame counts in full until its last
-/// part has left.
+/// Invariant: each lane has at least one frame, and appears once in `turns`. `bytes` includes a
+/// frame's whole length until its last part is sent.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     all: BTreeMap<Bytes, Lane>,
@@ -34,7 +35,7 @@ struct Lane {
     number: u64,
     frames: VecDeque<Bytes>,
     bytes: usize,
-    /// The bytes of the first frame that have left.
+    /// How many bytes of the lane's first frame have already been sent.
     offset: usize,
 }
 
@@ -71,7 +72,8 @@ impl Lanes {
         lane.frames.push_back(encoded.into());
     }
 
-    /// Lets the lanes append about `turn` bytes each, until `stream` has at least `turn` bytes.
+    /// Moves waiting frames into the send buffer `stream`, until it has at least `turn` bytes. The
+    /// lanes take turns, and each adds about `turn` bytes at most.
     pub(super) fn fill(&mut self, stream: &mut BytesMut, turn: usize) {
         while stream.len() < turn
             && let Some(name) = self.turns.pop_front()
@@ -98,7 +100,8 @@ impl Lanes {
 }
 
 impl Lane {
-    /// Appends the first frame, or its next part.
+    /// Appends the lane's first frame to the send buffer `stream`. Of a frame that is longer than
+    /// `most` bytes, it appends only the next part.
     fn write(&mut self, stream: &mut BytesMut, most: usize) {
         let frame = &self.frames[0];
         let end = frame.len().min(self.offset + most);
@@ -121,7 +124,7 @@ impl Lane {
     }
 }
 
-/// Appends a frame after its length.
+/// Appends an encoded frame with its length prefix to the send buffer `stream`.
 pub(super) fn append(stream: &mut BytesMut, frame: &Frame) {
     let length = encoded_bytes(frame);
     stream.reserve(4 + length);
@@ -129,10 +132,10 @@ pub(super) fn append(stream: &mut BytesMut, frame: &Frame) {
     encode_into(stream, frame);
 }
 
-/// The frames that have arrived in part, by their lanes.
+/// Reassembles the long frames that an uplink session receives in parts, one frame per lane.
 ///
-/// Invariant: `memory` is that of all frames. It grows with the bytes that arrive, not with those
-/// that are announced.
+/// Invariant: `memory` is the memory of all incomplete frames. It grows only as bytes arrive,
+/// whatever length the sender has announced.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     /// The bytes so far of each lane's incomplete frame, and the frame's full length.
@@ -149,7 +152,8 @@ impl Parts {
         self.frames.values().map(|it| it.1).max()
     }
 
-    /// Returns the frame that this part completes.
+    /// Adds a received `part` to the incomplete frame of `lane`. `missing` is the number of bytes
+    /// still to come. Returns the frame once it is complete.
     pub(super) fn add(
         &mut self,
         lane: u64,

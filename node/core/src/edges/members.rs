@@ -1,4 +1,5 @@
-//! The notices that wait for the links to other members.
+//! Queues *notices* until a link can send them. They are the messages about uplinks between the
+//! nodes of one hub, or of one edge.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
@@ -11,18 +12,20 @@ use crate::names::Prefixes;
 use crate::output::Output;
 use crate::wire::edges::Notice;
 
-/// When this many notices wait for a member, further periodic notices are dropped. Notices that
-/// nobody would repeat are still queued, and have limits of their own.
+/// When this many notices about uplinks wait to be sent to another node, new notices are dropped if
+/// they are of a kind that is repeated periodically. The other kinds are still queued, and have
+/// limits of their own.
 const MAX_WAITING: usize = 1024;
 
-/// One notice to a member announces at most this many carriers (internal clients of uplink sessions
-/// for topics).
+/// Waiting announcements of carriers for another node are combined into messages of at most this
+/// many. A carrier is the internal client that publishes the messages from an uplink session.
 const MAX_CARRIERS: usize = 256;
 
-/// The notices about edges that wait for the link to each member.
+/// For each other node of this mesh, the notices (messages about uplinks) that wait for its link.
 ///
-/// Invariant: at most one fact of each kind waits for a member. Like published messages, notices
-/// reach it as long as its session lasts, even if it is reported dead meanwhile.
+/// Invariant: a new `Fact` about this node's state replaces a waiting one of the same kind. Like
+/// published messages, notices reach a node as long as the session with it lasts, even if it is
+/// reported dead meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Members(BTreeMap<Instance, VecDeque<Notice>>);
 
@@ -61,8 +64,9 @@ impl Members {
 
     pub(super) fn broadcast(&mut self, base: &mut Base, notice: &Notice) {
         let mut peers = BTreeSet::from_iter(base.mesh().live().iter().copied());
-        // Send these notices also to members that are reported dead. Such a member may return
-        // within its session, and would otherwise get published messages before the notices.
+        // Send these kinds of notices also to nodes that are reported dead. Such a node may return
+        // before its session ends, and then gets the published messages that it has missed. It must
+        // not get them without these notices.
         if matches!(
             notice,
             Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_) | Notice::Subscribers(_)
@@ -78,7 +82,7 @@ impl Members {
         self.0.get_mut(&peer)?.pop_front()
     }
 
-    /// Forgets the members that have gone.
+    /// Drops the unsent notices for nodes that have left the mesh.
     pub(super) fn handle_tick(&mut self, base: &Base) {
         self.0.retain(|peer, waiting| {
             !waiting.is_empty() && (base.mesh().is_live(*peer) || base.sessions().has_member(*peer))

@@ -1,4 +1,4 @@
-//! The time between the pings of an uplink, and the silence that ends it.
+//! The ping interval of an uplink, and the timeout after which a silent uplink is closed.
 
 use super::timers::{PING_GRACE, UPLINK_PING, UPLINK_PINGS};
 use crate::mesh::Time;

@@ -1,7 +1,8 @@
-//! The requests that cross an uplink, with their deadlines. It is the same at both ends.
+//! Sends requests across an uplink, and enforces their deadlines. Edge and hub both use this code.
 //!
-//! A request waits here until the uplink has room, so that it can still be dropped. From then on,
-//! the hub's clock tells the other side how long it has been on its way.
+//! A request stays in a queue until the uplink has room, so that it can still be dropped if it
+//! expires. It is sent with the time of the hub's clock, from which the receiver computes how long
+//! it was in transit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +17,7 @@ use crate::settings::MIN_DEADLINE;
 use crate::wire::edges::{Deadline, Frame};
 use crate::wire::services::Code;
 
-/// The memory of a waiting request, without its body.
+/// The estimated memory overhead of a request that waits for the uplink, in addition to its body.
 const REQUEST_BYTES: usize = 256;
 
 pub(super) const EXPIRED: &str = "its deadline has passed while it waited for the uplink";
@@ -28,17 +29,18 @@ pub(super) struct Request {
     pub(super) body: Bytes,
 }
 
-/// The requests of this side that have no reply yet, each with the `T` that gets it.
+/// The unanswered requests for the other end of an uplink. Each has a `T`, which identifies who
+/// gets the reply.
 ///
-/// Invariant: exactly the open requests without an `end` are `waiting`, and no service is listed
-/// there without any.
+/// Invariant: `open` has all these requests, and `waiting` has exactly those that are not sent yet.
+/// `waiting` has no empty lists.
 #[derive(Debug)]
 pub(super) struct Asked<T> {
     open: BTreeMap<Bytes, Open<T>>,
     /// The unsent requests by service, each with the time of its arrival.
     waiting: BTreeMap<Bytes, VecDeque<(Request, Time)>>,
     waiting_bytes: usize,
-    /// When the last frame or ping of the other side has arrived.
+    /// When the last frame or ping from the other end of the uplink arrived.
     heard_at: Time,
 }
 
@@ -81,8 +83,8 @@ impl<T> Asked<T> {
         (count as u64, oldest.map(|it| now.saturating_sub(it)))
     }
 
-    /// Queues a request for the uplink, unless a request with its id is already open. That happens
-    /// with queries for whether a service has a worker, which are repeated under one id.
+    /// Queues a request for the uplink, unless an unanswered request has the same id. Only queries
+    /// whether a service has a worker are repeated under one id.
     pub(super) fn add(&mut self, request: Request, asker: T, until: Option<Time>, now: Time) {
         if !self.open.contains_key(&request.id) {
             let end = None;
@@ -94,8 +96,9 @@ impl<T> Asked<T> {
         }
     }
 
-    /// Sends as many waiting requests as the stream has room for. Removes and returns the expired
-    /// requests.
+    /// Sends as many waiting requests as the uplink session has room for, and none without a
+    /// `stream`. Removes the requests that have expired unsent, and returns their ids and
+    /// requesters.
     pub(super) fn send(
         &mut self,
         context: &Context<'_>,
@@ -142,8 +145,8 @@ impl<T> Asked<T> {
         self.heard_at = now;
     }
 
-    /// Notes that the other side was heard, and splits a timed request into a plain request and its
-    /// deadline. Other frames pass unchanged.
+    /// Records that a frame from the other end of the uplink has arrived `now`. Splits a
+    /// `TimedRequest` into a plain `Request` and its deadline, and returns other frames unchanged.
     pub(super) fn receive(&mut self, frame: Frame, now: Time) -> (Frame, Option<Deadline>) {
         self.heard_at = now;
         match frame {
@@ -173,7 +176,8 @@ impl<T> Asked<T> {
         taken
     }
 
-    /// Removes the requests that are not sent.
+    /// Moves the requests that have not been sent yet into a new collection, for another uplink
+    /// session.
     pub(super) fn take_unsent(&mut self) -> Self {
         Self {
             open: self.take_if(|it| it.end.is_none()),
@@ -187,16 +191,18 @@ impl<T> Asked<T> {
         std::mem::take(self).open.into_values().map(|it| it.asker)
     }
 
-    /// Whether a session would resend an expired request to a peer with uplink version 1, which
-    /// knows no deadlines.
+    /// Whether resuming the uplink session would resend an expired request to a peer that would run
+    /// it. Only a peer with version 1 of the uplink protocol would, because it gets no deadlines.
     pub(super) fn would_resend_expired(&self, stream: &Stream, now: Time) -> bool {
         let is_stale =
             |it: &Open<T>| it.end > Some(stream.acked()) && it.until.is_some_and(|at| at <= now);
         !stream.speaks(2) && self.open.values().any(is_stale)
     }
 
-    /// Whether a peer with uplink version 1 has been silent for so long that it may resend expired
-    /// requests, while no request of this side still needs the session.
+    /// Whether the uplink session should end, because the peer has been silent for so long that it
+    /// may resend expired requests. That applies only to protocol version 1, which carries no
+    /// deadlines. It is `false` while a request that this end has sent can still get a reply in
+    /// time.
     pub(super) fn may_get_expired(&self, stream: &Stream, now: Time) -> bool {
         let is_alive = |it: &Open<T>| it.end.is_some() && it.until.is_none_or(|at| now < at);
         !stream.speaks(2)
@@ -232,8 +238,9 @@ impl Request {
         let (usual, most) = context.base.services().deadlines(&service);
         let left = deadline
             .map(|it| Time::from_millis(it.left_ms.into()).saturating_sub(context.since(it.sent)));
-        // Uplink version 1 carries no deadlines. So treat its requests as expired if this node has
-        // just been paused for longer than the service's deadline.
+        // Version 1 of the uplink protocol carries no deadlines. So treat a request in that version
+        // as expired if this node has just been paused for longer than the service's usual
+        // deadline.
         let pause = context.base.mesh().pause().filter(|_| !stream.speaks(2));
         let is_outdated = pause.is_some_and(|it| {
             it.length >= usual && context.now < it.resumed_at + V1_REQUESTS_REFUSED_FOR

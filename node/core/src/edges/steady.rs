@@ -1,4 +1,5 @@
-//! For how long the clock of a hub's node has not jumped. Edges need that to stamp their writes.
+//! Tracks when the clock of a hub's node last jumped. Edges stamp their writes by that clock, so
+//! they must measure it again after a jump.
 
 use super::timers::{CLOCK_JITTER_NANOS, ERA_GRID_NANOS};
 use crate::base::Base;
@@ -6,10 +7,12 @@ use crate::mesh::Time;
 
 /// Tracks since when the clock of a hub's node has run without a jump.
 ///
-/// Invariant: the values that the node has restored have stamps from before `since`.
+/// Invariant: restoring the disk counts as a jump. So all values from the disk have stamps from
+/// before `since`.
 #[derive(Debug, Default)]
 pub(super) struct Steady {
-    /// The hub's clock minus this node's monotonic time.
+    /// The hub's clock minus this node's monotonic time at the last check, in nanoseconds. A large
+    /// change reveals a jump.
     start: u64,
     since: Time,
 }

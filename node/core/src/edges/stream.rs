@@ -1,5 +1,5 @@
-//! The data of one uplink session in both directions: numbers it, resends it after a break, and
-//! paces it.
+//! The byte stream of one uplink session, in both directions. It acks received bytes, resends
+//! unacked bytes after a broken connection, and limits them by a send window.
 
 use std::collections::VecDeque;
 
@@ -13,33 +13,40 @@ use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encoded_bytes};
 
-/// Sessions take turns in pieces of at most this size, so that a large message delays no other.
+/// An uplink session sends its bytes in pieces of at most this size. The sessions of an uplink take
+/// turns, so a large message in one session does not delay the others.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
 
-/// A window is divided into at least this many pieces. Otherwise, the time to transmit one piece
-/// would look like queueing.
+/// The bytes of a full send window are sent in at least this many pieces. A larger piece would take
+/// so long to transmit that its late ack would be mistaken for congestion.
 const MIN_PIECES: usize = 8;
 
-/// The most unacked bytes: enough for 200 Mbit/s over 150 ms.
+/// The largest send window of an uplink session, in unacked bytes. It is enough for 200 Mbit/s with
+/// a round trip of 150 ms.
 const MAX_WINDOW: usize = 4 << 20;
 
-/// An uplink whose full window moves this many bytes a second is too fast to gain from compression.
+/// An uplink session that can send this many bytes per second (its send window divided by the round
+/// trip) is too fast to gain from compression.
 const FAST_RATE: f64 = 20e6;
 
-/// Shorter pieces are not compressed, because they would hardly shrink.
+/// A piece of an uplink session's data is compressed only from this size on, because a shorter
+/// piece would hardly shrink.
 const MIN_PACKED_BYTES: usize = 200;
 
 /// The reliable byte stream of one uplink session, in both directions.
 ///
-/// Invariant: each byte stays until it is acked, and a whole frame is only acked when it is taken.
-/// So the window and the limit of the lanes bound the memory at both ends.
+/// Invariant: the sender retains each byte until it is acked. The receiver acks a complete frame
+/// only when it takes the frame for processing. So the send window and the size limit of the lanes
+/// bound the memory at both ends.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     lanes: Lanes,
     unsent: BytesMut,
-    /// Each piece with its offset, and when it was sent.
+    /// The sent pieces of the byte stream that are not acked yet, each with its byte offset and the
+    /// time at which it was last sent.
     unacked: VecDeque<(u64, Bytes, Time)>,
-    /// How many of the unacked pieces were sent since the last break.
+    /// How many pieces at the front of `unacked` were sent on the current connection. The others
+    /// have yet to be resent.
     in_flight: usize,
     sent: u64,
     acked: u64,
@@ -52,13 +59,14 @@ pub(super) struct Stream {
     received: u64,
     reported: u64,
     must_report: bool,
-    /// The uplink version that both ends speak. `None` means version 1.
+    /// The version of the uplink protocol that both ends speak. `None` means version 1.
     version: Option<u16>,
     is_moving: bool,
 }
 
 impl Stream {
-    /// The stream of an edge, to a hub with this version.
+    /// Creates the edge's end of an uplink session. `hub` is the hub's version of the uplink
+    /// protocol.
     pub(super) fn open(hub: u16) -> Self {
         let mut stream = Self::default();
         if let version @ 2.. = hub.min(UPLINK_PROTOCOL) {
@@ -68,7 +76,8 @@ impl Stream {
         stream
     }
 
-    /// Whether both ends know the frames of this version. The hub learns it with the first frame.
+    /// Whether both ends speak at least this version of the uplink protocol. The hub learns the
+    /// edge's version from the first frame of the uplink session.
     pub(super) fn speaks(&self, version: u16) -> bool {
         self.version.unwrap_or(1) >= version
     }
@@ -119,7 +128,7 @@ impl Stream {
         self.acked
     }
 
-    /// The bytes that the other end has not taken.
+    /// How many outgoing bytes are not sent yet, or not acked by the other end.
     pub(super) fn backlog(&self) -> usize {
         (self.end() - self.acked) as usize + self.lanes.bytes()
     }
@@ -133,13 +142,14 @@ impl Stream {
     pub(super) fn has_room(&self) -> bool {
         match self.has_empty_lanes() {
             true => self.backlog() < PIECE_BYTES + self.window,
-            // Check only the size limit of the lanes, because the send window is always full while
-            // frames wait there.
+            // Ignore the send window, which is always full while frames wait in lanes. A new frame
+            // can take turns with those, so only the size limit of the lanes matters.
             false => self.lanes.has_room_for(0),
         }
     }
 
-    /// Whether a lane has less than a window, and all lanes have room for this many more bytes.
+    /// Whether a frame of this many `bytes` may be queued in `lane`. The lane must hold less than
+    /// one send window, and all lanes together must stay within their size limit.
     pub(super) fn has_room_in(&self, lane: &[u8], bytes: usize) -> bool {
         self.lanes.bytes_in(lane) < PIECE_BYTES + self.window && self.lanes.has_room_for(bytes)
     }
@@ -199,11 +209,12 @@ impl Stream {
         self.delay >= SLOW_LINE_DELAY && (self.window as f64) < FAST_RATE * self.delay.as_secs_f64()
     }
 
-    /// Takes data or an ack.
+    /// Handles a piece of data or an ack from the other end of the uplink session.
     pub(super) fn handle(&mut self, step: Step, now: Time) -> Result<(), Broken> {
         match step {
             Step::Ack(offset) if offset <= self.sent => self.take_ack(offset, now),
-            // The piece is a duplicate, or follows a lost piece and will be resent.
+            // Ignore data that does not start at the next expected offset. It is a duplicate, or it
+            // follows lost data and will be resent.
             Step::Data { offset, .. } if offset != self.received => {}
             Step::Data {
                 unpacked, bytes, ..
@@ -252,7 +263,7 @@ impl Stream {
         }
     }
 
-    /// The length of the longest frame that is arriving.
+    /// The full length of the longest frame that has been received only in part.
     pub(super) fn next_length(&self) -> Option<usize> {
         self.inbox.next_length().max(self.parts.longest())
     }
@@ -294,7 +305,8 @@ impl Stream {
     }
 }
 
-/// Takes the first bytes. An empty buffer keeps no memory, because most uplink sessions are idle.
+/// Splits off the first `length` bytes of `buffer`. If nothing remains, the buffer gives up its
+/// allocation, because most uplink sessions are idle.
 fn split(buffer: &mut BytesMut, length: usize) -> Bytes {
     match length == buffer.len() {
         true => std::mem::take(buffer).freeze(),

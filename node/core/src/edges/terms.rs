@@ -1,4 +1,5 @@
-//! The hub's rules and limits, as both sides apply them.
+//! The hub's topic rules, rights and limits, in the form in which both the hub and its edges apply
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -29,8 +30,8 @@ impl Terms {
     }
 }
 
-/// The prefixes of the names for which a client rule grants a right. Without a rule, these are all
-/// names.
+/// The prefixes of the topics, queues or services for which a client rule grants `right`. Without a
+/// rule, the result covers all names.
 pub(super) fn allowed(rule: Option<&ClientRule>, right: Right) -> Prefixes {
     Prefixes::of(
         rule.and_then(|it| it.prefixes(right))
@@ -38,7 +39,8 @@ pub(super) fn allowed(rule: Option<&ClientRule>, right: Right) -> Prefixes {
     )
 }
 
-/// The hub's topic rules. They divide what crosses into last values and other topics.
+/// The hub's topic rules. They decide whether a topic crosses the uplink as last values or as
+/// ordinary published messages.
 ///
 /// Invariant: `keeping` has the prefixes of the rules with `keep`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -79,7 +81,8 @@ impl HubRules {
         &self.keeping
     }
 
-    /// The `keep` of the hub's longest rule that matches a topic, or 0.
+    /// How many last messages the hub stores for a topic: the `keep` of the matching rule with the
+    /// longest prefix, or 0 if no rule matches.
     pub(super) fn keep_of(&self, topic: &[u8]) -> usize {
         let matching = self
             .all
@@ -90,7 +93,7 @@ impl HubRules {
             .map_or(0, |it| it.keep as usize)
     }
 
-    /// Whether all topics with this prefix have last values.
+    /// Whether the hub's rules set `keep` for every topic with this prefix.
     pub(super) fn keeps_all(&self, prefix: &[u8]) -> bool {
         let mut within = self
             .all

@@ -1,4 +1,5 @@
-//! Carries the topics without last values. It is the same at both ends.
+//! Carries published messages over an uplink, for the topics that have no last values. The edge and
+//! the hub both run this code.
 
 mod moving;
 
@@ -20,12 +21,13 @@ use crate::names::Prefixes;
 use crate::pubsub::for_each_message;
 use crate::wire::edges::Frame;
 
-/// Which messages cross in this uplink session.
+/// Decides by topic and size which published messages may cross an uplink.
 #[derive(Clone, Copy)]
 pub(super) struct Filter<'a> {
     pub(super) rules: &'a HubRules,
     pub(super) local: &'a Prefixes,
-    /// The limits of the messages that this side receives. Only a hub restricts them.
+    /// The limits on the size and frame count of a message that arrives over the uplink. Only a hub
+    /// restricts incoming messages.
     pub(super) incoming: FrameLimits,
     pub(super) outgoing: FrameLimits,
 }
@@ -48,7 +50,8 @@ impl Filter<'_> {
         }
     }
 
-    /// The messages to send, and whether others were over the limits.
+    /// Returns the messages in `chunk` that may cross the uplink. The flag tells whether a message
+    /// was dropped because it was too large or had too many frames.
     fn select(&self, chunk: Bytes) -> (Bytes, bool) {
         let limits = self.outgoing;
         if self.passes_all()
@@ -58,7 +61,8 @@ impl Filter<'_> {
         }
         let (mut passes, mut has_dropped) = (self.matcher(), false);
         let (mut selected, mut start) = (Vec::new(), 0);
-        // Parsing cannot fail, because a subscriber's queue has only whole messages.
+        // Ignore the parser's result: `chunk` comes from a subscriber's queue, so it contains only
+        // whole messages, and parsing cannot fail.
         let _ = for_each_message(&chunk, 0..chunk.len(), WIDEST, |span| {
             let (range, crosses) = (span.range(), passes(span.topic(&chunk)));
             let fits = range.len() <= limits.message_bytes && span.frames as usize <= limits.frames;
@@ -75,23 +79,26 @@ impl Filter<'_> {
     }
 }
 
-/// One end of an uplink session for topics.
-///
-/// Invariant: one internal client publishes and subscribes, so no message goes back. The
-/// subscribers of this side learn of a gap when the first messages can arrive, because no node
+/// One end of the uplink session that carries published messages. When the session starts to
+/// deliver, this side's subscribers are told that they may have missed messages, because no node
 /// knows what was lost before.
+///
+/// Invariant: the same internal client publishes and subscribes, so no message is echoed back over
+/// the uplink.
 #[derive(Debug)]
 pub(super) struct Topics {
     subscriber: Subscriber,
     interest: Interest,
     is_new: bool,
-    /// The losses to report to this side's subscribers.
+    /// Losses of messages from across the uplink, which must be reported to this side's
+    /// subscribers.
     incoming: Gaps,
     outgoing: Gaps,
     moving: Moving,
 }
 
-/// Joins the gaps that follow each other within [`GAP_REPORT_PAUSE`] into one report.
+/// Limits the rate of reports about lost messages: losses within [`GAP_REPORT_PAUSE`] share one
+/// report.
 #[derive(Debug, Default)]
 struct Gaps {
     is_pending: bool,
@@ -99,7 +106,7 @@ struct Gaps {
 }
 
 impl Gaps {
-    /// Returns whether a gap is to be reported now.
+    /// Returns whether a loss of messages must be reported now. If so, it counts as reported.
     fn take(&mut self, now: Time) -> bool {
         let is_due = self.is_pending && self.not_before <= now;
         if is_due {
@@ -163,8 +170,8 @@ impl Topics {
                     }
                     context.send(client, &chunk, &all);
                 }
-                // During a move, the draining node's subscriptions are ignored. The hub's next node
-                // sends its own.
+                // Ignore the subscriptions of the hub's draining node while the edge moves away
+                // from it. The hub node that takes over sends its own subscriptions.
                 Frame::Subscribe { .. } if self.moving.is_paused => {}
                 Frame::Subscribe { added, mut removed } => {
                     self.moving
@@ -186,8 +193,8 @@ impl Topics {
         Ok(self.send(context, stream, filter) || has_changed)
     }
 
-    /// Sends waiting messages, gaps and answers. Returns whether it has confirmed subscriptions of
-    /// the other side.
+    /// Sends this side's waiting messages over the uplink, along with reports of lost messages and
+    /// confirmations of the other side's subscriptions. Returns whether it has sent a confirmation.
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, filter: Filter<'_>) -> bool {
         let mut has_confirmed = false;
         while stream.has_room()

@@ -1,4 +1,5 @@
-//! Measures how long things wait for an uplink, and decides when others learn of it.
+//! Measures how long tasks, values, messages and requests wait to cross an uplink, and decides when
+//! these waiting times must be reported again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -8,10 +9,12 @@ use super::timers::{WAIT_REPORT_PAUSE, WAIT_REPORTED_AFTER};
 use crate::mesh::Time;
 use crate::wire::edges::waits::Wait;
 
-/// Ages are exact to one part in this many. So a week of waiting needs only a few hundred samples.
+/// A measured waiting time may be off by `1 / PRECISION` of its length. So a backlog of a week
+/// needs only a few hundred samples.
 const PRECISION: u32 = 32;
 
-/// Joins the waits that differ only in count and age. The oldest comes first.
+/// Merges the entries that have the same direction, kind of item and reason: it adds their counts,
+/// and takes the greatest age. The result is sorted by age, oldest first.
 pub(super) fn merged(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
     let mut all = BTreeMap::new();
     for wait in waits {
@@ -32,8 +35,8 @@ pub(super) fn notable(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
     all
 }
 
-/// The waits at one moment. A reader adds the time since then to their ages, so a wait that only
-/// gets longer needs no new report.
+/// A snapshot of how many items wait to cross an uplink, and for how long. Reading it adds the time
+/// since the snapshot to each age, so a wait that only gets longer needs no new report.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     waits: Vec<Wait>,
@@ -59,7 +62,8 @@ impl Report {
         })
     }
 
-    /// Replaces the report if the waits have changed notably, and then returns the waits to send.
+    /// Updates this report of the items that wait for an uplink, and returns the new entries to
+    /// send. Returns `None` if `waits` has no notable change, or the last report is too recent.
     pub(super) fn update(&mut self, waits: Vec<Wait>, now: Time) -> Option<Vec<Wait>> {
         let waits = notable(waits);
         let is_known = |new: &Wait| {
@@ -77,8 +81,8 @@ impl Report {
     }
 }
 
-/// Measures how long data waits in a queue and then in a stream. It takes samples, so that messages
-/// need no stamps.
+/// Measures how long data waits to cross an uplink: first in a queue, and then unacked in the
+/// uplink session. It samples the progress of both, so that messages need no timestamps.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     queue: Marks,
@@ -86,8 +90,9 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    /// Takes a sample, and returns the age of the oldest item that waits in the queue or is unacked
-    /// in `stream`. `queue` is the range of positions that the queue holds now.
+    /// Notes how far a queue and its uplink `stream` have advanced, and returns the age of the
+    /// oldest item that is still queued or unacked. `queue` spans the positions of the queued
+    /// items, counted over all that has ever entered the queue.
     pub(super) fn sample(&mut self, queue: Range<u64>, stream: &Stream, now: Time) -> Option<Time> {
         let unacked = stream.acked()..stream.acked() + stream.backlog() as u64;
         self.stream
@@ -98,9 +103,10 @@ impl Lag {
     }
 }
 
-/// Samples of a queue: an end position, and since when the items before that position have waited.
+/// Samples that tell how long the items in a queue have waited. Each sample has the position of the
+/// queue's end at one moment, and the time since which the items before it have waited.
 ///
-/// Invariant: the positions rise.
+/// Invariant: the samples are sorted by position.
 #[derive(Debug, Default)]
 struct Marks(VecDeque<(u64, Time)>);
 
@@ -109,8 +115,8 @@ impl Marks {
         self.0.front().map(|it| it.1)
     }
 
-    /// Records which positions are `waiting` now. The positions that are new have waited from
-    /// `since` on.
+    /// Updates the samples of a queue whose items now occupy the positions `waiting`. The items
+    /// that were added since the last call count as having waited from the time `since`.
     fn note(&mut self, waiting: Range<u64>, since: Time, now: Time) {
         if waiting.is_empty() {
             return *self = Self::default();

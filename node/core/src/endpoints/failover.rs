@@ -1,11 +1,11 @@
-//! Chooses the node that connects to an address with `failover`.
+//! Chooses the one node that connects to an address with `failover`.
 //!
-//! Each node with such an address announces that it is a candidate. The one that connects also
-//! announces that it holds the address, and others leave it to that node while it is alive. Only if
-//! nobody holds it, or several do after a network partition, a hash of address and node decides.
-//! Unlike the order in the ring, this rank is the same at nodes whose views differ.
+//! Each node with such an address announces that it is a candidate. The node that connects also
+//! announces that it is the *holder*, and the others do not connect while the holder is alive. If
+//! there is no holder, or there are several after a network partition, a hash of address and node
+//! decides. Unlike the order in the ring, this hash is the same at nodes whose views differ.
 //!
-//! A holder that cannot reach the program goes to the end of the line, so all nodes try in turn.
+//! A holder that cannot connect moves behind all other candidates, so all nodes try in turn.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,29 +16,31 @@ use super::timers::{CANDIDATE_SETTLED_AFTER, CONNECT_TURN, REPLACED_AFTER_PAUSE}
 use crate::mesh::{Instance, Mesh, Pause, Time, mix};
 use crate::pubsub::Router;
 
-/// The addresses that this node is a candidate for.
+/// For each address with `failover`, this node's state in the election of the node that connects.
 #[derive(Debug, Default)]
 pub(crate) struct Candidacies(BTreeMap<String, Candidacy>);
 
-/// This node's bid to connect to one address.
+/// This node's state in the election of the one node that connects to an address with `failover`.
 ///
-/// Invariant: the node announces its `place` and each node in `replaced`. It announces itself as
-/// the holder exactly while it may connect.
+/// Invariant: `place` and `replaced` are always announced to the members. This node announces that
+/// it holds the address exactly while it may connect.
 #[derive(Debug, Default)]
 struct Candidacy {
-    /// The number of endpoints with this address.
+    /// How many endpoints of this node use this failover address.
     endpoints: usize,
-    /// Since when all members know that this node is a candidate.
+    /// Since when all members know that this node is a candidate for connecting to the address.
     known_at: Option<Time>,
     holds: bool,
-    /// When this node became the holder of the address, or last had a connection.
+    /// When this node was elected to connect to the failover address, or was last connected to it.
     trying_since: Time,
-    /// This node's position among the candidates that have failed to connect, or 0 if it has not
-    /// failed. The lowest tries next.
+    /// This node's place in the line of the nodes that take turns to connect to the address. The
+    /// lowest tries next. It is 0 until this node fails to connect, which moves it to the end.
     place: u64,
-    /// The dead nodes from which this node has taken over the address. They may return.
+    /// The nodes that were reported dead when this node took the failover address from them. If
+    /// they return, their claim to the address is ignored.
     replaced: BTreeSet<Instance>,
-    /// The last pause of this node after which it has learned whether it still holds the address.
+    /// The latest pause of this node that has been dealt with: the node has caught up, and knows
+    /// whether another node took over the failover address during that pause.
     settled_pause: Option<Pause>,
 }
 
@@ -123,7 +125,8 @@ impl Candidacies {
 }
 
 impl Candidacy {
-    /// Decides whether this node is the holder.
+    /// Decides and returns whether this node is the one to connect to the failover `address`.
+    /// Announces any change to the members.
     fn review(&mut self, router: &mut Router, mesh: &Mesh, address: &str, now: Time) -> bool {
         if self.known_at.is_none() && router.is_announced(&candidate(address, self.place)) {
             self.known_at = Some(now);
@@ -172,15 +175,15 @@ impl Candidacy {
         let own = rank(mesh.me());
         match (self.holds, pause) {
             // No peer can reach this node, so keep the address only if there is no other candidate.
-            // That candidate would take over without being able to tell this node.
+            // Another candidate would take over the address without being able to tell this node.
             (holds, _) if mesh.is_unreachable() => holds && rival().is_none(),
             _ if is_replaced => false,
             (true, Some(it)) => {
                 other.is_none() && (it.length < REPLACED_AFTER_PAUSE || rival().is_none())
             }
             (true, None) => Some(own) > other,
-            // Do not take the address if another node holds it. A new or just paused candidate
-            // waits, too, because it may not know the holder yet.
+            // Do not take the address if another node holds it. Also wait if this node is a new
+            // candidate or was just paused, because it may not have heard of the holder yet.
             (false, _) if other.is_some() || !is_settled || mesh.was_paused() => false,
             (false, _) => Some((Reverse(self.place), own)) > rival(),
         }
@@ -213,7 +216,8 @@ impl Candidacy {
     }
 }
 
-/// The other live candidates for an address, each with its position in the order of attempts.
+/// The other live nodes that are candidates for connecting to the failover `address`, each with its
+/// place in the line. The lowest place tries next.
 fn rivals(router: &Router, mesh: &Mesh, address: &str) -> BTreeMap<Instance, u64> {
     let first = candidate(address, 0);
     let failed = router.announcements_under(&failed(address)).into_iter();

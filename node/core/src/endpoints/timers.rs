@@ -6,14 +6,16 @@
 
 use crate::mesh::Time;
 
-/// Once all members know a new candidate, it waits this long before it may take the address. The
-/// members' own announcements travel over other connections, and may still be on their way.
+/// Once all members know that a node is a candidate for a failover address, the node waits this
+/// long before it may connect. A member may already be connected, and its announcement of that
+/// travels over another link, so it may still be on its way.
 pub(super) const CANDIDATE_SETTLED_AFTER: Time = Time::from_millis(250);
 
-/// A holder that has had no connection for this long leaves the address to the next candidate. A
-/// program that restarts faster stays with its node.
+/// If the node that is elected to connect to a failover address has had no connection for this
+/// long, it lets another node try. So a quick restart of the program at that address causes no
+/// failover.
 pub(super) const CONNECT_TURN: Time = Time::from_secs(2);
 
-/// After a pause of this length, a holder assumes that another candidate has replaced it. Its links
-/// have closed, so the announcement could arrive too late.
+/// A node that was paused for this long assumes that another node has taken over its failover
+/// address. The paused node's links have closed, so the news of the takeover could arrive too late.
 pub(super) const REPLACED_AFTER_PAUSE: Time = Time::from_secs(5);

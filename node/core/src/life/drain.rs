@@ -1,9 +1,9 @@
 //! Takes the steps of a drain.
 //!
-//! Nodes that stop at the same time must not wait for each other for ever, but must also receive
-//! each other's messages. So each announces when it has handed everything over, keeps accepting
-//! messages from the others, and stops when all stopping nodes have made this announcement.
-//! It does not wait for its workers with that, or a long job would hold up the other drains, too.
+//! Nodes that stop at the same time must receive each other's messages, but must not wait for each
+//! other for ever. So each node announces when it has handed off its data and messages. It keeps
+//! accepting messages, and stops when the other draining nodes have announced the same. A node
+//! announces this even while its workers are busy, or a long job would delay the other drains.
 
 use super::members::Members;
 use super::steps::{Act, Facts, Steps};
@@ -17,30 +17,31 @@ use crate::services::Pause;
 /// The facts about a draining node's clients that only the driver knows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Connections {
-    /// A client lacks messages that waited for it when the drain began.
+    /// Some client has not yet received the messages that were queued for it when the drain began.
     pub are_behind: bool,
-    /// A publisher or pusher is not being read.
+    /// Back-pressure keeps this node from reading the socket of some publisher or pusher.
     pub has_throttled_senders: bool,
-    /// A sender that was stopped by [`Act::StopSenders`] is still connected.
+    /// A publisher or pusher that [`Act::StopSenders`] has begun to disconnect is still connected.
     pub has_stopped_senders: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
-    /// A REQ socket or a requester at an endpoint is expected to send its last request.
+    /// Some REQ socket, or some requester at an endpoint, is expected to send one more request
+    /// before the drain disconnects it.
     pub has_callers: bool,
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
-    /// Every client has disconnected, or has had its time to do so.
+    /// Every client has disconnected, or the drain has waited long enough for it.
     pub are_flushed: bool,
 }
 
 /// The state of a draining node.
 ///
-/// Invariant: a drain waits only for work and drains that began before the wait did. Otherwise,
-/// busy clients or overlapping drains could prolong it for ever.
+/// Invariant: when the drain waits for clients' work or for other draining nodes, it ignores work
+/// and drains that begin during that wait. They could otherwise prolong it for ever.
 #[derive(Debug)]
 pub(super) struct Drain {
     steps: Steps,
-    /// The drain waits for the requests that were made until this time.
+    /// The drain waits for the replies to all service requests that were made up to this time.
     requests_until: Time,
     pause: Option<Pause>,
     senders: Senders,
@@ -51,11 +52,12 @@ pub(super) struct Drain {
 /// The state of the publishers and pushers during a drain.
 #[derive(Debug, Default)]
 struct Senders {
-    /// When the drain noted how far the senders had sent, to check later whether those messages are
-    /// stuck. `None` after that check.
+    /// When the drain last noted how much its publishers and pushers had sent. After
+    /// `SENDER_STUCK_AFTER`, it checks whether all of that was forwarded, and resets this to
+    /// `None`.
     marked_at: Option<Time>,
-    /// Some senders were being disconnected at the last check, so more of their messages can have
-    /// come.
+    /// At the last check, the drain was still disconnecting some publishers or pushers. So they may
+    /// have sent more messages that the drain must wait for.
     were_closing: bool,
     are_all_closing: bool,
     are_pushers_stopped: bool,
@@ -63,8 +65,9 @@ struct Senders {
 }
 
 impl Senders {
-    /// Decides whether to disconnect senders early, because their messages would be lost or pile up
-    /// during a long wait.
+    /// Decides whether the drain disconnects publishers or pushers early. It does if new tasks
+    /// would be lost with this node, or if their messages get stuck while the drain `is_waiting`
+    /// for running jobs or slow readers.
     fn review(&mut self, core: &mut Core, is_waiting: bool, now: Time) -> Option<Act> {
         if core.would_lose_tasks() && !std::mem::replace(&mut self.are_pushers_stopped, true) {
             return Some(Act::StopPushers);
@@ -79,8 +82,8 @@ impl Senders {
         (!core.has_forwarded_marked()).then_some(Act::StopSenders)
     }
 
-    /// Once the stopped senders have disconnected, marks their last messages, so that the drain
-    /// waits for them.
+    /// Once the publishers and pushers that the drain is closing have disconnected, notes how much
+    /// clients have sent. The drain then waits until other nodes have all of it.
     fn follow(&mut self, core: &mut Core, connections: Connections, now: Time) {
         let is_any_left = self.are_all_closing && connections.has_publishers;
         let are_closing = connections.has_stopped_senders || is_any_left;

@@ -1,7 +1,7 @@
 //! A node judges whether it should own data.
 //!
-//! It withdraws only in favour of a member that is strictly fitter. So the fittest members always
-//! own, and no two members yield to each other.
+//! It gives up its partitions only if another member is strictly fitter. So the fittest members
+//! always own partitions, and two members never leave them to each other.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ use super::timers::{
 use crate::core::Core;
 use crate::mesh::{Instance, Mesh, Standing, Time};
 
-/// A node that hears no gossip announces this name over its links, which also reach the other deaf
-/// nodes.
+/// The text that a node announces while no gossip reaches it. It is sent over the links, so that it
+/// also reaches other nodes that hear no gossip.
 pub(super) const DEAF: &str = "deaf";
 
 /// A node counts at most this many recoveries from failures or absences. That limits how long it
@@ -26,35 +26,39 @@ const MOST_RETURNS: u8 = 4;
 /// The evidence from [`Dialing`](crate::dialing::Dialing) about this node's connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
-    /// The processes whose gossip arrives although their links are broken. They may count as dead.
+    /// The peers whose gossip still arrives, although a link between them and this node is broken.
+    /// This includes peers that gossip has declared dead.
     pub unlinked: BTreeSet<Instance>,
-    /// Since when a link has been missing, if this node cannot connect to itself through a member.
+    /// Since when this node has lacked a link to some peer. Set only if its self-test fails, too:
+    /// it cannot connect to itself through a member.
     pub failing_since: Option<Time>,
 }
 
-/// A node's record of its own failures, from which it judges whether to own data.
+/// The history of this node's own failures, from which it judges whether it should own data.
 ///
-/// Invariant: each failure adds at most 1 to `returns`.
+/// Invariant: each failure adds at most 1 to `returns`, the number of the node's recoveries.
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
     is_weightless: bool,
     pub(super) reach: Reach,
     /// Since when another member has been alive, and so could have dialed this node.
     in_company_since: Option<Time>,
-    /// Since when at least two other members have accepted links. A failed self-test counts only
-    /// then, because with one member, either end could be at fault.
+    /// Since when at least two other members have been alive without reporting a fault of their
+    /// links. Only then does a failed self-test count against this node. With a single other
+    /// member, either of the two could be at fault.
     has_targets_since: Option<Time>,
-    /// When this node was first and last seen absent, until that absence is counted.
+    /// The start and the latest moment of a period in which this node was paused, failing or heard
+    /// no peer. Cleared once the node has decided whether that period counts as flapping.
     absence: Option<(Time, Time)>,
     /// This node's links or its disk were failing at the last check.
     has_failed: bool,
-    /// This node's links or disk have failed during the current absence. The absence then counts
-    /// even if no member has suspected the node.
+    /// This node's links or disk have failed, and its recovery is not counted yet. Such a failure
+    /// counts as flapping even if no member has suspected this node of being dead.
     had_failed: bool,
     returns: u8,
     working_since: Time,
-    /// Whether this node still waits to own data again after flapping. Another absence restarts the
-    /// wait.
+    /// Whether this node still waits to own data again after flapping. The wait starts again
+    /// whenever the node fails, is paused or hears no peer.
     is_waiting: bool,
 }
 
@@ -66,8 +70,8 @@ impl Fitness {
         }
     }
 
-    /// Takes over from this node's previous process how often the node has failed and returned, so
-    /// that a crash loop counts as flapping.
+    /// Starts this node's count of recoveries from failures at `returns`, which is carried over
+    /// from its previous process. So a crash loop counts as flapping.
     pub(super) fn inherit(&mut self, returns: u8, now: Time) {
         (self.returns, self.working_since) = (returns.min(MOST_RETURNS), now);
         self.is_waiting = true;
@@ -84,14 +88,14 @@ impl Fitness {
         let mut fitter = fitter.map(|(node, _)| node);
         let yields = match reason {
             _ if members.is_deaf() => has_hearing_peer(core),
-            // Yield only to two nodes or more, one of them with a disk. Otherwise, acked data would
-            // have no replica, or be on no disk.
+            // Give up the partitions only if at least two peers are fitter, and one of them has a
+            // disk. Otherwise, acked data would have no replica, or be on no disk.
             Some(Standby::DiskFailing) if !self.is_weightless => {
                 let disks = Vec::from_iter(fitter.map(|it| mesh.has_disk(it)));
                 disks.len() >= 2 && disks.contains(&true)
             }
-            // With only one fitter peer, yield only if this node still hears that peer. Otherwise,
-            // the peer may be the one that has failed.
+            // If only one peer is fitter, give up the partitions only if this node still hears that
+            // peer. A silent peer may be the one that has failed.
             Some(Standby::Unreachable) => fitter.next().is_some_and(|it| {
                 let is_linked = mesh.is_linked(it) && !mesh.is_cut_off_from(it);
                 fitter.next().is_some() || is_linked || self.reach.unlinked.contains(&it)
@@ -106,8 +110,8 @@ impl Fitness {
         let company = self.in_company_since.unwrap_or(now);
         let linkable = members.linkable(&self.reach.unlinked);
         let is_any_heard = members.is_any_alive() || !self.reach.unlinked.is_empty();
-        // A missing link to a member that reports itself unreachable does not count against this
-        // node.
+        // Expect links only from members that do not report themselves unreachable, because a
+        // missing link is otherwise their fault. Once this node has failed, any member counts.
         let has_company = linkable > 0 || self.has_failed && is_any_heard;
         self.in_company_since = has_company.then_some(company);
         let targets = self.has_targets_since.unwrap_or(now);
@@ -115,8 +119,8 @@ impl Fitness {
         let needed = if is_proven { 1 } else { 2 };
         self.has_targets_since = (linkable >= needed).then_some(targets);
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
-        // Measure a new failure only from the end of this node's last pause, so that a pause causes
-        // no failure. An existing failure continues.
+        // Measure how long the links or the disk have failed only from the end of this node's last
+        // pause, so that a pause is not taken for a failure. A failure found earlier still counts.
         let excused = if self.has_failed {
             Time::ZERO
         } else {
@@ -142,8 +146,9 @@ impl Fitness {
         }
     }
 
-    /// Counts how often this node has returned: from a failure, or from an absence during which a
-    /// member has suspected it.
+    /// Updates the count of this node's recoveries, which reveals flapping. A recovery from failing
+    /// links or a failing disk always counts. One from a pause or from silent links counts only if
+    /// a member has suspected this node of being dead.
     fn count_returns(&mut self, mesh: &Mesh, has_failed: bool, now: Time) {
         self.has_failed = has_failed;
         self.had_failed |= has_failed;
@@ -164,8 +169,9 @@ impl Fitness {
         }
     }
 
-    /// Whether this node has flapped, and two steadier members can be owner and replica meanwhile.
-    /// If the whole network flaps, no member is steadier.
+    /// Whether this node must wait before it owns data again, because it has been flapping. It
+    /// waits only if two steadier members can be owner and replica meanwhile. So no node waits if
+    /// the whole network flaps.
     fn must_wait(&mut self, members: &Members, now: Time) -> bool {
         let repeats = self.returns.saturating_sub(1);
         let is_steadier = |role: &Role| role.reason.is_none() && role.returns < repeats;
@@ -174,7 +180,8 @@ impl Fitness {
     }
 }
 
-/// Whether a member that hears gossip can own instead. A deaf node knows that only from its links.
+/// Whether some peer still receives gossip, and so can take over the partitions of this node, which
+/// receives none. This node can learn that only over its links.
 fn has_hearing_peer(core: &Core) -> bool {
     let (mesh, deaf) = (
         core.mesh(),

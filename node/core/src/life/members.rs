@@ -30,7 +30,7 @@ impl Members {
         self.own_role
     }
 
-    /// Whether no gossip reaches this node. The records of the others are then outdated.
+    /// Whether no gossip reaches this node. Its knowledge of the other members is then outdated.
     pub(super) fn is_deaf(&self) -> bool {
         self.is_deaf
     }
@@ -44,8 +44,8 @@ impl Members {
         self.others.iter().any(|(_, it)| it.state == State::Alive)
     }
 
-    /// The number of other members that are alive or still heard, and report no fault of their
-    /// links.
+    /// Counts the other members that should be able to link to this node: they are alive or their
+    /// gossip is still `heard`, and they do not report themselves unreachable.
     pub(super) fn linkable(&self, heard: &BTreeSet<Instance>) -> usize {
         let mut all = heard.clone();
         for (instance, member) in &self.others {
@@ -58,14 +58,15 @@ impl Members {
         all.len()
     }
 
-    /// The other members that own partitions, or will if they must.
+    /// The other members that have joined and are not draining, with their roles. Each owns
+    /// partitions, or is on standby and would own them as a last resort.
     pub(super) fn staying(&self) -> impl Iterator<Item = (Instance, Role)> {
         let staying = self.others.iter().filter(|(_, it)| !it.leaving);
         let roles = staying.map(|(instance, it)| (*instance, it.role()));
         roles.filter(|(_, role)| role.owns || role.reason.is_some())
     }
 
-    /// The other members that drain, and have not handed their messages over yet.
+    /// The other draining members that have not yet announced that their hand-off is complete.
     pub(super) fn handing_off(&self) -> impl Iterator<Item = Instance> {
         let leaving = self.others.iter().filter(|(_, it)| it.leaving);
         leaving.filter_map(|(instance, it)| (!it.has_handed_off()).then_some(*instance))

@@ -1,44 +1,53 @@
 //! The steps of a drain in order, and the condition for each next step.
 //!
-//! A leaving node waits first, and disconnects last. Its host's programs have no other node, so
-//! they pause from their disconnect until the next process runs.
+//! A draining node serves its clients while it waits, and disconnects them as late as possible. The
+//! programs on its host have no other node, so they stall until the node has restarted.
 
 use super::timers::{DRAIN_RESERVE, SENDER_STUCK_AFTER, WITHDRAWAL_TIMEOUT};
 use crate::mesh::Time;
 
-/// The conditions that the steps depend on.
+/// The facts that decide whether a drain can take its next step.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts {
-    /// Others may still consider this node as an owner of partitions.
+    /// This draining node is still in the ring, so its peers may treat it as an owner of
+    /// partitions.
     pub is_in_view: bool,
     /// Other nodes have taken over this node's tasks, values and edges.
     pub has_moved: bool,
-    /// The jobs that were running when the drain began have ended.
+    /// This node's workers have ended the tasks that they were running when the drain began.
     pub has_finished_jobs: bool,
-    /// Clients have received what waited for them when the drain began.
+    /// This node's clients have received the messages that were queued for them when the drain
+    /// began.
     pub has_delivered: bool,
-    /// Other nodes have what senders had sent when this step began.
+    /// Other nodes have received all that this node's publishers and pushers had sent when the
+    /// drain last noted their progress.
     pub has_forwarded: bool,
-    /// A sender is not being read, so more of its messages wait in its socket.
+    /// Back-pressure keeps this node from reading some publisher or pusher, so more messages wait
+    /// in that client's socket.
     pub has_throttled_senders: bool,
-    /// The other draining nodes that this node waits for have handed their messages over.
+    /// The other draining nodes that this node waits for have announced that their hand-offs are
+    /// complete.
     pub others_have_handed_on: bool,
-    /// A request is still open that was made before this step began, or is at a slow worker.
+    /// A service request from before the current step of the drain is still unanswered. Any request
+    /// at a worker that the drain has paused for being slow counts, too.
     pub has_long_requests: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
-    /// A REQ socket or a requester at an endpoint has yet to get its last reply, after which it is
-    /// disconnected.
+    /// Some REQ socket, or some requester at an endpoint, has yet to get its last reply. The drain
+    /// disconnects it after that reply.
     pub has_callers: bool,
-    /// A worker has a request, or will get one.
+    /// A worker of this node is handling a service request, or a client of this node waits for a
+    /// service that such a worker offers.
     pub has_busy_workers: bool,
-    /// Clients that can publish or push are still connected.
+    /// Publishers or pushers are still connected, or requesters still need this node for their last
+    /// requests.
     pub has_publishers: bool,
     /// The core has no unfinished work and no unacked messages.
     pub is_drained: bool,
-    /// Every linked node knows that this one has no subscriptions, and has sent its last messages.
+    /// Every linked peer knows that this node has removed its subscriptions. The peers' last
+    /// messages for those subscriptions have arrived here.
     pub is_interest_known: bool,
-    /// Every client has disconnected, or has had its time to do so.
+    /// Every client has disconnected, or the drain has waited long enough for it.
     pub sent_away: bool,
 }
 
@@ -48,42 +57,46 @@ impl Facts {
     }
 }
 
-/// An action at the end of a step.
+/// An action that a draining node must take, usually between two steps of its drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// Note what the senders have sent so far.
+    /// Note how much the publishers and pushers have sent so far, so that the drain can wait until
+    /// other nodes have all of it.
     MarkSent,
-    /// Disconnect the senders that are throttled, or whose tasks are stuck.
+    /// Disconnect the publishers and pushers that back-pressure blocks, or whose tasks are stuck at
+    /// this node.
     StopSenders,
-    /// Disconnect all pushers, because their tasks would end with this node.
+    /// Disconnect all pushers, because their new tasks would be lost when this node stops.
     StopPushers,
-    /// Disconnect all publishers and pushers, because the whole mesh stops. Their messages need the
-    /// other nodes, which leave once this one has announced its hand-off.
+    /// Disconnect all publishers and pushers, because the whole mesh stops. The other nodes leave
+    /// once this node has announced its hand-off, so later messages could not reach them.
     StopAllSenders,
-    /// Notify the other nodes that this one has handed its messages over.
+    /// Tell the other nodes that this node has handed off its data and forwarded its clients'
+    /// messages. Other draining nodes wait for this news.
     AnnounceHandOff,
     /// Give slow workers no more requests.
     PauseSlowWorkers,
     /// Close the connections through tunnels.
     CloseTunnels,
-    /// Disconnect each REQ socket and each requester at an endpoint after its next reply, while
-    /// this node still has its workers.
+    /// Disconnect each REQ socket, and each requester at an endpoint, after its next reply. This
+    /// comes before this node's workers are paused, because the replies may need them.
     CloseCallers,
     /// Give workers only the requests that clients of this node wait for.
     PauseWorkers,
     /// Accept no more clients, and disconnect those that publish or push.
     CloseSenders,
-    /// Give no worker anything new.
+    /// Give this node's workers no more tasks or requests.
     RetireWorkers,
-    /// Remove the clients' subscriptions, and disconnect other clients when they are idle.
+    /// Remove the subscriptions of this node's clients. Disconnect each client that is not a
+    /// subscriber as soon as it is idle.
     Withdraw,
     /// Disconnect each subscriber when it has read its messages.
     CloseSubscribers,
-    /// Announce that this node leaves, because nothing is left.
+    /// Announce that this node leaves the mesh, because its drain is complete.
     Leave,
 }
 
-/// The steps in order, each named after what the node waits for.
+/// The steps of a drain in order, each named after what the node waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     View,
@@ -106,20 +119,21 @@ enum Step {
 
 /// The progress of a drain.
 ///
-/// Invariant: no time limit lets a node withdraw or leave before it is drained. Time limits end
-/// only the other waits.
+/// Invariant: a node removes its subscriptions and leaves only when it has no unfinished work and
+/// no unacked messages. Other waits of the drain can time out, but this wait cannot.
 #[derive(Clone, Copy, Debug)]
 pub struct Steps {
     step: Step,
     since: Time,
-    /// When the drain stops waiting for jobs, slow readers and other draining nodes.
+    /// When the drain stops waiting for running tasks, for clients that read slowly, and for other
+    /// draining nodes.
     patience_ends: Time,
-    /// When the drain disconnects the clients, even if data has yet to move.
+    /// When the drain disconnects the clients, even if this node has not handed off all its data.
     service_ends: Time,
 }
 
 impl Steps {
-    /// Begins with the first step, and has no time limit.
+    /// Begins a drain at its first step. The drain has no time limit unless `within` sets one.
     pub fn begin(now: Time) -> Self {
         Self {
             step: Step::View,
@@ -143,8 +157,8 @@ impl Steps {
         }
     }
 
-    /// Moves to the next steps as far as their conditions are met. Returns the next action. Must be
-    /// called again with new facts until it returns `None`.
+    /// Advances the drain through the steps whose conditions `facts` meets, and returns the first
+    /// action that becomes due. Call it again with new facts until it returns `None`.
     pub fn advance(&mut self, facts: &Facts, now: Time) -> Option<Act> {
         while self.is_through(facts, now) {
             let (next, act) = match self.step {
@@ -177,8 +191,8 @@ impl Steps {
     fn is_through(&self, facts: &Facts, now: Time) -> bool {
         let waited = now.saturating_sub(self.since);
         let (gives_up, must_close) = (now >= self.patience_ends, now >= self.service_ends);
-        // Check again that no peer sees this node as an owner. If it was alone in the first step,
-        // it may have met a peer since.
+        // The last steps check again that this node has left the ring. A node without peers passes
+        // that check in the first step, but may have met a peer since.
         let is_done = facts.is_drained && !facts.is_in_view;
         match self.step {
             Step::View => !facts.is_in_view || must_close,
@@ -192,8 +206,8 @@ impl Steps {
             Step::Tunnels => !facts.has_tunnels || must_close,
             Step::Callers => !facts.has_callers || must_close,
             Step::Workers => !facts.has_busy_workers || must_close,
-            // Wait until the last tasks are forwarded before the workers retire, because a PULL
-            // socket of this node may have to make room in their queue.
+            // Keep this node's workers in service until the last pushed tasks are forwarded. The
+            // tasks' queue may be full, and a PULL socket of this node may have to make room.
             Step::LastMessages => !facts.has_publishers && (facts.has_forwarded || must_close),
             Step::HandOn => !facts.has_publishers && is_done,
             Step::Withdrawal => facts.is_interest_known || waited >= WITHDRAWAL_TIMEOUT,
@@ -202,12 +216,13 @@ impl Steps {
         }
     }
 
-    /// Whether the node's copies have moved, and the drain waits for its own jobs and readers.
+    /// Whether this node has handed off its copies, and its drain now waits for workers to finish
+    /// their tasks or for clients to read their messages.
     pub(super) fn awaits_clients(&self) -> bool {
         matches!(self.step, Step::Jobs | Step::Readers)
     }
 
-    /// A text that says what the node waits for.
+    /// Describes for operators what the current step of the drain waits for.
     pub fn waits_for(&self) -> &'static str {
         match self.step {
             Step::View => "other nodes to choose new owners",

@@ -1,29 +1,31 @@
 //! A map from partitions or streams to their state, which lies in memory in the order of the keys.
 //!
-//! The records of a read are sorted by partition, and stay so on their way. With a hash map, each
-//! of them would miss the processor's caches at every step.
+//! The messages from one read of a socket are sorted by partition, and every later stage handles
+//! them in that order. With a hash map, each of these lookups would miss the processor's caches.
 
 use std::marker::PhantomData;
 
-/// A key that sorts like its 16 bits: the id of a partition or of a stream.
+/// A key of a `PartitionMap`: the id of a partition or of a stream. It converts to a `u16` with the
+/// same sort order.
 pub(crate) trait RadixKey: Copy {
     fn to_bits(self) -> u16;
     fn from_bits(bits: u16) -> Self;
 }
 
-/// How many children one level of the tree can have: one for each bit of its mask.
+/// How many children a node of the radix tree can have: one for each bit of the node's `u64` mask.
 const WIDTH: u16 = u64::BITS as u16;
 
-/// A radix tree with three levels. It iterates in ascending order.
+/// A map with 16-bit keys, such as partition ids, stored as a radix tree with three levels. It
+/// iterates in the order of the keys.
 ///
-/// Invariant: no level below the root is empty.
+/// Invariant: no tree node below the root is empty.
 #[derive(Debug)]
 pub(crate) struct PartitionMap<K, T>(Level<Level<Level<T>>>, PhantomData<K>);
 
 #[derive(Debug)]
 struct Level<T> {
     mask: u64,
-    /// One item for each set bit, in order.
+    /// The children of this node of the radix tree: one for each set bit of `mask`, lowest first.
     items: Vec<T>,
 }
 
@@ -116,7 +118,8 @@ impl<T> Level<T> {
         Self { mask, items }
     }
 
-    /// The position of an item, or the one that it would have.
+    /// The index in `items` of the child for `digit`. If there is no such child, `Err` has the
+    /// index at which to insert it.
     #[inline]
     fn find(&self, digit: u16) -> Result<usize, usize> {
         let bit = 1 << digit;
@@ -162,7 +165,8 @@ impl<T> Level<T> {
     }
 }
 
-/// The set bits of a mask, each as one more digit after a prefix.
+/// The keys of the children of a node in the radix tree: `prefix * WIDTH + i` for each bit `i` that
+/// is set in `mask`.
 fn keys_in(mut mask: u64, prefix: u16) -> impl Iterator<Item = u16> {
     std::iter::from_fn(move || {
         let digit = mask.trailing_zeros() as u16;
@@ -192,7 +196,8 @@ mod tests {
         let (mut map, mut model) = (PartitionMap::<u16, u32>::default(), BTreeMap::new());
         for step in 0..3000_u32 {
             let random = step.wrapping_mul(0x9e37_79b9);
-            // Few keys, which include the lowest and the highest.
+            // Mask most bits, so that keys repeat often. The next line inverts every second key, so
+            // that both the lowest and the highest key can occur.
             let key = (random >> 16) as u16 & 0x9863;
             let key = if step % 2 == 0 { key } else { !key };
             if step % 3 == 0 {

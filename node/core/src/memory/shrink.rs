@@ -1,22 +1,23 @@
-//! Returns the memory of a past backlog. Collections of the standard library never do this by
-//! themselves.
+//! Frees the unused capacity of a collection after a backlog has gone. The collections of the
+//! standard library never shrink by themselves.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
-/// A collection that was large keeps room for this many items. Otherwise, a queue that is often
-/// empty would allocate memory each time.
+/// Shrinking leaves a collection room for at least this many items. Without this room, a queue that
+/// is often empty would allocate memory whenever it fills again.
 const MIN_CAPACITY: usize = 64;
 
-/// A collection that can have much unused capacity.
+/// A collection that can free its unused capacity.
 pub(crate) trait Shrink {
     /// Frees memory if most of the capacity is unused. This is cheap enough to call after each
     /// removal.
     fn shrink(&mut self);
 }
 
-/// The capacity that a collection should keep, if it has far more.
+/// The capacity to which a collection with this many `items` should shrink. `None` unless its
+/// `capacity` is far too large.
 fn fewer(items: usize, capacity: usize) -> Option<usize> {
-    // The wide margin makes reallocations rare, so their amortized cost is low.
+    // Shrink only if less than an eighth of the capacity is used, so that reallocations are rare.
     (capacity > 8 * MIN_CAPACITY.max(items)).then_some(MIN_CAPACITY.max(2 * items))
 }
 

@@ -1,9 +1,10 @@
 //! The one place that knows whether tasks or values may be missing.
 //!
-//! Each process states who may have its second copies: its *partners* (`statement`). Data may be
-//! missing while two partners are away, or one process that may have had the only copy (`record`).
-//! Nodes pass on what they know about processes that are away (`sharing`). With `evidence`, the
-//! mesh does not wait for one of several disks (`vouching`), or for a drained node (`retiring`).
+//! Each process states its *partners*: the processes that may have the second copies of its data
+//! (`statement`). Data may be missing while two partners are both absent, or while a process is
+//! absent that may have had the only copy (`record`). Nodes tell each other about absent processes
+//! (`sharing`). Reads need not wait for an absent member if the disks have `evidence` that other
+//! disks have its data (`vouching`), or that it has drained (`retiring`).
 
 mod copies;
 mod emptied;
@@ -36,7 +37,8 @@ use super::barrier::Gap;
 use super::timers::{ABSENCE_REPORTED_FOR, DATA_LOST_AFTER, RETURN_MERGE_TIMEOUT};
 use super::{Instance, Mesh, Standing, Time, Topology};
 
-/// How many processes this node remembers beyond those that gossip lists.
+/// How many processes this node remembers in addition to those that gossip lists, to judge whether
+/// their data is missing.
 const MAX_REMEMBERED: usize = 1024;
 
 /// Whether the live nodes have all data that still exists.
@@ -44,50 +46,57 @@ const MAX_REMEMBERED: usize = 1024;
 pub enum Coverage {
     /// No absent member can have the last copy of any task or value.
     Complete,
-    /// The absent members have just returned. Readers wait until their copies reach the owners.
+    /// The members whose data was missing have just returned. Reads wait until that data has
+    /// reached the owners of its partitions.
     Merging,
-    /// Some data may be missing. Readers get the available data, and then an error.
+    /// Some tasks or values may be missing. A client that reads them gets the available data,
+    /// followed by an error.
     Partial,
 }
 
-/// The members that are away, and may have the last copy of something.
+/// Tracks the absent members that may have the last copy of some task or value.
 ///
-/// Invariant: the coverage of the mesh is partial exactly while a member is awaited.
+/// Invariant: the mesh reports `Coverage::Partial` exactly while `awaited` names a member.
 #[derive(Debug, Default)]
 pub struct Absences {
     own: Own,
     processes: BTreeMap<Instance, Process>,
     roster: Roster,
-    /// The first processes that have sent this node their lists of all members that the mesh has
-    /// known.
+    /// The processes from which this node has received a `History`, which lists all members that
+    /// the mesh has known. At most `MAX_REMEMBERED` are noted.
     informants: BTreeSet<Instance>,
-    /// The seed addresses that have not answered while this node has met no peer, and until when it
-    /// waits for them.
+    /// The seed addresses that have not answered, and until when this node assumes that they have
+    /// data that it lacks. The list is emptied when this node meets its first peer.
     seeds: Option<(Vec<String>, Time)>,
-    /// The members that the disk has named at the start, and that this node has not met since.
+    /// The members that this node's disk remembers from its last run, and that this node has not
+    /// met since it started.
     unmet: BTreeSet<String>,
     unreturned: BTreeSet<String>,
     replaced: Replaced,
     evidence: Evidence,
-    /// Whether this node has taken note of the members that its disk remembers.
+    /// Whether this node has processed the list of members that its disk remembers from its last
+    /// run.
     has_recalled: bool,
     /// The earlier process of this node that drained completely, according to the disk.
     drained_predecessor: Option<u64>,
     is_superseded: bool,
-    /// The dead and unreachable processes of the last view when an operator accepted a loss.
+    /// The processes that were dead or unreachable when an operator last accepted a loss of data.
     accepted: BTreeSet<Instance>,
-    /// Counts the changes of statements and records that peers must learn.
+    /// A counter that rises whenever the peers must be sent news: a new statement of who has this
+    /// node's copies, or new facts about an absent process.
     changes: u64,
-    /// The value of `changes` up to which each peer has got the records.
+    /// For each peer, the value of the counter `changes` when this node last sent it news about
+    /// copies and absent processes.
     told: BTreeMap<Instance, u64>,
-    /// The members whose data may be missing, as of the last review.
+    /// The names of the members whose data may be missing. `review` renews this set.
     awaited: BTreeSet<String>,
     unmerged: BTreeSet<String>,
     disks: BTreeSet<String>,
     emptied: BTreeSet<String>,
 }
 
-/// Another process, and what only this node knows about it.
+/// What this node knows about another process, to judge whether its data is missing. Only `record`
+/// is sent to the peers.
 #[derive(Debug)]
 struct Process {
     record: Record,
@@ -102,38 +111,44 @@ struct Process {
     /// This node is in contact with the process, so it knows the process's latest statement of who
     /// has its copies.
     is_current: bool,
-    /// The process is alive again after a cut, but has not answered this node's barrier yet.
+    /// The process is alive again after it was cut off from this node, but has not answered this
+    /// node's barrier yet.
     is_returning: bool,
     had_last_copies: bool,
     cut: Cut,
-    /// At the last review, readers were waiting for the data of this process.
+    /// At the last call of `review`, data of this process counted as missing, or as still on its
+    /// way to the owners.
     was_awaited: bool,
-    /// When the process or its disk came back, while its copies are still on their way.
+    /// When the process came back, or its node restarted with its disk. Set only while the returned
+    /// data is still on its way to the owners.
     returned_at: Option<Time>,
-    /// The value of `Absences::changes` when the facts about this process last had to be sent to
-    /// the peers, if ever.
+    /// The value of the counter `Absences::changes` when `record` was last scheduled for sending to
+    /// the peers. A peer that was last updated at a lower value still needs the record.
     shared: Option<u64>,
 }
 
 impl Absences {
-    /// The names of the absent members whose data may be missing. If this node has met no peer,
-    /// these are its seed addresses.
+    /// The names of the absent members whose data may be missing. Until this node has met a peer,
+    /// the set also has the seed addresses that have not answered.
     pub fn awaited(&self) -> &BTreeSet<String> {
         &self.awaited
     }
 
-    /// The members that have returned, and whose copies readers wait for.
+    /// The members that have returned with missing data, which has not reached its owners yet.
+    /// Reads wait for that data.
     pub fn unmerged(&self) -> &BTreeSet<String> {
         &self.unmerged
     }
 
-    /// The members whose absent or lost disks had last copies, even if they are no longer awaited.
+    /// The members whose disks are absent or lost, and may have had the last copy of some data. A
+    /// member stays listed even when reads no longer wait for it.
     pub fn disks(&self) -> &BTreeSet<String> {
         &self.disks
     }
 
-    /// Whether this node is alone or in a minority, although the mesh has further members. A
-    /// firewall can refuse connections, so a member also counts if its process seems to have ended.
+    /// Whether this node is cut off from all other members, or from the majority. A member whose
+    /// address refuses connections counts as cut off rather than ended, because the refusal can
+    /// come from a firewall.
     pub(crate) fn is_outnumbered(&self, mesh: &Mesh) -> bool {
         let near = mesh
             .live
@@ -155,8 +170,9 @@ impl Absences {
                 .all(|it| it.is_member && is_met(it.record.process))
     }
 
-    /// Passes a new view to the mesh, and notes its members. Notes the state of all processes
-    /// first, because the mesh forgets those that a restart has replaced.
+    /// Passes a new view to `mesh`, starts to track its members, and judges again whether data may
+    /// be missing. It first saves what `mesh` knows about each process, because the new view makes
+    /// `mesh` forget the former process of a restarted node.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);
         let is_stranger =
@@ -184,7 +200,8 @@ impl Absences {
         self.review(mesh, now);
     }
 
-    /// Notes that none of these seeds has answered. They are awaited, because they may have data.
+    /// Notes that none of these seed addresses has answered. Data then counts as possibly missing,
+    /// because nodes at those addresses may have some.
     pub(crate) fn note_silent_seeds(&mut self, seeds: &[String], now: Time) {
         let (names, _) = self
             .seeds
@@ -192,7 +209,8 @@ impl Absences {
         *names = seeds.to_vec();
     }
 
-    /// Finds the awaited members, and sets the coverage of the mesh.
+    /// Works out which members have data that may be missing, and tells `mesh` whether the live
+    /// nodes have all data.
     pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
         self.observe(mesh, now);
         self.assume(mesh);
@@ -227,8 +245,9 @@ impl Absences {
         );
     }
 
-    /// Decides whether data of an absent or just returned process may be missing, and if so, adds
-    /// its name to the awaited members, the unmerged members or the absent disks.
+    /// Decides whether data of the absent or just returned process `id` may be missing. If so, adds
+    /// its name to `awaited`, or to `unmerged` if the data is on its way to the owners. Also adds
+    /// the name to `disks` if the data is on an absent or lost disk.
     fn judge(&mut self, mesh: &Mesh, id: Instance, now: Time) {
         let one = &self.processes[&id];
         let (is_away, record) = (one.away.is_some(), &one.record);
@@ -239,7 +258,8 @@ impl Absences {
             true => has_last_copies && self.has_successor(record),
             false => !mesh.has_agreed(id),
         };
-        // While the whole mesh stops, a draining node does not wait for members that have left.
+        // If this node drains, do not count the data of a member that has left as missing. Such a
+        // member has taken data with it because the whole mesh is stopping.
         let stops = mesh.is_leaving && mesh.state_of(id).standing() == Standing::Left;
         let one = self.processes.get_mut(&id).expect("it was found");
         one.had_last_copies = had_last_copies;
@@ -264,7 +284,7 @@ impl Absences {
         }
     }
 
-    /// Notes which processes have gone or returned.
+    /// Updates each tracked process from `mesh`: whether it is absent, has ended, or has returned.
     fn observe(&mut self, mesh: &Mesh, now: Time) {
         let mut returned = Vec::new();
         for (id, it) in &mut self.processes {
@@ -284,15 +304,15 @@ impl Absences {
                 (it.was_live, it.is_returning) = (true, mesh.gap_of(*id) == Some(Gap::Cut));
                 continue;
             }
-            // Count the process as away, unless it is new and has linked to this node before gossip
-            // knows it.
+            // Count the process as absent, because gossip does not report it alive. The exception
+            // is a new process that has linked to this node before gossip has heard of it.
             let is_new = state.standing() == Standing::Unknown && !it.was_live;
             if !(is_new && state.is_accepted()) {
                 it.away.get_or_insert((now, Time::ZERO));
             }
-            // If a peer has left right after a cut, do not trust its last known statement. A
-            // draining peer does not wait for a node that it considers dead, so this node may have
-            // missed one.
+            // If a peer has left right after a cut, do not assume that this node has its final
+            // statement of who has its copies. The peer may have considered this node dead, and so
+            // may have left without delivering that statement.
             let was_skipped = state.standing() == Standing::Left && it.is_returning;
             it.record.fate.is_witnessed |= std::mem::take(&mut it.is_current) && !was_skipped;
             it.record.fate.has_ended |= state.is_closed()
@@ -302,8 +322,8 @@ impl Absences {
                 it.share(&mut self.changes);
             }
         }
-        // Count the returned processes as partners of all live ones again, because they may share
-        // copies before a new statement says so.
+        // Assume again that each returned process shares copies with every live process. They may
+        // start to share copies before this node receives a statement that says so.
         for it in self.processes.values_mut().filter(|it| it.away.is_none()) {
             returned
                 .iter()
@@ -321,7 +341,8 @@ impl Absences {
         });
     }
 
-    /// The processes that are alive, or about to be.
+    /// The other processes that are alive, including new ones that have linked to this node before
+    /// gossip has heard of them.
     fn live(&self) -> impl Iterator<Item = &Process> + Clone {
         self.processes.values().filter(|it| it.away.is_none())
     }
@@ -347,8 +368,8 @@ impl Absences {
             && (self.had_only_copy(one) || self.away().any(|it| one.is_partner_of(it)))
     }
 
-    /// Whether a process may have had data without a replica. If no node has seen the process go,
-    /// it may have continued alone after its last known statement.
+    /// Whether a process may have had data without a replica. That is also assumed if no node was
+    /// in contact with it when it disappeared, because it may have continued alone.
     fn had_only_copy(&self, one: &Record) -> bool {
         let (statement, fate) = (&one.statement, one.fate);
         let earlier = self.roster.first_process(one.name());
@@ -357,10 +378,11 @@ impl Absences {
             || fate.has_joined && !fate.is_witnessed
     }
 
-    /// Whether the node of a process has returned without its data, and no other copy is left.
+    /// Whether data of the absent process `one` is lost: its node has restarted without the data on
+    /// its disk, and there may be no other copy.
     fn has_lost_copies(&self, one: &Record) -> bool {
-        // Trust that the data had replicas only if the node's own data folder says so. No other
-        // node can tell whether the process went on alone.
+        // Assume that the lost data had replicas only if the restarted node's data folder says so.
+        // No other node can tell whether the process acked data while it was alone.
         let is_replicated =
             one.fate.successor == Some(Stored::Empty) && !one.statement.has_only_copy;
         let mut partners = self.away().filter(|it| one.is_partner_of(it));

@@ -1,18 +1,19 @@
-//! The barrier to one peer, which tells this node when it has caught up with that peer.
+//! The barrier to one peer: a question whose answer tells this node that it has caught up with that
+//! peer.
 //!
 //! The peer queues its answer behind all its waiting messages. So messages before the answer may be
-//! old. The peer also says when it *agrees*: it has the same ring, and has sent the copies and the
-//! registrations that belong at this node.
+//! old. The peer also says when it *agrees*: it has the same ring, and has sent the copies of data
+//! and the registrations of workers that belong at this node.
 
 use crate::invariants::invariant;
-/// Why the messages of a peer may be old.
+/// The kind of interruption that may have delayed a peer's messages, so that they count as old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Gap {
     /// The link from the peer has carried nothing for a while.
     Stall,
     /// The peer was silent, or counted as dead.
     Cut,
-    /// This node did not run.
+    /// This node's process was paused.
     Pause,
 }
 
@@ -35,7 +36,8 @@ enum Phase {
 }
 
 impl Barrier {
-    /// Makes a new barrier due, so that answers to earlier barriers no longer count.
+    /// Schedules a new barrier to the peer, so that answers to earlier barriers no longer count.
+    /// With a `gap`, the peer's messages count as old until it answers.
     pub(super) fn raise(&mut self, gap: Option<Gap>) {
         (self.phase, self.gap) = (Phase::Due, self.gap.max(gap));
     }

@@ -1,4 +1,5 @@
-//! The contact to one other node: its state, and the timers that change it.
+//! Tracks the links and the barrier to one peer, and decides when the peer counts as silent or
+//! unreachable.
 
 use super::barrier::{Barrier, Gap};
 use super::state::{Health, Hearing, PeerState, Standing};
@@ -12,16 +13,17 @@ pub(super) struct Contact {
     pub(super) has_disk: bool,
     pub(super) barrier: Barrier,
     state: PeerState,
-    /// Since when one of the two links is down.
+    /// Since when at least one of the two links between this node and the peer has been down.
     down_since: Option<Awake>,
     /// Since when the link that this node dials is down.
     dialing_since: Option<Awake>,
     /// When bytes from the peer last arrived on either link.
     heard_at: Option<Awake>,
-    /// When bytes last arrived on the link that the peer dials. The time starts with the contact,
-    /// so that a link that comes up late counts as stalled.
+    /// When bytes last arrived on the link that the peer dials. At first, it is the time when this
+    /// node learned of the peer, so that a link that comes up late counts as stalled.
     received_at: Awake,
-    /// When each link last opened or carried bytes: first this node's link, then the peer's.
+    /// When each link last opened or delivered bytes: first the link that this node dials, then the
+    /// link that the peer dials.
     carried_at: [Awake; 2],
 }
 
@@ -51,7 +53,8 @@ impl Contact {
         self.state.is_lost() || self.barrier.gap().is_some()
     }
 
-    /// Whether either link to the peer has been silent for long. A slow link still delivers bytes.
+    /// Whether either link to the peer has delivered no bytes for `LINK_SILENT_AFTER`. A link that
+    /// is merely slow does not count, because it still delivers some.
     pub(super) fn lacks_link(&self, now: Awake) -> bool {
         self.carried_at
             .iter()

@@ -1,10 +1,11 @@
-//! Which nodes have a disk, and what follows from this for erasing and stopping.
+//! Tracks which nodes have a disk. That decides whether a node may erase the data that it hands
+//! off, and whether it may stop with data on its disk.
 
 use super::contact::Contact;
 use super::{Instance, Mesh, Time};
 
 impl Mesh {
-    /// This node or a peer has said whether it has a disk.
+    /// Notes whether `node`, which is this node or a peer, has a disk.
     pub(crate) fn handle_disk(&mut self, node: Instance, has_disk: bool, now: Time) {
         self.is_changed |= !self.knows_disks || self.has_disk(node) != has_disk;
         self.knows_disks = true;
@@ -21,12 +22,12 @@ impl Mesh {
         self.is_changed |= std::mem::replace(&mut self.is_disk_lost, is_lost) != is_lost;
     }
 
-    /// Whether this node has a disk that still holds what it has synced.
+    /// Whether this node has a disk, and that disk has lost none of the data that was synced to it.
     pub(crate) fn has_intact_disk(&self) -> bool {
         self.has_own_disk && !self.is_disk_lost
     }
 
-    /// This node begins to drain.
+    /// Notes that this node has begun to drain.
     pub(crate) fn handle_leaving(&mut self) {
         self.is_changed |= self.has_own_disk;
         self.is_leaving = true;
@@ -45,13 +46,13 @@ impl Mesh {
         }
     }
 
-    /// Whether this node must *park* the data that it hands off: leave it on its disk, because the
-    /// receivers may not be two nodes with disks.
+    /// Whether this node must *park* the data that it hands off, which means leaving it on its own
+    /// disk. It must if the data might not end up on two other disks.
     pub(crate) fn parks(&self) -> bool {
         let lacks_disks = || {
             let staying = self.ring.members().filter(|it| self.stays(*it));
-            // Also require a disk of each live node in the ring, because a node that has just gone
-            // on standby still gets copies until the ring changes.
+            // Check the disk of every live node in the ring, even if it has just given up its
+            // partitions. Such a node still receives copies until the ring changes.
             let owners = self.ring.members().filter(|it| self.is_live(*it));
             let live = self.live.iter().copied();
             let storing = live.filter(|it| self.sites.standby(*it).is_none());
@@ -60,7 +61,8 @@ impl Mesh {
         self.has_own_disk && lacks_disks()
     }
 
-    /// Whether this node drains, or has withdrawn because of a failure.
+    /// Whether this node hands off all its data, because it drains or because its disk or links
+    /// fail.
     pub(crate) fn gives_up_copies(&self) -> bool {
         self.is_leaving || self.own_standby().is_some_and(|it| it.is_failure())
     }
@@ -72,25 +74,29 @@ impl Mesh {
         }
     }
 
-    /// Whether an owner without a replica must tell `node` to leave handed-off copies on its disk.
-    /// `node` may not know yet that only one node stays.
+    /// Whether this node, as an owner without a replica, must tell the departing peer `node` to
+    /// leave the data that it hands off on its disk. `node` may not know yet that there is no
+    /// replica.
     pub(crate) fn must_park(&self, node: Instance) -> bool {
         self.has_disk(node) && self.sites.is_leaving(node)
     }
 
-    /// Whether an owner without a replica may ack a hand-off from the node `from`. The ack makes
-    /// `from` erase its copy, which is unsafe if `from` stays and is about to become the replica.
+    /// Whether this node, as an owner without a replica, may ack a hand-off from the peer `from`.
+    /// The ack makes `from` erase its copy. That is unsafe if `from` remains in the mesh, and is
+    /// about to become the replica.
     pub(crate) fn may_ack_alone(&self, from: Instance) -> bool {
         self.sites.is_leaving(from) || !self.has_disk(from) && !self.needs_replica
     }
 
-    /// Whether this node stops with its copies on its disk, because no other node stays.
+    /// Whether this node drains and leaves its data on its disk, because no other node can take
+    /// over.
     pub fn stops_on_disk(&self) -> bool {
         self.has_intact_disk() && self.is_leaving && !self.has_successor()
     }
 
-    /// Whether this node must ack nothing, because it stops with the only copy: it has no disk
-    /// although clients rely on disks, or the mesh continues without it.
+    /// Whether this node must ack no writes, because it drains and no other node can take its data.
+    /// This applies only in a mesh with disks, and in two cases: this node has no intact disk, or
+    /// nobody can link to it, so that the mesh continues without its data.
     pub(crate) fn withholds_acks(&self) -> bool {
         let is_lost = self.knows_disks && (!self.has_intact_disk() || self.is_unreachable());
         self.is_leaving && is_lost && !self.has_successor()

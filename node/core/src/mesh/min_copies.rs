@@ -9,23 +9,27 @@ impl Mesh {
         self.needs_replica = needs_replica;
     }
 
-    /// Whether each ack needs a replica, even if this node is alone.
+    /// Whether `min-copies` is 2, so that no write is acked without a replica, even if this node is
+    /// alone.
     pub fn needs_replica(&self) -> bool {
         self.needs_replica
     }
 
-    /// Whether the acks of this node wait, because `min-copies` is 2 and no other node stays.
+    /// Whether this node holds back the acks of writes, because `min-copies` is 2 and no other node
+    /// can take a replica.
     pub fn awaits_replica(&self) -> bool {
         self.needs_replica && !self.has_successor()
     }
 
-    /// Whether the ack of a value can come after its delivery, to wait for disks or for a replica.
+    /// Whether the ack for a write of a last value may have to wait for disks or for a replica,
+    /// even after subscribers have received the value.
     pub(crate) fn defers_acks(&self) -> bool {
         self.knows_disks || self.needs_replica
     }
 
-    /// Whether this node or a peer is about to stop. Its drain must not wait for a replica that may
-    /// never come, so its writes get an error instead.
+    /// Whether `node`, which may be this node, drains, or is a peer whose disk or links fail.
+    /// Writes from such a node get an error instead of waiting for a replica, which could block its
+    /// drain.
     pub(crate) fn is_stopping(&self, node: Instance) -> bool {
         match node == self.me {
             true => self.is_leaving,

@@ -1,7 +1,7 @@
 //! Pseudorandom numbers that only depend on their input.
 
-/// Each bit of the result depends on every bit of the value. This is the finalizer of SplitMix64
-/// (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators", 2014).
+/// Hashes `value`, so that each bit of the result depends on all its bits. This is the finalizer of
+/// SplitMix64 (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators", 2014).
 pub(crate) fn mix(value: u64) -> u64 {
     let mixed = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -13,9 +13,9 @@ use super::mix::mix;
 use super::topology::{Ring, Topology};
 
 impl Mesh {
-    /// The node for the replica of a partition: preferably in another zone, else on another host.
-    /// `None` only if no other node stays. If no node is reachable, the result is an unreachable
-    /// node to wait for, because acked data needs two copies.
+    /// The peer that should store the replica of a partition: preferably in another zone, else on
+    /// another host. If no peer is reachable, it is an unreachable one, so that acks wait for their
+    /// second copy. `None` only if no other node remains in the mesh.
     pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
         let is_other = |node: Instance| self.live.contains(&node) && !self.sites.has_failed(node);
         let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
@@ -23,13 +23,14 @@ impl Mesh {
             self.sites.farthest(&self.ring, partition, is_usable)
         };
         let in_ring = best(&is_reachable).or_else(|| best(&is_other));
-        // Fall back to a peer outside the ring. A new member enters the ring only after a delay,
-        // but acks must already wait for its replica.
+        // If the ring has no usable peer, fall back to a peer outside it. A new member enters the
+        // ring only after a delay, but acks must already wait until that member has a replica.
         in_ring.or(self.sites.staying)
     }
 
-    /// Returns where this node runs, the least distance at which it places new replicas, and
-    /// whether this node stores no copies because its weight is 0.
+    /// Returns this node's zone and host, how near to this node new replicas may be placed (same
+    /// host, other host or other zone), and whether this node stores no data because its weight is
+    /// 0.
     pub(super) fn placement(&self) -> (Site, Distance, bool) {
         let is_usable = |it: &Instance| self.is_reachable(*it) && !self.sites.has_failed(*it);
         let usable = self.ring.members().filter(is_usable);
@@ -45,14 +46,15 @@ impl Mesh {
         )
     }
 
-    /// Whether a node knows the messages of a link version. An unknown message would close its
-    /// link.
+    /// Whether `node` understands this `version` of the protocol between nodes. Check it before
+    /// sending a newer kind of message, because a node closes the link on an unknown message.
     pub(crate) fn supports(&self, node: Instance, version: u16) -> bool {
         (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
     }
 
-    /// Whether a peer is on standby because it has failed and returned repeatedly. Such a peer asks
-    /// the members for their subscriptions before it acks a message.
+    /// Whether the peer `node` has given up its partitions because it has failed and recovered
+    /// repeatedly. Such a peer asks the members for their subscriptions before it acks a published
+    /// message, so a new subscription need not wait for it while it is stalled.
     pub(crate) fn is_flapping(&self, node: Instance) -> bool {
         self.sites.standby(node) == Some(Standby::Flapping)
     }
@@ -66,18 +68,19 @@ impl Mesh {
         self.is_leaving
     }
 
-    /// Whether a peer has announced that it is about to stop.
+    /// Whether `peer` has announced that it drains, or that it gives up its data because its disk
+    /// or links fail.
     pub(crate) fn is_peer_draining(&self, peer: Instance) -> bool {
         self.sites.is_leaving(peer)
     }
 
-    /// Whether another live node stays, so that it can take over from this node.
+    /// Whether another live node remains in the mesh, and so can take over this node's data.
     pub fn has_successor(&self) -> bool {
         self.sites.staying.is_some() || self.ring.members().any(|it| self.live.contains(&it))
     }
 }
 
-/// How much another node has in common with this node, from most to least.
+/// How far apart two nodes run, from the same host to different zones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(super) enum Distance {
     #[default]
@@ -86,7 +89,7 @@ pub(super) enum Distance {
     OtherZone,
 }
 
-/// Where a node runs.
+/// The zone and the host in which a node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Site {
     zone: String,
@@ -110,18 +113,21 @@ impl Site {
     }
 }
 
-/// Where this node and the other live ones run.
+/// The facts from gossip by which this node places replicas: how far away each live peer runs, and
+/// which peers drain or are on standby.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Sites {
     own: Site,
     peers: BTreeMap<Instance, Distance>,
-    /// The greatest distance of a peer that is not on standby.
+    /// How far away (by host and zone) the farthest peer runs. Peers on standby, which own no
+    /// partitions, do not count.
     greatest: Distance,
-    /// The farthest peer that is in the ring or about to enter it, or else the fittest on standby.
+    /// The peer that gets the replicas if the ring has no usable peer. It is the farthest peer that
+    /// owns partitions or is about to. If there is none, it is the healthiest peer on standby.
     staying: Option<Instance>,
     leaving: BTreeSet<Instance>,
     standby: BTreeMap<Instance, Standby>,
-    /// The newest link version of each peer.
+    /// For each peer, the newest version of the link protocol that it supports.
     versions: BTreeMap<Instance, u16>,
 }
 
@@ -138,8 +144,8 @@ impl Sites {
             };
             let (node, site) = (peer.instance, Site::of(&member));
             let (distance, standby) = (sites.own.distance(&site), member.standby());
-            // A peer on standby can be the replica of last resort, even with a failing disk. Acks
-            // should rather wait than go without a replica.
+            // Allow a peer that has given up its partitions as the replica of last resort, even if
+            // its disk fails. It is better to delay acks than to ack data without a replica.
             let is_reserve = !member.leaving && standby.is_some_and(|it| it < Standby::Unreachable);
             if member.in_view() || is_reserve {
                 staying = staying.max(Some((Reverse(standby), distance, node)));
@@ -160,19 +166,21 @@ impl Sites {
         self.standby.get(&peer).copied()
     }
 
-    /// Whether a peer has withdrawn because it cannot store anything.
+    /// Whether `peer` has given up its partitions because its disk or its links fail.
     fn has_failed(&self, peer: Instance) -> bool {
         self.standby(peer).is_some_and(Standby::is_failure)
     }
 
-    /// Whether a peer gives up its copies, and will not be a replica.
+    /// Whether `peer` drains, or has a failing disk or failing links. It then hands off its data,
+    /// and takes no new replicas.
     pub(super) fn is_leaving(&self, peer: Instance) -> bool {
         self.leaving.contains(&peer) || self.has_failed(peer)
     }
 
-    /// The usable member of the ring that is farthest from this node. Among equals, the partition's
-    /// first successor wins, because it is the likely next owner. If no successor is that far,
-    /// rendezvous hashing spreads the partitions.
+    /// Chooses the node for a partition's replica: the usable member of the ring that is farthest
+    /// from this node, by zone and host. Among equally far members, the earliest in the partition's
+    /// list of successors wins, because it is the likely next owner. If that list has none of them,
+    /// rendezvous hashing decides.
     pub(super) fn farthest(
         &self,
         ring: &Ring,

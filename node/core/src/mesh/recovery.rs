@@ -9,40 +9,47 @@ use super::{Awake, Coverage, Instance, Mesh, Ring, Standing, Time};
 
 /// How far this node has caught up with its peers after a pause or a cut.
 ///
-/// Invariant: `Mesh::review` renews all fields after each change of a contact.
+/// Invariant: `Mesh::review` recomputes all fields whenever the state of a peer changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recovery {
     away: Option<Away>,
-    /// No live peer answers.
+    /// Gossip reports some peers as alive, but the links to all of them are silent.
     is_isolated: bool,
-    /// Each live peer is silent, or its messages from before a cut or a pause are still arriving.
+    /// This node is or just was cut off from all live peers: each peer is silent, or has not yet
+    /// answered the barrier that follows a cut or a pause.
     was_isolated: bool,
     has_dissent: bool,
-    /// This node was suspected, but not paused or cut off, and all peers except flapping ones have
-    /// agreed at its barrier.
+    /// This node is catching up only because peers suspected it of being dead, not after a pause or
+    /// a cut. All peers have answered its barrier and agreed, except peers that are flapping.
     awaits_only_flapping: bool,
-    /// A member is cut off or its messages may be old, or the members have not all agreed since.
+    /// Some member is cut off from this node, or its messages may be old. The flag stays set until
+    /// all live peers have answered this node's barriers and agreed.
     is_apart: bool,
     /// When `is_apart` last changed.
     changed_at: Time,
-    /// How many members are cut off, or send messages that may be old.
+    /// How many members are cut off from this node, or have yet to answer its barrier after a
+    /// stalled link, a cut or a pause.
     gaps: usize,
-    /// When the number of `gaps` last rose.
+    /// When the number of members that are cut off from this node, or whose messages may be old,
+    /// last rose.
     widened_at: Time,
 }
 
-/// This node was paused, suspected or cut off, so other nodes may have taken over its partitions.
+/// This node's wait to catch up after it was paused, suspected of being dead, or cut off. Other
+/// nodes may have taken over its partitions meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Away {
-    /// When this node stops waiting for its peers to agree.
+    /// When this node stops waiting for its peers to answer its barriers and agree.
     until: Awake,
     is_pause: bool,
-    /// This node was suspected, but neither paused nor cut off from all peers.
+    /// Peers suspected this node of being dead, but it was neither paused nor cut off from all of
+    /// them.
     is_only_suspicion: bool,
 }
 
 impl Mesh {
-    /// Whether a message from a node may have waited during a stall, a pause or a cut.
+    /// Whether the messages that now arrive from `node` may have been delayed by a stalled link, a
+    /// pause or a cut. That ends when `node` answers this node's barrier.
     pub fn is_old(&self, node: Instance) -> bool {
         self.gap_of(node).is_some()
     }
@@ -55,29 +62,32 @@ impl Mesh {
         (self.contacts.get(&node)).is_none_or(|it| it.barrier.is_agreed())
     }
 
-    /// Whether a node is silent, counts as dead, or sends messages that may be old. Other nodes may
-    /// then have acted in place of that node or of this node.
+    /// Whether the peer `node` is silent, counts as dead, or sends messages that may be old. Other
+    /// nodes may then have taken over the partitions of that peer, or those of this node.
     pub fn is_apart_from(&self, node: Instance) -> bool {
         self.contacts.get(&node).is_some_and(Contact::is_apart)
     }
 
-    /// Whether all live members have this node's ring, and have sent the copies that belong here.
+    /// Whether all live peers have confirmed that they have the same ring as this node, and have
+    /// sent it the copies that it should store.
     pub fn is_agreed(&self) -> bool {
         !self.recovery.has_dissent
     }
 
-    /// Whether this node was paused, suspected or cut off from all others, and has not caught up.
+    /// Whether this node has yet to catch up with its peers after it was paused, suspected of being
+    /// dead, or cut off from all of them.
     pub fn was_away(&self) -> bool {
         self.recovery.away.is_some()
     }
 
-    /// Whether this node was away, and waits for a peer that may have taken over its queues. The
-    /// wait ends within [`AGREEMENT_TIMEOUT`].
+    /// Whether this node was paused, suspected of being dead or cut off, and now waits for the
+    /// barrier answer of a peer that may have taken over its queues. The wait ends within
+    /// [`AGREEMENT_TIMEOUT`].
     pub(crate) fn is_catching_up(&self) -> bool {
         self.was_away() && !self.recovery.is_isolated && !self.recovery.awaits_only_flapping
     }
 
-    /// Whether this node was paused, and has not caught up.
+    /// Whether this node was paused, and has not yet caught up with its peers.
     pub fn was_paused(&self) -> bool {
         self.recovery.away.is_some_and(|it| it.is_pause)
     }
@@ -88,21 +98,23 @@ impl Mesh {
         (!self.recovery.is_apart).then_some(self.recovery.changed_at)
     }
 
-    /// Whether this node surely has all values of the partitions that it owns. A member that has
-    /// been cut off for long counts as lost, unless this node has no live peer at all.
+    /// Whether this node surely has all last values of the partitions that it owns. It is not sure
+    /// while a member is cut off. After `DATA_LOST_AFTER`, that member's values count as lost and
+    /// are ignored, unless this node has no live peer at all.
     pub(crate) fn is_complete(&self, now: Time) -> bool {
         let is_over = now >= self.recovery.widened_at + DATA_LOST_AFTER && !self.live.is_empty();
         let is_whole = self.whole_since().is_some() || is_over;
         is_whole && self.is_agreed() && self.coverage == Coverage::Complete
     }
 
-    /// The peers whose barriers wait for their links.
+    /// The peers to which this node must send a barrier as soon as the link has room.
     pub fn due_barriers(&self) -> impl Iterator<Item = Instance> {
         let due = self.contacts.iter().filter(|it| it.1.barrier.is_due());
         due.map(|it| *it.0)
     }
 
-    /// The number of the barrier to send to a peer now, if one is due.
+    /// If a barrier must be sent to `peer`, counts it as sent, and returns the id that the peer's
+    /// answer must repeat.
     pub fn take_barrier(&mut self, peer: Instance) -> Option<u64> {
         let contact = self.contacts.get_mut(&peer);
         let contact = contact.filter(|it| it.barrier.is_due())?;
@@ -111,7 +123,8 @@ impl Mesh {
         Some(self.barriers)
     }
 
-    /// A peer has answered a barrier.
+    /// Handles the answer of `peer` to the barrier with the id `number`. If that is the latest
+    /// barrier, the peer's messages no longer count as old.
     pub fn handle_answer(&mut self, peer: Instance, number: u64, agrees: bool, now: Time) {
         if let Some(contact) = self.contacts.get_mut(&peer) {
             self.is_changed |= contact.barrier.gap().is_some();
@@ -120,8 +133,8 @@ impl Mesh {
         }
     }
 
-    /// Sends a new barrier to a peer that has not agreed yet, because the last barrier may have
-    /// been lost with the previous session.
+    /// Schedules a new barrier to `peer`, unless the peer has already answered and agreed. Call it
+    /// for a new session, because the last barrier may have been lost with the previous session.
     pub(crate) fn repeat_barrier(&mut self, peer: Instance) {
         let contact = self.contacts.get_mut(&peer);
         if let Some(contact) = contact.filter(|it| !it.barrier.is_agreed()) {
@@ -129,8 +142,8 @@ impl Mesh {
         }
     }
 
-    /// Makes barriers due before the ring changes: to all peers if this node may gain partitions,
-    /// and otherwise only to peers that have not agreed yet.
+    /// Schedules barriers for the change to the new `ring`. If this node may gain partitions, every
+    /// peer gets one. If not, only the peers that have yet to agree to an earlier barrier get one.
     pub(super) fn note_ring(&mut self, ring: &Ring) {
         let (old, new) = (&self.ring, BTreeSet::from_iter(ring.members()));
         let gains = old.members().any(|it| !new.contains(&it))
@@ -142,8 +155,9 @@ impl Mesh {
         self.is_changed = true;
     }
 
-    /// Begins to catch up, because this node was paused or suspected. If only its outgoing packets
-    /// are lost, a suspicion is the only sign that other nodes may have taken over.
+    /// Starts to catch up by scheduling a barrier to every peer, because this node was paused or
+    /// suspected of being dead. If only this node's outgoing packets were lost, the suspicion is
+    /// its only sign that other nodes may have taken over its partitions.
     pub(super) fn note_away(&mut self, is_pause: bool, now: Time) {
         let now = self.awake_time(now);
         for contact in self.contacts.values_mut() {
@@ -178,8 +192,9 @@ impl Mesh {
                 awake + AGREEMENT_TIMEOUT,
                 away.is_some_and(|it| it.is_pause),
             );
-            // Restart the wait for the peers, but keep the deadline of a wait after a pause. That
-            // wait must end even if no peer ever answers.
+            // This node is or just was cut off from all peers, so restart the wait for their
+            // barrier answers. Do not extend a wait after a pause, which must end even if no peer
+            // answers.
             away = Some(away.filter(|_| is_pause).unwrap_or(Away {
                 until,
                 is_pause,
@@ -211,9 +226,10 @@ impl Mesh {
         self.is_changed |= self.recovery.answers() != before.answers();
     }
 
-    /// Whether there are live peers that are not on standby for flapping, and all of them have
-    /// agreed. A flapping peer brings suspicions back from each of its cuts, before its links work.
-    /// It owns no queue, so deliveries need not wait for it.
+    /// Whether all live peers that are not flapping have answered the barrier and agreed, and there
+    /// is at least one. Flapping peers are left out: after each of their cuts, their gossip
+    /// suspects this node before their links work again. They own no queue, so tasks need not wait
+    /// for them.
     fn have_steady_peers_agreed(&self) -> bool {
         let is_owner = |peer| self.ring.members().any(|it| it == peer);
         let live = self.live.iter().copied();
@@ -221,8 +237,9 @@ impl Mesh {
         steady.clone().next().is_some() && steady.all(|it| self.has_agreed(it))
     }
 
-    /// Whether a member is cut off, or its messages may be old. A dead member that this node has
-    /// never met counts, too, because its death looks like a cut.
+    /// Whether the member `node` is cut off from this node, or its messages may be old. A member
+    /// that is reported dead and that this node has never met counts, too, because it may only be
+    /// cut off.
     fn has_gap_to(&self, node: Instance) -> bool {
         let contact = self.contacts.get(&node);
         contact.is_none_or(|it| it.state().is_cut_off() || self.is_live(node) && it.is_apart())
@@ -230,7 +247,8 @@ impl Mesh {
 }
 
 impl Recovery {
-    /// The initial state. A new node counts as apart, because it knows nothing of earlier times.
+    /// The initial state. A new node behaves as if it had just been cut off from its peers, because
+    /// it does not know what happened before it started.
     pub(super) fn at_start() -> Self {
         Self {
             is_apart: true,

@@ -16,13 +16,15 @@ pub(crate) enum Standing {
     Alive,
     /// The process runs, and has announced that nobody can link to it.
     Unreachable,
-    /// The process does not answer probes. It may only be cut off or paused.
+    /// The process does not answer gossip's probes. It may still be running, but be cut off or
+    /// paused.
     Dead,
     Left,
 }
 
 impl Standing {
-    /// The standing of each process in a view.
+    /// What gossip reports about each other process in `topology`: alive, unreachable, dead or
+    /// left.
     pub(super) fn of_all(topology: &Topology, sites: &Sites) -> BTreeMap<Instance, Self> {
         let mut all = BTreeMap::from_iter(topology.left.iter().map(|it| (*it, Self::Left)));
         all.extend(topology.dead.iter().map(|it| (*it, Self::Dead)));
@@ -36,7 +38,8 @@ impl Standing {
         all
     }
 
-    /// Whether the process is the latest of its node, and has not left.
+    /// Whether gossip lists the process as its node's latest, and the process has not left the
+    /// mesh. This includes a process that is reported dead.
     pub(crate) fn is_current(self) -> bool {
         !matches!(self, Self::Unknown | Self::Left)
     }
@@ -51,7 +54,7 @@ pub(super) enum Hearing {
     Silent,
 }
 
-/// Which timers of a peer's links have expired.
+/// Whether the links to a peer have been silent or down for too long.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Health {
     pub(super) hearing: Hearing,
@@ -71,7 +74,8 @@ pub(crate) struct PeerState {
     is_accepted: bool,
     /// The peer's address has refused a connection since a link last came up.
     is_refused: bool,
-    /// The last standing of the process, if a newer process of its node has replaced it in gossip.
+    /// Set if the peer's node has restarted, so that gossip no longer lists this process. It holds
+    /// what gossip last reported about this process.
     replaced: Option<Standing>,
     health: Health,
 }
@@ -81,8 +85,9 @@ impl PeerState {
         Self { standing, ..self }
     }
 
-    /// This state, marked as replaced if gossip knew the peer in its `former` state and no longer
-    /// does. The mesh forgets a replaced process, but the session to it may last.
+    /// Returns this state, marked as replaced by a restart if gossip listed the peer in the
+    /// `former` state and no longer does. `Mesh` forgets a replaced process, but the session to
+    /// that process can last longer, and needs gossip's last report about it.
     pub(crate) fn after(self, former: Self) -> Self {
         let last = former
             .standing
@@ -140,13 +145,15 @@ impl PeerState {
         self.is_refused && self.standing != Standing::Unreachable
     }
 
-    /// Whether operations wait for the peer. Otherwise, it counts as dead.
+    /// Whether this node should still wait for the peer's acks and answers. It should not if the
+    /// peer is reported dead, or has announced that nobody can link to it.
     pub(crate) fn is_awaited(self) -> bool {
         let standing = self.replaced.unwrap_or(self.standing);
         !matches!(standing, Standing::Dead | Standing::Unreachable)
     }
 
-    /// Whether the peer counts as dead, and its links do not disprove that.
+    /// Whether gossip reports the peer as dead or unreachable, and the links to it do not work
+    /// either.
     pub(crate) fn is_absent(self) -> bool {
         let works = self.is_up && self.is_answering();
         !self.is_awaited() && !works
@@ -174,8 +181,8 @@ impl PeerState {
         self.standing.is_current() && !self.is_closed() && self.is_lost()
     }
 
-    /// The properties of this peer whose change must be passed to the patterns. A quick reconnect
-    /// changes few of them.
+    /// The properties of this peer that the patterns depend on. The patterns are notified when one
+    /// of them changes. They omit the raw state of the links, so a quick reconnect changes few.
     pub(super) fn answers(self) -> [bool; 6] {
         [
             self.is_awaited(),

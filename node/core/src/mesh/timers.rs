@@ -8,50 +8,53 @@
 
 use super::Time;
 
-// Delays
+// Delays of messages, and pauses of this node
 
 /// The longest time that a message is assumed to need from one node to another, unless it waits on
-/// a stalled or broken link. An age that a peer reports can be too low by this much.
+/// a stalled or broken link. So if a message states how old something is, the true age on arrival
+/// can be greater by this much.
 pub(crate) const TRANSIT: Time = Time::from_millis(500);
 
 /// If an input comes this long after the core's deadline, this node was paused, and must catch up
 /// with its peers. The peers need longer than this to declare a node dead.
 pub(crate) const PAUSE: Time = Time::from_secs(1);
 
-// Links
+// The timers for links that are silent or down
 
 /// If the link from a peer has carried nothing for this long, the peer's next messages count as old
 /// until it answers a barrier. Links carry a ping every second, so that ping is well overdue.
 pub(super) const LINK_STALLED_AFTER: Time = Time::from_millis(1400);
 
 /// A link that has carried nothing for this long is reported to gossip as broken. If both links to
-/// a peer are silent, this node counts as cut off, because the peer may have declared it dead.
+/// a peer are that silent, this node counts as cut off from the peer, which may have declared this
+/// node dead.
 pub(super) const LINK_SILENT_AFTER: Time = Time::from_secs(2);
 
 /// If the link that this node dials to an owner has been down for this long, published messages go
 /// to the owner's successor.
 pub(super) const PEER_UNLINKED_AFTER: Time = Time::from_secs(2);
 
-/// A peer counts as unreachable when one of its links has been down for this long, or both have
-/// been silent. Replicas then move to other nodes.
+/// A peer counts as unreachable when one of the two links to it has been down for this long, or
+/// both have been silent for this long. This node then moves its replicas from that peer to others.
 pub(super) const PEER_UNREACHABLE_AFTER: Time = Time::from_secs(5);
 
-// Catching up
+// The timer for catching up with the peers
 
-/// After a pause, a cut or a change of owners, a node waits this long for its peers to agree (see
-/// `barrier`). Then it serves without the missing answers, because a peer may hang.
+/// After a pause, a cut or a change of owners, a node waits this long for its peers to answer its
+/// barriers and agree. Then it serves clients without the missing answers, because a peer may hang.
 pub(crate) const AGREEMENT_TIMEOUT: Time = Time::from_secs(2);
 
-// Absent members
+// The timers for absent members whose data may be missing
 
-/// When an awaited member returns, readers wait this long for its copies to reach their owners.
-/// Then they get the available data and an error.
+/// When a member returns with data that was missing, reads wait at most this long for the data to
+/// reach its owners. After that, a read returns the available data, followed by an error.
 pub(super) const RETURN_MERGE_TIMEOUT: Time = Time::from_secs(30);
 
 /// When a member has been away for this long, its data counts as lost, and reads succeed without
 /// that data.
 pub(super) const DATA_LOST_AFTER: Time = Time::from_secs(600);
 
-/// Findings name a member for this long after its disk went absent, its data was lost or its folder
-/// was replaced. An absent disk is also named for as long as gossip reports its node as dead.
+/// Health findings report a member for this long after it disappeared with its disk, lost its data,
+/// or returned with a new data folder. An absent disk is also reported for as long as gossip lists
+/// its node as dead.
 pub(super) const ABSENCE_REPORTED_FOR: Time = Time::from_secs(3600);

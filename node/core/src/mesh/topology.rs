@@ -23,7 +23,7 @@ pub struct Peer {
 #[derive(Debug)]
 pub struct Ring {
     table: Table,
-    /// The instance of each member of the table.
+    /// The process id of each member of the partition table, in the table's order.
     instances: Vec<Option<Instance>>,
 }
 
@@ -70,16 +70,17 @@ pub struct Topology {
     pub record: Bytes,
     /// All nodes that are alive or suspect, except this node.
     pub peers: Vec<Peer>,
-    /// Processes that do not answer.
+    /// The processes that gossip has declared dead, because they do not answer.
     pub dead: HashSet<Instance>,
-    /// Processes that have left.
+    /// The processes that have announced that they have left the mesh.
     pub left: HashSet<Instance>,
-    /// The ring of the view.
+    /// The assignment of partitions to owners.
     pub ring: Arc<Ring>,
 }
 
 impl Topology {
-    /// Changes the view as if this node were cut off: all peers are dead, and it owns everything.
+    /// Changes the view as if this node were cut off: all peers count as dead, and this node owns
+    /// all partitions.
     pub(crate) fn isolate(&mut self, me: Instance) {
         self.dead.extend(self.peers.drain(..).map(|it| it.instance));
         let id = u128::from(me.0).to_le_bytes();

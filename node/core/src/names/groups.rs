@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 pub use super::timers::ABSENCE;
 
-/// The prefix of groups' names, among subscriptions and work queues.
+/// The prefix that marks a subscription, or the name of a work queue, as that of a group.
 pub const GROUP: &[u8] = b"$group.";
 
-/// The name of a group's subscription to a prefix. All names of a group have the same owner,
-/// because the partition depends only on the part before the first space.
+/// Builds `$group.GROUP PREFIX`, which names a group's subscription to a topic prefix, and its work
+/// queue. All queues of a group have the same owner, because the partition depends only on the part
+/// before the first space.
 pub fn name(group: &[u8], prefix: &[u8]) -> Bytes {
     [GROUP, group, b" ", prefix].concat().into()
 }
@@ -20,7 +21,8 @@ pub fn parts(name: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&rest[..space], &rest[space + 1..]))
 }
 
-/// Whether this names the group through which an edge collects values for its hub.
+/// Whether `name` is `$group. PREFIX`, with an empty group name. An edge uses that group to collect
+/// writes of last values for its hub.
 pub(crate) fn is_nameless(name: &[u8]) -> bool {
     parts(name).is_some_and(|it| it.0.is_empty())
 }

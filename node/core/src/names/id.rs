@@ -1,25 +1,25 @@
-//! Ids of requests and tasks, such as `5be1c07a3f4d9e21-17-7353`: the instance of a node, a number
-//! there, and a check value of both. Redeliveries and retries are marked with `.1`, `.2` … at the
-//! end.
+//! Ids of requests and tasks, such as `5be1c07a3f4d9e21-17-7353`: the id of a node's process, a
+//! number that this process has assigned, and a checksum of both. Redeliveries and retries have
+//! `.1`, `.2` … at the end.
 //!
-//! With the check value, a node can distinguish an invalid id from one that it no longer knows,
-//! because it was restarted or the client has reconnected.
+//! The checksum lets a node tell a malformed id from a valid id that it has forgotten, because the
+//! node has restarted or the client has reconnected.
 
 use std::fmt::Write;
 
 use crate::mesh::mix;
 
-/// The length of the longest id.
+/// The greatest length of the id of a request or task, as text.
 const MAX_BYTES: usize = 46;
 
-/// The parts of an id: the instance of a node, the number there, and the redelivery mark or number
-/// of earlier attempts.
+/// The parts of the id of a request or task: the id of a node's process, a number that this process
+/// has assigned, and the suffix for a redelivery or retry, which is 0 in the first attempt.
 pub(crate) type Fields = (u64, u64, u8);
 
-/// Writes an id.
+/// Formats the id of a request or task as text, such as `5be1c07a3f4d9e21-17-7353`.
 pub(crate) fn show((node, number, attempt): Fields) -> String {
     let check = check(node, number);
-    // `format!` would grow the string twice for each request and task.
+    // Allocate the full length at once. `format!` would reallocate twice for each id.
     let mut text = String::with_capacity(MAX_BYTES);
     _ = write!(text, "{node:016x}-{number}-{check:04x}");
     if attempt > 0 {
@@ -28,7 +28,8 @@ pub(crate) fn show((node, number, attempt): Fields) -> String {
     text
 }
 
-/// Parses an id. Accepts only what [`show`] writes.
+/// Parses the id of a request or task, as [`show`] formats it. Returns `None` if the text is
+/// malformed, or its checksum is wrong.
 pub(crate) fn parse(text: &[u8]) -> Option<Fields> {
     let text = std::str::from_utf8(text).ok()?;
     let (id, attempt) = match text.split_once('.') {
@@ -44,7 +45,8 @@ pub(crate) fn parse(text: &[u8]) -> Option<Fields> {
     intact.then_some((node, number, attempt))
 }
 
-/// Whether a text looks like an id, valid or not. Names must not look like this.
+/// Whether `text` begins like the id of a request or task: with 16 hex digits and a dash. A service
+/// must not have such a name, because its requests would be taken for replies.
 pub(crate) fn is_like(text: &[u8]) -> bool {
     let node = text.split(|byte| *byte == b'-').next();
     node.is_some_and(|it| it.len() == 16 && it.len() < text.len() && it.is_ascii() && is_hex(it))
@@ -54,7 +56,7 @@ fn is_hex(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_hexdigit)
 }
 
-/// A check value of 16 bits for the node and the number in an id.
+/// The checksum in the id of a request or task, computed from the id's first two parts.
 fn check(node: u64, number: u64) -> u16 {
     (mix(node ^ number.rotate_left(32)) >> 48) as u16
 }

@@ -51,19 +51,19 @@ impl Prefixes {
         self.iter().chain(other.iter()).cloned().collect()
     }
 
-    /// The prefixes that the other set does not list.
+    /// The prefixes of this set that are not in `other`. Only an exactly equal prefix counts.
     pub(crate) fn without(&self, other: &Self) -> Vec<Bytes> {
         self.0.difference(&other.0).cloned().collect()
     }
 
-    /// Shortens the longest prefixes until there are at most `max`, of at most 255 bytes. The
-    /// result covers the same names, and maybe more.
+    /// Reduces the set to at most `max` prefixes of at most 255 bytes each, by truncating the
+    /// longest prefixes so that they merge. The result covers the same names, and maybe more.
     pub(crate) fn limited(self, max: usize) -> Self {
         let common = |(a, b): (&Bytes, &Bytes)| a.iter().zip(b).take_while(|(a, b)| a == b).count();
         let mut shared = Vec::from_iter(self.iter().zip(self.iter().skip(1)).map(common));
         shared.sort_unstable();
-        // Find the greatest length that leaves at most `max` prefixes. Two neighbours stay distinct
-        // only if that length exceeds their common part.
+        // Find the greatest length to truncate to that leaves at most `max` distinct prefixes. Two
+        // neighbours in sort order stay distinct only if the length exceeds their common prefix.
         let length = shared
             .get(max.saturating_sub(1))
             .map_or(255, |it| 255.min(*it));

@@ -2,8 +2,8 @@
 
 use zmesh_zmtp::frames::Span;
 
-/// The name that a message's value belongs to: its whole first frame, or in a message with one
-/// frame the part before the first space.
+/// The topic under which a message is stored as a last value. It is the whole first frame, or the
+/// part before the first space if the message has only one frame.
 pub(crate) fn name_of<'a>(message: &Span, buffer: &'a [u8]) -> &'a [u8] {
     let topic = message.topic(buffer);
     match message.frames {
@@ -12,13 +12,13 @@ pub(crate) fn name_of<'a>(message: &Span, buffer: &'a [u8]) -> &'a [u8] {
     }
 }
 
-/// The part before the first space.
+/// The part of `topic` before the first space, or all of it if it has no space.
 pub fn stem(topic: &[u8]) -> &[u8] {
     let space = topic.iter().position(|byte| *byte == b' ');
     &topic[..space.unwrap_or(topic.len())]
 }
 
-/// Whether a message has nothing after its topic, and so deletes the value.
+/// Whether a message has nothing after its topic, and so deletes the topic's last value.
 pub(crate) fn deletes(message: &Span, buffer: &[u8]) -> bool {
     if message.frames == 1 {
         let topic = message.topic(buffer);

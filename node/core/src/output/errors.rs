@@ -1,27 +1,34 @@
-//! The reasons why a client gets an error instead of an ack. `clients` has their texts.
+//! The reasons why a client gets an error instead of an ack. The module `clients` has the error
+//! texts.
 
-/// Why an acked message was not confirmed.
+/// Why a publisher that has asked for an ack of its message gets an error instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PublishError {
-    /// The message timed out, or an interested node had accepted nothing for too long.
+    /// The message timed out, or a node with matching subscriptions had accepted nothing for too
+    /// long.
     Late,
-    /// The work queue of an interested group is full.
+    /// A group subscribes to the message's topic, and that group's work queue is full.
     GroupFull,
     /// Refused: the node is about to stop.
     Leaving,
-    /// Refused: too many bytes are already in flight.
+    /// Refused: too many bytes of published messages are already on their way from this node to
+    /// subscribers.
     Full,
-    /// Refused: the message is a value, and may have waited while the node was paused.
+    /// Refused: the message sets a last value, and may have waited unread while this node was
+    /// paused. It could overwrite a newer value.
     Paused,
-    /// Refused: no member has told this node its rules, so it could ack a value without storing it.
+    /// Refused: no member has sent this node the topic rules yet. Without them, this node could ack
+    /// a message on a topic with `keep` without storing it.
     LacksRules,
-    /// Refused: an edge has no room to store the message for its hub.
+    /// Refused: this node belongs to an edge, and its outbox for the hub has no room for the
+    /// message.
     OutboxFull,
-    /// The message has timed out while `min-copies` demands a replica that no node can hold.
+    /// The message has timed out while `min-copies` demands a second copy and no node is available
+    /// to store that copy.
     NoReplica,
 }
 
-/// Why an acked push was not confirmed.
+/// Why a client that has pushed a task and asked for an ack gets an error instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PushError {
@@ -29,24 +36,27 @@ pub enum PushError {
     Late,
     /// Refused: the node is about to stop.
     Leaving,
-    /// Refused: too many tasks are not committed.
+    /// Refused: too many tasks that were pushed at this node are still waiting to be committed.
     Full,
     /// Refused: the queue is full. The connection's later pushes to that queue are refused, too,
     /// until the client resends this push.
     QueueFull,
-    /// The push has timed out while `min-copies` demands a replica that no node can hold.
+    /// The push has timed out while `min-copies` demands a second copy and no node is available to
+    /// store that copy.
     NoReplica,
 }
 
-/// Why no owner has answered an inquiry about a task.
+/// Why an inquiry has failed. An inquiry asks a queue's owner to cancel a task, or to name the task
+/// that a push has created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum InquiryError {
-    /// The inquiry timed out, and may still take effect.
+    /// The queue's owner has not answered in time. A requested cancellation may still take effect.
     Late,
     /// Refused: the node is about to stop.
     Leaving,
-    /// Refused: too many inquiries have no answer yet.
+    /// Refused: too many inquiries about tasks are already waiting for an answer from the queues'
+    /// owners.
     Full,
     /// Refused: this node belongs to an edge, which forwards the queue's tasks to its hub.
     AtEdge,

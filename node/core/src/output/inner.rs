@@ -12,88 +12,108 @@ use crate::wire::{Header, MessageSeq, PartitionId, PartitionSet, Stamp, StreamId
 /// A message from one part of the core to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inner {
-    /// A session to a process begins. Messages of earlier sessions no longer count.
+    /// This node has begun a new session to this peer. Messages that it sent in earlier sessions
+    /// may be lost.
     Began(Instance),
-    /// A publisher has used half of its budget, so the sessions must ask all peers for acks.
+    /// A publisher's unacked messages have reached half of its budget. The sessions must ask all
+    /// peers for acks, which free that budget.
     AskForAcks,
-    /// All interested nodes have a message whose publisher waits for an ack.
+    /// A message has reached all nodes with matching subscriptions, so its publisher gets the ack
+    /// that it has asked for.
     Published {
         /// The client that has published the message.
         client: ClientId,
         /// The client's id for the message.
         id: Bytes,
-        /// How many nodes and groups have the message.
+        /// The number of subscribers' nodes plus the number of groups that have received the
+        /// message.
         receivers: u32,
     },
-    /// An acked message was refused, or it is unknown whether all interested nodes have it.
+    /// A publisher gets an error instead of an ack. Its message was refused, or may not have
+    /// reached all nodes with matching subscriptions.
     Unpublished {
         /// The client that has published the message.
         client: ClientId,
         /// The client's id for the message.
         id: Bytes,
-        /// The cause, which determines the client's error.
+        /// Why the message has failed. This determines the error that the publisher gets.
         why: PublishError,
     },
-    /// Every member knows that a client has joined the group of this name. The flag says that the
-    /// group is new.
+    /// All nodes know that a client has joined the group of this name, so the join can be
+    /// confirmed. The flag is set if the group did not exist before, or has missed messages.
     Joined(ClientId, Bytes, bool),
-    /// The client's group has missed messages, because other nodes had let the group expire.
+    /// Tells a client that its group of this name has missed messages, because other nodes had let
+    /// the group expire.
     Missed(ClientId, Bytes),
-    /// A client has left this group with a command over another connection.
+    /// Unsubscribes this connection from the group of this name. Its client has sent the command to
+    /// leave over another of its connections.
     Left(ClientId, Bytes),
-    /// Notifies a publisher that its message for a group is committed, or why not.
+    /// `queues` → `pubsub`: a published message is committed in a group's work queue, or has failed
+    /// with this error. The ack to the publisher waits for this result.
     GroupHas(Receipt, Option<PublishError>),
     /// `pubsub` → `values`: appends new values to the log of a partition that this node owns. The
-    /// number is the origin's stamp, if any.
+    /// stamp is the one that their origin has given them, if any.
     AppendToLog(Record, Option<Stamp>),
-    /// `values` → `pubsub`: sends a replicated record of the log to all subscribers.
+    /// `values` → `pubsub`: a record in a partition's log of last values is replicated, so its
+    /// messages can now be sent to the subscribers.
     SendToSubscribers {
         /// The node that received the messages from the publisher.
         origin: Instance,
         /// The partition, publisher and sequence numbers of the messages.
         header: Header,
-        /// The messages.
+        /// The encoded messages to send to the subscribers.
         body: Bytes,
         /// The stamp of the first message.
         stamp: Stamp,
     },
-    /// `pubsub` → `values`: all interested nodes have a record of this origin.
+    /// `pubsub` → `values`: a record of last values has reached all nodes with matching
+    /// subscriptions. The instance is the record's origin.
     MarkDelivered(Instance, RecordAck),
-    /// `pubsub` → `values`: all interested nodes that are alive have a record.
-    /// [`Inner::MarkDelivered`] follows, with the same fields.
+    /// `pubsub` → `values`: a record of last values has reached all live nodes with matching
+    /// subscriptions. The instance is the record's origin. [`Inner::MarkDelivered`] follows later
+    /// for the same record.
     MarkReached(Instance, RecordAck),
-    /// `values` → `pubsub`: tells the origin that its record is done.
+    /// `values` → `pubsub`: sends the given origin the ack for one of its records of last values.
+    /// The origin then no longer has to resend that record.
     AckToOrigin(Instance, RecordAck),
-    /// Another node owns the partition of this stream, so its records must be sent again.
+    /// `values` → `pubsub`: this node has sent records of this stream to a node that does not own
+    /// their partition. It must resend them to the right owner.
     Elsewhere(StreamId),
     /// Asks the given node for last values. A node can also ask itself.
     Fetch(Instance, Fetch),
     /// Sends a page of last values to the given node.
     Page(Instance, Box<Page>),
-    /// The given node has sent a page for a client's `$zmesh.get`. In the given partitions, the
-    /// page is older than messages that have already arrived here.
+    /// The given node has sent a page of last values for a client's `$zmesh.get`. The set names the
+    /// partitions for which the page is outdated, because this node has already received newer
+    /// messages.
     Got(Instance, Box<Page>, PartitionSet),
-    /// The values of a partition of this node have changed by a merge.
+    /// A merge of two copies has changed the last values of this partition, which this node owns.
+    /// The subscribers' nodes must read the partition again.
     Merged(PartitionId),
-    /// A merge has found that a topic's value was only a resend of an older message. Subscribers
-    /// may need the restored value.
+    /// A merge has restored a topic's value, which a resend of an older message had overwritten.
+    /// Subscribers that received the resend need the restored value.
     Restored(Restored),
-    /// A client's task is committed, unless there is an error.
+    /// Answers a client's push: with an ack if the task is committed, or else with this error.
     Pushed(ClientId, PushId, Option<PushError>),
-    /// A push whose client has asked for the task's id is committed. The `Verdict` has that id.
+    /// Answers a committed push whose client has asked for the id of the task. The result has that
+    /// id, or the reason why it is unknown.
     Identified(ClientId, PushId, Result<Verdict, InquiryError>),
-    /// A client's cancellation has ended.
+    /// Answers a client's request to cancel a task: with the verdict of the queue's owner, or with
+    /// an error.
     Cancelled(ClientId, PushId, Result<Verdict, InquiryError>),
 }
 
-/// Identifies an acked push or a cancellation in its answer.
+/// The parts of a client's push or cancel command that the answer repeats, so that the client can
+/// match the two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushId {
-    /// The frames that came before the command, with their headers.
+    /// The routing frames that came before the command in the client's message, including their
+    /// ZMTP frame headers.
     pub envelope: Bytes,
-    /// The client's id for the task.
+    /// The id that the client has chosen for its push or cancel command.
     pub id: Bytes,
 }
 
-/// Identifies an acked message: its stream, and its sequence number there.
+/// Identifies a published message whose publisher waits for an ack: its stream, and its sequence
+/// number in that stream.
 pub type Receipt = (StreamId, MessageSeq);

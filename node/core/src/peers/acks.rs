@@ -1,23 +1,25 @@
-//! When the messages of a session are acked.
+//! Decides when the messages of a session are acked.
 //!
-//! An ack needs a packet of its own, and wakes two nodes. So the receiver sends one when the sender
-//! asks for it. The sender asks at once for an awaited ack, and otherwise rarely.
+//! An ack needs a packet of its own, and wakes two nodes. So the receiver usually acks only when
+//! the sender asks for it. The sender asks at once if something, such as a publisher, waits for the
+//! ack. Otherwise, it asks rarely.
 
 use super::timers::{ASK_FOR_ACK_EVERY, UNASKED_ACK_EVERY};
 use crate::mesh::Time;
 
-/// A sender asks for an ack at the latest after this many inputs have sent messages, because each
-/// input can pin a read buffer until the ack.
+/// A node asks a peer for an ack at the latest when this many inputs of the core have produced
+/// messages for that peer. The messages of each input can keep a read buffer allocated until they
+/// are acked.
 const MOST_INPUTS: u32 = 32;
 
-/// How soon a node must ack the session of a peer.
+/// How soon this node must ack the messages that it has received from a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// Nothing waits for an ack.
+    /// Nothing waits for the ack, so none has to be sent yet.
     #[default]
     Never,
-    /// The peer has not asked, but may need an ack. The driver may gather the acks of a
-    /// millisecond.
+    /// The peer has not asked for an ack, but may need one. The driver may wait a millisecond, so
+    /// that one ack covers more messages.
     Soon,
     /// The peer has asked for an ack.
     Now,
@@ -28,13 +30,15 @@ pub enum Urgency {
 pub(super) struct Asking {
     is_due: bool,
     asked_at: Time,
-    /// How many inputs have sent messages since the last request for an ack.
+    /// How many inputs of the core have produced messages for the peer since this node last asked
+    /// it for an ack.
     inputs: u32,
     sent_at: Time,
 }
 
 impl Asking {
-    /// A message is sent. With `is_awaited`, its ack is needed at once.
+    /// Notes that a message is sent to the peer, and schedules a request for an ack if one is due.
+    /// With `is_awaited`, the request is due at once.
     pub(super) fn note_sent(&mut self, is_awaited: bool, now: Time) {
         let is_next_input = std::mem::replace(&mut self.sent_at, now) != now;
         self.inputs += u32::from(is_next_input || self.inputs == 0);
@@ -46,8 +50,8 @@ impl Asking {
         now >= self.asked_at + ASK_FOR_ACK_EVERY
     }
 
-    /// Schedules a request for an ack, if messages were sent since the last request. Returns
-    /// whether the link must be woken.
+    /// Schedules a request for an ack, if messages were sent since the last request. Returns `true`
+    /// if it was not scheduled before, so that the caller must wake the link to send it.
     pub(super) fn hurry(&mut self) -> bool {
         self.inputs > 0 && !std::mem::replace(&mut self.is_due, true)
     }
@@ -70,13 +74,14 @@ impl Asking {
 /// The ack that the receiver of a session has yet to send.
 #[derive(Debug, Default)]
 pub(super) struct Owed {
-    /// `None` if everything is acked.
+    /// How soon the ack must be sent. `None` if all received messages are acked.
     urgency: Option<Urgency>,
     acked_at: Time,
 }
 
 impl Owed {
-    /// A message has arrived. Returns whether the ack has become more urgent.
+    /// Notes that a received message needs an ack with at least this `urgency`. Returns whether the
+    /// pending ack has become more urgent.
     pub(super) fn add(&mut self, urgency: Urgency, now: Time) -> bool {
         let least = match now >= self.acked_at + UNASKED_ACK_EVERY {
             true => Urgency::Soon,
@@ -92,7 +97,8 @@ impl Owed {
         self.urgency
     }
 
-    /// Whether there is anything to ack. If so, the caller must send the ack now.
+    /// Returns whether any received messages are unacked, and notes them as acked. If it returns
+    /// `true`, the caller must send the ack now.
     pub(super) fn take(&mut self, now: Time) -> bool {
         self.urgency
             .take()
@@ -100,7 +106,8 @@ impl Owed {
             .is_some()
     }
 
-    /// Forgets the owed ack. The peer asks for it again on its new link.
+    /// Forgets the pending ack when the peer replaces its link. The peer asks for an ack again on
+    /// the new link.
     pub(super) fn clear(&mut self) {
         self.urgency = None;
     }

@@ -1,4 +1,5 @@
-//! The receiving side of a session: it finds the messages that a new link repeats.
+//! The receiving side of a session. It detects the duplicates among the messages that a peer
+//! resends over a new link.
 
 use crate::wire::{BadMessage, SessionEpoch, SessionSeq};
 
@@ -8,21 +9,24 @@ use crate::wire::{BadMessage, SessionEpoch, SessionSeq};
 /// exactly once, in order.
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
-    /// The epoch of the peer's current session.
+    /// The number of the peer's current session to this node. Each new session has a higher one.
     epoch: SessionEpoch,
     last: SessionSeq,
-    /// The sequence number of the next message on the link; `None` until the link has announced it.
+    /// The sequence number of the next message that will arrive from the peer. `None` until the
+    /// peer has announced that number on its current link.
     next: Option<SessionSeq>,
 }
 
 impl Incoming {
-    /// The peer has dialed a new link.
+    /// Forgets which sequence number comes next, because the peer has dialed a new link and must
+    /// announce the number there.
     pub(super) fn link_up(&mut self) {
         self.next = None;
     }
 
-    /// The peer announces the sequence number of the next message on its link. Returns whether a
-    /// new session begins.
+    /// Notes the peer's announcement that its next message has the sequence number `next` in the
+    /// session `epoch`. Returns whether that session is new. Fails if the session is outdated, or
+    /// if messages would be skipped.
     pub(super) fn begin(
         &mut self,
         epoch: SessionEpoch,
@@ -39,7 +43,8 @@ impl Incoming {
         Ok(begins)
     }
 
-    /// Counts an arriving message. Returns `false` if it is a duplicate.
+    /// Gives an arriving message the next sequence number. Returns `false` if that number was
+    /// received before, so that the message is a duplicate.
     pub(super) fn is_new(&mut self) -> Result<bool, BadMessage> {
         let next = self.next.as_mut().ok_or(BadMessage::Unnumbered)?;
         let number = *next;
@@ -49,7 +54,8 @@ impl Incoming {
         Ok(is_new)
     }
 
-    /// The epoch and the last received sequence number.
+    /// The epoch (session number) of the peer's current session, and the highest sequence number
+    /// received in it.
     pub(super) fn up_to(&self) -> (SessionEpoch, SessionSeq) {
         (self.epoch, self.last)
     }
@@ -78,7 +84,8 @@ mod tests {
             .unwrap();
         assert!(!new(&mut incoming) && new(&mut incoming));
         assert_eq!(incoming.up_to(), (SessionEpoch::FIRST, SessionSeq::new(3)));
-        // Another session begins at 1 again, and the old one is over.
+        // Begin a second session. Its sequence numbers start at 1 again, and the first session can
+        // no longer be resumed.
         incoming
             .begin(SessionEpoch::new(2), SessionSeq::FIRST)
             .unwrap();

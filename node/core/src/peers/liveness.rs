@@ -1,9 +1,10 @@
-//! When a peer last took part in its sessions.
+//! Tracks when a peer last sent or acked messages, to detect that it is stalled or that its session
+//! must end.
 
 use super::timers::{RETURN_AFTER_SILENCE, SESSION_TIMEOUT, STALLED_AFTER};
 use crate::mesh::{Awake, Time};
 
-/// The signs of life of a peer.
+/// When a peer last sent or acked messages, and whether it counts as stalled.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     /// When the peer last showed that it takes this node's messages, such as by an ack.
@@ -30,17 +31,20 @@ impl Liveness {
         self.received_at
     }
 
-    /// When the peer last sent something after a silence.
+    /// When this node last heard from the peer after a silence of at least
+    /// [`RETURN_AFTER_SILENCE`].
     pub(crate) fn returned_at(&self) -> Awake {
         self.returned_at
     }
 
-    /// When the peer last acked a message, or had no unacked ones.
+    /// When the peer last acked a message of this node, or was last found to have nothing left to
+    /// ack.
     pub(crate) fn taken_at(&self) -> Awake {
         self.taken_at
     }
 
-    /// Whether the last tick found the link to the peer down, or no ack for [`STALLED_AFTER`].
+    /// Whether, at the last tick, the link to the peer was down or messages had waited for
+    /// [`STALLED_AFTER`] without any ack.
     pub(crate) fn is_stalled(&self) -> bool {
         self.is_stalled
     }
@@ -58,7 +62,7 @@ impl Liveness {
         self.progress_at = at;
     }
 
-    /// Restarts the timers for a stall and for the end of the session.
+    /// Restarts the two timeouts after which a silent peer counts as stalled and loses its session.
     pub(super) fn restart(&mut self, now: Awake) {
         (self.progress_at, self.taken_at) = (now, now);
     }

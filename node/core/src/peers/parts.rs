@@ -14,8 +14,9 @@ use crate::wire::{BadMessage, Carried, MARGIN_BYTES};
 
 const PART_BYTES: usize = 1 << 20;
 
-/// Batches with more bytes are cut into parts. Joining parts costs a copy, so this limit leaves a
-/// margin: a batch that ends with a payload of exactly [`PART_BYTES`] stays whole.
+/// A batch of published messages with more bytes than this is sent in parts. Reassembling them
+/// costs a copy. So the limit is above [`PART_BYTES`], and a payload of exactly that size still
+/// travels whole with its headers.
 pub(crate) const WHOLE_BYTES: usize = PART_BYTES + PART_BYTES / 4;
 
 /// Limits of a reassembled message.
@@ -49,7 +50,8 @@ pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
 pub(crate) struct Joined(BytesMut);
 
 impl Joined {
-    /// Returns the message if it is complete, and keeps a part until the last one arrives.
+    /// Collects the parts of a large message, and returns that message when its last part arrives.
+    /// A `message` that is not a part is returned unchanged.
     pub(crate) fn whole(
         &mut self,
         message: Message,

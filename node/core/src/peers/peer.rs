@@ -17,24 +17,28 @@ use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
 use crate::wire::{BadMessage, Carried, SessionEpoch, SessionSeq};
 
-/// One peer.
+/// Another process, and this node's session to it.
 ///
-/// Invariant: only a member has unacked messages, and only a member with a link gets new ones.
+/// Invariant: there are unacked messages for the peer only while the session lasts. New messages
+/// are added only while the link to the peer is up, too.
 #[derive(Debug)]
 pub(crate) struct Peer {
     instance: Instance,
     /// The peer's gossip record, if that is known.
     record: Bytes,
-    /// The peer's state, copied from the mesh so that messages need no lookup there.
+    /// What gossip and the links say about the peer. It is copied from `Mesh`, to save a lookup for
+    /// each message.
     state: PeerState,
-    /// Since when gossip has not known the peer.
+    /// Since when the peer has been missing from gossip's list of nodes. `None` while it is listed.
     unknown_since: Option<Awake>,
-    /// The peer has left the mesh, or gossip has not known it for too long.
+    /// Whether the peer has left the mesh, or has been missing from gossip's list of nodes for too
+    /// long.
     has_left: bool,
-    /// The peer was unreachable before its reported death, so a refused connection does not prove
-    /// that it has ended.
+    /// Whether the peer was unreachable before gossip reported it dead. If so, a refused connection
+    /// may be a network fault, and does not prove that the peer's process has ended.
     was_unreachable: bool,
-    /// The session began because gossip revoked the peer's death, and no link has come up since.
+    /// Whether the session to the peer began only because gossip reported the peer alive again, and
+    /// no link has come up since.
     is_revived: bool,
     owed: Owed,
     times_up: u64,
@@ -42,7 +46,7 @@ pub(crate) struct Peer {
     liveness: Liveness,
     is_member: bool,
     session: Session,
-    /// The received parts of a large message.
+    /// The parts that have arrived so far of a large message from the peer.
     parts: Joined,
 }
 
@@ -66,8 +70,8 @@ impl Peer {
         }
     }
 
-    /// Resets the state of a forgotten peer that has returned. The received parts of a large
-    /// message stay, because the peer may continue with the next part.
+    /// Resets the state of a peer that returns after this node had given it up. The received parts
+    /// of a large message stay, because the peer may continue with the next part.
     pub(super) fn renew(self, now: Awake) -> Self {
         Self {
             parts: self.parts,
@@ -96,12 +100,13 @@ impl Peer {
         }
     }
 
-    /// How often the dialed link came up.
+    /// How many times this node has established its outgoing link to the peer.
     pub(crate) fn times_up(&self) -> u64 {
         self.times_up
     }
 
-    /// The total of the requests, replies and tasks that were given to the link to the peer.
+    /// The number and bytes of the requests, replies and tasks that this node has sent to the peer
+    /// so far.
     pub(crate) fn given(&self) -> Amount {
         self.given
     }
@@ -110,7 +115,7 @@ impl Peer {
         &self.liveness
     }
 
-    /// The epoch of the session to the peer.
+    /// The number of this node's latest session to the peer. Each new session has a higher one.
     pub(crate) fn epoch(&self) -> SessionEpoch {
         self.session.epoch()
     }
@@ -120,17 +125,19 @@ impl Peer {
         self.is_member
     }
 
-    /// Whether there is a session, and a link for it.
+    /// Whether this node has a session to the peer, and its link to the peer is up.
     pub(crate) fn is_linked(&self) -> bool {
         self.state.is_up() && self.is_member
     }
 
-    /// Whether to show the peer to users: it is alive, or may be.
+    /// Whether the peer is shown to users, which is the case unless it has left or is reported
+    /// dead.
     pub(crate) fn is_listed(&self) -> bool {
         !self.has_left && self.state.standing() != Standing::Dead
     }
 
-    /// Whether the peer has a session or a link, or gossip reports that it runs.
+    /// Whether this node must keep its state for the peer: the peer has a session or a link, or
+    /// gossip reports that it runs.
     pub(crate) fn is_needed(&self) -> bool {
         let runs = matches!(
             self.state.standing(),
@@ -139,25 +146,28 @@ impl Peer {
         self.is_member || self.state.is_any_up() || runs
     }
 
-    /// Whether a sign of life begins a new session.
+    /// Whether the peer has no session, but has not left the mesh. A sign of life from such a peer
+    /// begins a new session.
     pub(crate) fn may_return(&self) -> bool {
         !self.is_member && !self.has_left
     }
 
-    /// Whether the peer's process has ended. A reported death may be wrong, so it only counts if
-    /// the process's address refuses connections.
+    /// Whether the peer's process has certainly ended. Gossip can report a death by mistake, so
+    /// such a report counts only if the peer's address also refuses connections.
     pub(crate) fn has_certainly_ended(&self) -> bool {
         let may_run = self.was_unreachable || self.state.standing() == Standing::Alive;
         self.has_left || self.state.is_closed() && !may_run
     }
 
-    /// Whether gossip has revived the peer and then reported it dead again, with no link in
-    /// between. The last refutation of a crashed process can arrive long after its death.
+    /// Whether gossip has reported the dead peer as alive and then as dead again, while no link
+    /// came up. This happens when the last refutation of a crashed process arrives long after the
+    /// crash.
     pub(crate) fn is_dead_again(&self) -> bool {
         self.is_revived && self.state.standing() == Standing::Dead
     }
 
-    /// Gossip reports that the peer is alive, after its last session had ended.
+    /// Notes that gossip reports the peer as alive again after its session had ended. Until a link
+    /// to or from the peer is up, that return counts as unconfirmed.
     pub(crate) fn note_revived(&mut self) {
         self.is_revived = !self.state.is_any_up();
     }
@@ -178,8 +188,9 @@ impl Peer {
         }
     }
 
-    /// Describes the peer for another member. Returns `None` if its gossip record is unknown, or if
-    /// a newer process has replaced it: the other member would wait for it in vain.
+    /// The peer's entry in the list of members that answers another node's greeting. `None` if the
+    /// peer's gossip record is unknown or a newer process has replaced the peer, because the
+    /// greeting node would wait for it in vain.
     pub(super) fn listing(&self, now: Awake) -> Option<KnownMember> {
         (!self.record.is_empty() && !self.state.is_replaced()).then(|| KnownMember {
             instance: self.instance,
@@ -188,25 +199,28 @@ impl Peer {
         })
     }
 
-    /// The link that this node dialed is up.
+    /// Resumes the session over a new link that this node has dialed to the peer, and restarts the
+    /// session's timeouts.
     pub(crate) fn handle_link_up(&mut self, now: Awake) {
         self.times_up += 1;
         self.liveness.restart(now);
         self.session.link_up();
     }
 
-    /// The peer has accepted bytes at this time.
+    /// Notes that the peer has accepted bytes from this node at the time `at`. The session's
+    /// timeout counts from then.
     pub(crate) fn note_progress(&mut self, at: Awake) {
         self.liveness.note_progress(at);
     }
 
-    /// The peer has sent something. Returns whether it was silent before.
+    /// Notes that something has arrived from the peer. Returns whether this ends a silence of at
+    /// least `RETURN_AFTER_SILENCE`.
     pub(crate) fn note_received(&mut self, now: Awake) -> bool {
         self.liveness.note_received(now)
     }
 
-    /// Checks whether the peer has gone or is stalled. `is_idle` says that no new message waits to
-    /// be sent to the peer.
+    /// Updates whether the peer is stalled, and whether it counts as gone because gossip has not
+    /// listed it for too long. `is_idle` says that no new message waits to be sent to the peer.
     pub(crate) fn check(&mut self, is_idle: bool, now: Awake) {
         if self.state.standing() == Standing::Unknown {
             let since = *self.unknown_since.get_or_insert(now);
@@ -228,7 +242,8 @@ impl Peer {
         self.liveness.restart(now);
     }
 
-    /// Ends the session. Returns the lost messages.
+    /// Ends the session to the peer. Returns the unacked messages, which count as lost, with their
+    /// sequence numbers.
     pub(crate) fn end_session(&mut self) -> Vec<(SessionSeq, Rc<Carried>)> {
         invariant("a session ends once", || self.is_member);
         self.is_member = false;
@@ -236,13 +251,14 @@ impl Peer {
         self.session.end()
     }
 
-    /// The next message that the link has to carry before new ones.
+    /// Takes the next message that must go to the peer before any new one. That is the opening
+    /// message of a new link, a resend of an unacked message, or a request for an ack.
     pub(crate) fn take_resend(&mut self, now: Time) -> Option<Rc<Carried>> {
         self.is_linked().then(|| self.session.take_resend(now))?
     }
 
-    /// Adds a message to the session, to be sent now. With `is_awaited`, its ack is needed at
-    /// once.
+    /// Adds a message to the session, and returns it for the link to send now. With `is_awaited`,
+    /// the peer is asked to ack it at once. Returns `None` if the peer has no session or no link.
     pub(crate) fn number(
         &mut self,
         message: Carried,
@@ -254,19 +270,22 @@ impl Peer {
             .then(|| self.session.push(message, is_awaited, now))
     }
 
-    /// Asks for the ack of all sent messages. Returns whether the link must be woken.
+    /// Schedules a request that the peer ack all sent messages. Returns whether the caller must
+    /// wake the link to send that request.
     pub(crate) fn hurry(&mut self) -> bool {
         self.session.hurry()
     }
 
-    /// Asks for an ack, unless this node has asked lately. This covers the last messages before an
-    /// idle time. Returns whether the link must be woken.
+    /// Schedules a request for an ack, unless this node has asked recently. So sent messages are
+    /// acked even if no more follow. Returns whether the caller must wake the link to send the
+    /// request.
     pub(crate) fn hurry_if_late(&mut self, now: Time) -> bool {
         self.session.hurry_if_late(now)
     }
 
-    /// Removes the messages that the peer has acked, up to `number`. Returns the sequence number of
-    /// the first, and for each message how long this node waited before it asked for the ack.
+    /// Removes the messages that the peer has acked, up to the sequence number `number`. Returns
+    /// the sequence number of the first removed message. Also returns, for each one, the time
+    /// between sending it and asking for its ack.
     pub(crate) fn take_acked(
         &mut self,
         epoch: SessionEpoch,
@@ -278,8 +297,8 @@ impl Peer {
         self.session.take_acked(epoch, number)
     }
 
-    /// Removes unacked messages about requests, tasks and copies of last values from the session,
-    /// because other nodes take over that work.
+    /// Discards the unacked messages of services, queues and last values, because other nodes take
+    /// over the work of this peer. Published messages stay in the session.
     pub(crate) fn forget_others(&mut self) {
         self.session.forget_others();
     }
@@ -298,12 +317,13 @@ impl Peer {
         self.session.compact();
     }
 
-    /// Counts clients' messages that were given to the peer's link.
+    /// Adds requests, replies or tasks to the statistics of what this node has sent to the peer.
     pub(crate) fn count_given(&mut self, messages: u64, bytes: u64) {
         self.given.add(messages, bytes as usize);
     }
 
-    /// Notes that this node owes the peer an ack. Returns whether the link must be woken.
+    /// Notes that this node must send the peer an ack. Returns `true` if the ack has become more
+    /// urgent, so that the caller must notify the driver.
     pub(crate) fn schedule_ack(&mut self, urgency: Urgency, now: Time) -> bool {
         self.state.is_accepted() && self.owed.add(urgency, now)
     }
@@ -321,7 +341,8 @@ impl Peer {
         self.owed.clear();
     }
 
-    /// Returns a message once all its parts have arrived.
+    /// Collects the parts of a large message from the peer, and returns that message when its last
+    /// part arrives. A `message` that is not a part is returned unchanged.
     pub(super) fn join_parts(
         &mut self,
         message: Carried,

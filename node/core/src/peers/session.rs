@@ -1,8 +1,8 @@
-//! A session: everything that one process sends another. Messages are numbered, and stay until the
-//! peer has acked them. So a broken link loses nothing.
+//! A session: everything that one process sends another. The sender numbers its messages, and keeps
+//! them until the peer has acked them. So a broken link loses nothing.
 //!
-//! A session ends when its peer is gone, or has accepted nothing for too long. The next one has a
-//! higher epoch and starts at sequence number 1 again.
+//! A session ends when its peer is gone, or has accepted nothing for too long. The next session has
+//! a higher number, called its epoch, and numbers its messages from 1 again.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -17,7 +17,8 @@ use crate::wire::{Carried, SessionEpoch, SessionSeq, sessions};
 #[derive(Debug)]
 struct Unacked {
     message: Rc<Carried>,
-    /// Whether the message was copied out of its read buffer.
+    /// Whether [`Session::compact`] has already visited this message, to copy it out of the large
+    /// read buffer in which it arrived.
     compacted: bool,
     sent_at: Time,
     /// When this node asked for an ack directly after this message, if it did.
@@ -31,8 +32,8 @@ pub(super) struct Session {
     /// Sequence number of the first message in `unacked`.
     first: SessionSeq,
     unacked: VecDeque<Unacked>,
-    /// How many unacked messages were sent over the current link; `None` until the link has
-    /// announced its first sequence number.
+    /// How many of the unacked messages were sent over the current link. `None` if this node must
+    /// first tell the peer which sequence number comes next on that link.
     sent: Option<usize>,
     asking: Asking,
 }
@@ -57,7 +58,7 @@ impl Session {
         self.unacked.iter().map(|it| &*it.message)
     }
 
-    /// The session continues over a new link.
+    /// Prepares to resend all unacked messages over a new link, and to ask for their ack again.
     pub(super) fn link_up(&mut self) {
         self.sent = None;
         if !self.unacked.is_empty() {
@@ -65,8 +66,9 @@ impl Session {
         }
     }
 
-    /// The next message that the link has to carry before new ones. A new link gets
-    /// [`sessions::Message::Begin`] and all unacked messages. Each further `Begin` asks for an ack.
+    /// Takes the next message that must go to the peer before any new one. On a new link, these are
+    /// [`sessions::Message::Begin`] and then all unacked messages. Later, `Begin` is sent again
+    /// whenever this node asks for an ack.
     pub(super) fn take_resend(&mut self, now: Time) -> Option<Rc<Carried>> {
         let Some(sent) = self.sent else {
             self.sent = Some(0);
@@ -88,7 +90,8 @@ impl Session {
         Rc::new(Carried::Session(sessions::Message::Begin { epoch, next }))
     }
 
-    /// Adds a message that is sent now. With `is_awaited`, its ack is needed at once.
+    /// Stores a message until it is acked, and returns it for the link to send now. With
+    /// `is_awaited`, the peer is asked to ack it at once.
     pub(super) fn push(&mut self, message: Carried, is_awaited: bool, now: Time) -> Rc<Carried> {
         invariant(
             "a link resends all unacked messages before it sends a new message",
@@ -106,19 +109,22 @@ impl Session {
         message
     }
 
-    /// Asks for the ack of all sent messages. Returns whether the link must be woken.
+    /// Schedules a request that the peer ack all sent messages. Returns whether the caller must
+    /// wake the link to send that request.
     pub(super) fn hurry(&mut self) -> bool {
         !self.unacked.is_empty() && self.asking.hurry()
     }
 
-    /// Asks for an ack, unless this node has asked lately. This covers the last messages before an
-    /// idle time. Returns whether the link must be woken.
+    /// Schedules a request for an ack, unless this node has asked recently. So sent messages are
+    /// acked even if no more follow. Returns whether the caller must wake the link to send the
+    /// request.
     pub(super) fn hurry_if_late(&mut self, now: Time) -> bool {
         self.asking.is_late(now) && self.hurry()
     }
 
-    /// Removes the messages that the peer has acked, up to `number`. Returns the sequence number of
-    /// the first, and for each message how long this node waited before it asked for the ack.
+    /// Removes the messages that the peer has acked, up to the sequence number `number`. Returns
+    /// the sequence number of the first removed message. Also returns, for each one, the time
+    /// between sending it and asking for its ack.
     pub(super) fn take_acked(
         &mut self,
         epoch: SessionEpoch,
@@ -131,13 +137,15 @@ impl Session {
         let count = (number + 1).since(self.first).unwrap_or(0) as usize;
         let count = count.min(self.unacked.len());
         self.first += count as u64;
-        // The ack can cover messages that arrived over the previous link and are not resent yet.
-        // `sent` then becomes `None`, so the link announces its next sequence number again.
+        // Subtract the acked messages from those sent over this link. The ack can cover more, if
+        // the peer got them over the previous link. Their resend is then skipped, and `None` makes
+        // this node tell the peer which sequence number comes next.
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
         let mut asked_at = None;
         let newest_first = self.unacked.drain(..count).rev().map(|it| {
-            // Measure the time from sending this message to the next request for an ack. Without
-            // such a request, measure until the newest acked message was sent.
+            // Compute how long this node waited after sending this message before it asked for an
+            // ack. If the peer has acked without being asked, count until the last of the acked
+            // messages was sent.
             let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
             until.saturating_sub(it.sent_at)
         });
@@ -146,8 +154,8 @@ impl Session {
         (first, acked)
     }
 
-    /// Replaces unacked messages about requests, tasks and copies of last values by empty messages.
-    /// So they are not resent, and the sequence numbers stay valid.
+    /// Replaces the unacked messages of services, queues and last values by empty messages. So
+    /// their content is not resent, and all other messages keep their sequence numbers.
     pub(super) fn forget_others(&mut self) {
         let nothing = Rc::new(Carried::PubSub(Message::Done {
             records: Vec::new(),
@@ -171,7 +179,8 @@ impl Session {
         self.first + self.unacked.len() as u64
     }
 
-    /// Copies messages that have waited since the last call out of their read buffers.
+    /// Copies unacked published messages out of the large read buffers in which they arrived, so
+    /// that the buffers can be freed. Visits only the messages added since the last call.
     pub(super) fn compact(&mut self) {
         for unacked in self.unacked.iter_mut().rev() {
             if std::mem::replace(&mut unacked.compacted, true) {
@@ -185,7 +194,8 @@ impl Session {
         }
     }
 
-    /// Ends the session. Returns the lost messages with their sequence numbers.
+    /// Ends the session. Returns the unacked messages, which count as lost, with their sequence
+    /// numbers.
     pub(super) fn end(&mut self) -> Vec<(SessionSeq, Rc<Carried>)> {
         self.sent = None;
         let lost = std::mem::take(&mut self.unacked).into_iter();
@@ -206,7 +216,8 @@ mod tests {
         session.push(message, false, Time::from_millis(version));
     }
 
-    /// Drains the resends. Returns the version of each message, or 100 + `next` for a `Begin`.
+    /// Takes all messages that the session resends, and returns a number for each. That is the
+    /// `version` of a test message, or 100 plus the sequence number that a `Begin` announces.
     fn again(session: &mut Session) -> Vec<u64> {
         let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {

@@ -34,41 +34,47 @@ pub(crate) const TICK: Time = Time::from_millis(250);
 
 // Acks
 
-/// This long after its last request for an ack, a sender asks again, with its next message or tick.
-/// Even with a tick added, this is well below [`STALLED_AFTER`]. If a client waits for the ack, the
-/// sender asks at once.
+/// This long after a node last asked a peer for an ack, it asks again with its next message or
+/// tick. This time plus one tick is well below [`STALLED_AFTER`], so a healthy peer does not count
+/// as stalled. If a client waits for the ack, the node asks at once.
 pub(super) const ASK_FOR_ACK_EVERY: Time = Time::from_millis(100);
 
-/// A receiver acks without a request if a message arrives this long after its last ack. On a full
-/// link, the sender's request can take long to arrive.
+/// A node acks without being asked if a peer's message arrives this long after the node's last ack.
+/// This is needed because the peer's request for an ack can take long to arrive over a congested
+/// link.
 pub(super) const UNASKED_ACK_EVERY: Time = Time::from_millis(200);
 
 // Silent peers
 
-/// A peer is stalled if it has acked none of its waiting messages for this long, or if its link is
-/// down. Until its next ack, publishers do not wait for the peer, as long as there is memory for
-/// its messages.
+/// A peer is stalled if messages wait for it and it has acked none for this long, or if the link to
+/// it is down. Until its next ack, it does not slow publishers down, as long as this node has
+/// memory to buffer the messages for it.
 pub(crate) const STALLED_AFTER: Time = Time::from_millis(500);
 
-/// A peer that sends something after this much silence counts as having returned. The session
-/// continues, but the nodes of named clients check again which of them delivers.
+/// A peer that sends something after this much silence counts as having returned. Its session
+/// continues. But for a named client that is connected to both nodes, they check again which of
+/// them delivers.
 pub(crate) const RETURN_AFTER_SILENCE: Time = Time::from_secs(1);
 
 /// A session ends when its peer has accepted nothing for this long. An ack, an answered ping, a new
-/// link and progress in writing each restart the timer. Closing a silent link and dialing again
-/// take up to 7 s, and a bad network needs several attempts.
+/// link and progress in writing to the link each restart the timer. The time allows for several
+/// reconnects on a bad network, each of which takes up to 7 s.
 pub(crate) const SESSION_TIMEOUT: Time = Time::from_secs(20);
 
-/// A session also ends when gossip has not known its peer for this long, as when only another
-/// member has named the peer. Gossip publishes a view every second, so a newer process must have
-/// replaced the peer. Until then, new subscriptions can wait for the peer.
+/// A session ends when its peer has been missing from gossip's list of nodes for this long. That
+/// can happen if this node has learned of the peer only from another member. The list is updated
+/// every second, so by then a newer process must have replaced the peer.
+///
+/// Until the session ends, the confirmation of new subscriptions can wait for that peer.
 pub(super) const UNKNOWN_MEMBER_TIMEOUT: Time = Time::from_secs(6);
 
 // Peers that have gone
 
-/// This long after a peer has gone, this node forgets its sequence numbers and subscriptions. Until
-/// then, a peer that was only cut off can continue its own session without duplicates.
+/// This long after a peer has gone, this node forgets the peer's subscriptions and which of its
+/// messages have arrived. Until then, a peer that was only cut off can resume its session to this
+/// node without causing duplicates.
 pub(crate) const GONE_PEER_REMEMBERED_FOR: Time = Time::from_secs(600);
 
-/// How often this node looks for gone peers to forget, and for other outdated sequence numbers.
+/// How often this node frees outdated state, such as the sequence numbers that it has received from
+/// peers that are long gone.
 pub(crate) const CLEAN_UP_EVERY: Time = Time::from_secs(30);

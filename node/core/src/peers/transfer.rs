@@ -10,21 +10,22 @@ use crate::stats::Amount;
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Carried, SessionSeq, StreamId, sessions};
 
-/// The messages that an ack has removed from the session to a peer.
+/// Describes which messages a peer's ack has removed from this node's session to that peer.
 #[derive(Debug)]
 pub struct Ack {
     pub(crate) slot: Slot,
-    /// Whether the peer had been silent before this ack.
+    /// Whether this ack ends a silence of the peer of at least `RETURN_AFTER_SILENCE`.
     pub(crate) has_returned: bool,
-    /// The sequence number of the first acked message.
+    /// The sequence number, in the session, of the first message that this ack newly covers.
     first: SessionSeq,
-    /// For each acked message, how long this node waited before it asked for the ack.
+    /// For each message that this ack covers, the time between sending it and asking the peer for
+    /// an ack.
     put_off: Vec<Time>,
 }
 
 impl Ack {
-    /// How long this node waited before it asked for the ack of the message with this sequence
-    /// number. Returns `None` if this ack does not cover the message.
+    /// The time between sending the message with this sequence number and asking the peer for an
+    /// ack. Returns `None` if this ack does not cover the message.
     pub(crate) fn put_off(&self, number: SessionSeq) -> Option<Time> {
         self.put_off
             .get(number.since(self.first)? as usize)
@@ -33,13 +34,14 @@ impl Ack {
 }
 
 impl Sessions {
-    /// The next message that a link has to carry before new ones: what a new link repeats, and
-    /// requests for acks.
+    /// Takes the next message that must go to a peer before any new one. That is the opening
+    /// message of a new link, a resend of an unacked message, or a request for an ack.
     pub fn take_resend(&mut self, peer: Instance, now: Time) -> Option<Rc<Carried>> {
         self.by_instance_mut(peer)?.take_resend(now)
     }
 
-    /// Adds a message to the session to a peer, to be sent now.
+    /// Adds a message to the session to a peer, and returns it for the link to send now. Returns
+    /// `None` if the peer has no session or no link.
     pub(crate) fn number(
         &mut self,
         peer: Instance,
@@ -51,7 +53,8 @@ impl Sessions {
         peer.number(message, mesh.is_draining(), now)
     }
 
-    /// Asks for the ack of the message that the link has just taken.
+    /// Schedules a request that a peer ack all messages sent so far. This does not wake the link,
+    /// so call it right after the link has taken a message.
     pub(crate) fn ask_for_ack(&mut self, peer: Instance) {
         if let Some(peer) = self.by_instance_mut(peer) {
             peer.hurry();
@@ -67,7 +70,8 @@ impl Sessions {
         }
     }
 
-    /// Asks for overdue acks, copies unacked messages out of read buffers, and frees spare buffers.
+    /// Asks peers for overdue acks. Also frees memory: copies unacked messages out of large read
+    /// buffers, and drops unused buffers for reassembling messages.
     pub(crate) fn handle_tick(&mut self, outputs: &mut VecDeque<Output>, now: Time) {
         for peer in self.iter_mut() {
             peer.compact();
@@ -78,8 +82,9 @@ impl Sessions {
         self.pool.expire(now);
     }
 
-    /// Handles a message on the link that this node dialed, which must be an ack. Returns `None` if
-    /// the peer is unknown.
+    /// Handles a peer's ack, and removes the messages that it covers from the session. Any other
+    /// `message` is an error, because only acks may arrive on the link that this node dialed.
+    /// Returns `None` if the peer is unknown.
     pub fn handle_ack(
         &mut self,
         from: Instance,
@@ -111,29 +116,31 @@ impl Sessions {
             .unwrap_or_default()
     }
 
-    /// Removes unacked messages about requests, tasks and copies of last values from the session to
-    /// a peer, because other nodes take over that work.
+    /// Discards the unacked messages of services, queues and last values for a peer, because other
+    /// nodes take over that peer's work. Published messages stay in the session.
     pub(crate) fn forget_others(&mut self, peer: Instance) {
         if let Some(peer) = self.by_instance_mut(peer) {
             peer.forget_others();
         }
     }
 
-    /// The link to a peer accepts bytes. So the peer is alive, even if one message takes long.
+    /// Restarts the timeout of the session to a peer, because bytes could be written to its link.
+    /// So the session does not end while one large message takes long to send.
     pub(crate) fn note_progress(&mut self, peer: Instance, now: Awake) {
         if let Some(peer) = self.by_instance_mut(peer) {
             peer.note_progress(now);
         }
     }
 
-    /// Requests, replies or tasks were given to the link to a peer.
+    /// Adds requests, replies or tasks to the statistics of what this node has sent to a peer.
     pub(crate) fn count_given(&mut self, peer: Instance, given: Amount) {
         if let Some(peer) = self.by_instance_mut(peer) {
             peer.count_given(given.messages, given.bytes);
         }
     }
 
-    /// A message has arrived over the link that a peer dialed. Schedules its ack.
+    /// Processes a message from the peer at index `slot`, and schedules its ack. The result says
+    /// whether the message is new and complete.
     pub fn receive(
         &mut self,
         slot: Slot,
@@ -150,8 +157,8 @@ impl Sessions {
         Ok(arrival)
     }
 
-    /// The ack for a peer's session, if there is anything to ack. It is sent over the link that the
-    /// peer dialed.
+    /// Takes the ack for the messages received from a peer, or `None` if all are acked. The caller
+    /// must send it over the link that the peer dialed.
     pub fn take_ack(&mut self, peer: Instance, now: Time) -> Option<sessions::Message> {
         let is_owed = self.by_instance_mut(peer)?.take_owed_ack(now);
         let (epoch, number) = is_owed.then(|| self.accepted_from(peer))?;
@@ -159,12 +166,12 @@ impl Sessions {
     }
 }
 
-/// How soon a message must be acked.
+/// How soon this node must ack a message that has just arrived from a peer.
 fn urgency_of(arrival: &Arrival, mesh: &Mesh) -> Urgency {
     match arrival {
         Arrival::Began | Arrival::Resumed => Urgency::Now,
-        // Ack a batch from a topic's owner soon, even without a request. A publisher at the origin
-        // may wait for the ack, and the owner cannot know that.
+        // Ack messages from a topic's owner soon, even if the owner has not asked. Their publisher
+        // may be waiting for an ack at another node, and the owner cannot know that.
         Arrival::Whole(Carried::PubSub(Message::Deliver(batch, _)))
             if batch.headers.iter().any(|it| it.stream != StreamId::DIRECT) =>
         {

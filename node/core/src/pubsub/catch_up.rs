@@ -1,4 +1,5 @@
-//! Brings subscribers of topics with `keep` to the current values.
+//! Makes sure that subscribers of topics with `keep` get the current last values, both when they
+//! subscribe and after they have missed messages.
 
 pub(super) mod catching_up;
 pub(super) mod digest;

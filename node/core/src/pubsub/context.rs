@@ -1,5 +1,5 @@
-//! State that the roles share: the other nodes, this node's clients, counters and outputs. It makes
-//! no decisions.
+//! State that all parts of publish/subscribe share: the other nodes, this node's clients, counters
+//! and outputs. It makes no decisions.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
@@ -36,11 +36,13 @@ use crate::output::{Inner, Output};
 use crate::peers::Slot;
 use crate::wire::{PartitionId, Stamp};
 
-/// The slot of this node itself in `Context::nodes`.
+/// The index that stands for this node itself wherever nodes are identified by their index in the
+/// peer table.
 pub(super) const SELF: Slot = 0;
 
-/// Unacked messages of one stalled node may take the node's budget divided by this number, without
-/// slowing publishers down. Those of all stalled nodes may take the whole budget.
+/// The unacked messages for one stalled peer may take `node-budget` divided by this number before
+/// they slow publishers down. Those for all stalled peers together may take the whole
+/// `node-budget`.
 pub(super) const EXEMPT_SHARE: usize = 4;
 
 #[derive(Debug)]
@@ -52,24 +54,25 @@ pub(super) struct Context {
     /// The offset from this node's monotonic time to the clock that the nodes share, in
     /// nanoseconds.
     pub(super) clock_start: Stamp,
-    /// When time-outs are checked next.
+    /// When the timers of publish/subscribe are checked next.
     pub(super) next_tick: Time,
     /// This node has joined the mesh.
     pub(super) has_joined: bool,
-    /// This node has joined although no live member had greeted it, and still has no greeting. So
-    /// it may not know the topic rules of the mesh.
+    /// Whether this node has joined the mesh without a greeting from any live member, and has
+    /// received none since. It may then not know the mesh's topic rules.
     pub(super) lacks_rules: bool,
     pub(super) ring: Arc<Ring>,
     pub(super) peers: Remotes,
-    /// Matches topics with nodes, including this one.
+    /// The subscribed prefixes of all nodes, including this one. It finds the nodes that must get a
+    /// message on a given topic.
     pub(super) nodes: PrefixIndex,
     pub(super) clients: Clients,
     pub(super) gates: Gates,
-    /// The number of the last flush: a request that all members confirm having sent the messages
-    /// that they have matched for this node so far.
+    /// The id of the last flush that this node has requested, if any. Each peer answers a flush
+    /// after it has sent all published messages that it had for this node.
     pub(super) flush: Option<u64>,
     pub(super) publishers: Publishers,
-    /// The rules for topics.
+    /// The topic rules, which say for example whether a topic has one order or stores last values.
     pub(super) orders: Orders,
     pub(super) catching_up: CatchingUp,
     pub(super) refresh: Refresh,
@@ -77,10 +80,11 @@ pub(super) struct Context {
     pub(super) slow_links: SlowLinks,
     pub(super) mesh: Mesh,
     pub(super) unknown_interest: UnknownInterest,
-    /// Peers whose last batch still refers to the buffer that is being processed.
+    /// The peers whose newest outgoing batch still points into the read buffer that is being
+    /// processed. These batches must be closed before the next buffer is processed.
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
-    /// When and why each partition last dropped a message here.
+    /// For each partition, why and when this node last dropped one of its messages.
     pub(super) drops: HashMap<PartitionId, (DropReason, Time), FixedState>,
     pub(super) stats: Stats,
     pub(super) outputs: VecDeque<Output>,
@@ -123,7 +127,7 @@ impl Context {
         }
     }
 
-    /// Sets the time of a new input.
+    /// Sets the current time, before an input is handled.
     pub(super) fn at(&mut self, now: Time) -> &mut Self {
         self.now = now;
         self
@@ -133,14 +137,16 @@ impl Context {
         self.mesh.awake_time(self.now)
     }
 
-    /// Whether this node did not run for a while, as after a suspend, and has not reacted yet.
+    /// Whether this node was paused, as by a suspend, and publish/subscribe has not run its tick
+    /// since.
     #[inline]
     pub(super) fn has_stood_still(&self) -> bool {
         (self.mesh.pause()).is_some_and(|it| it.resumed_at + TICK > self.next_tick)
     }
 
-    /// The owner of a partition, or its first usable successor if the link to the owner has been
-    /// down for long. If the decision was wrong, receivers skip the duplicates from the next owner.
+    /// The node to which this node sends a partition's messages. That is the owner, or the next
+    /// usable node in the ring if the link to the owner has been down for long. If both nodes end
+    /// up forwarding a message, the receivers skip the duplicate.
     pub(super) fn owner_of(&self, partition: PartitionId) -> Instance {
         let Some(partition) = partition.checked() else {
             return self.me;
@@ -154,7 +160,8 @@ impl Context {
         owners.find(|owner| is_usable(*owner)).unwrap_or(first)
     }
 
-    /// Queues messages for a peer. Their batch stays open until [`Context::close_batches`].
+    /// Queues the published messages at `ranges` of the read buffer `chunk` for a peer. Call
+    /// [`Context::close_batches`] before processing another buffer.
     pub(super) fn send(
         &mut self,
         slot: Slot,
@@ -168,8 +175,8 @@ impl Context {
         let may_exempt = is_stalled && bytes <= self.room_to_exempt(slot);
         let peer = self.peers.get_mut(slot);
         if !peer.is_member() {
-            // Send nothing without a session. The origin's outbox still has these messages, and
-            // resends them when the next session begins.
+            // Send nothing, because there is no session to the peer. The origin still stores these
+            // messages, and resends them when the next session begins.
             return;
         }
         if peer.traffic.outgoing.may_be_idle() {
@@ -190,7 +197,8 @@ impl Context {
         }
     }
 
-    /// Closes the batches that refer to this buffer.
+    /// Gives the peers' outgoing batches their bytes from the read buffer `chunk`, which they have
+    /// so far only noted as ranges. Call this before another buffer is processed.
     pub(super) fn close_batches(&mut self, chunk: &Bytes) {
         for slot in self.open_batches.drain(..) {
             let peer = self.peers.get_mut(slot);
@@ -198,8 +206,8 @@ impl Context {
         }
     }
 
-    /// How many more bytes may wait for a stalled node without counting towards publishers'
-    /// budgets.
+    /// How many more bytes of messages may be buffered for the stalled peer in `slot` without
+    /// counting towards their publishers' budgets.
     fn room_to_exempt(&self, slot: Slot) -> usize {
         let budget = self.limits.node_budget;
         let exempt = |peer: &Remote| peer.traffic.exempt_bytes();
@@ -209,8 +217,9 @@ impl Context {
         own.min(budget.saturating_sub(all))
     }
 
-    /// Exempts a stalled node's messages from their publishers' budgets. Returns whether there was
-    /// room for all of them.
+    /// Stops counting the messages that wait for a stalled peer towards their publishers' budgets,
+    /// so that the publishers can continue. Returns whether all these messages fit within the limit
+    /// on exempt bytes.
     pub(super) fn exempt(&mut self, slot: Slot) -> bool {
         let (room, mut resumed) = (self.room_to_exempt(slot), Vec::new());
         let peer = self.peers.get_mut(slot);
@@ -222,15 +231,16 @@ impl Context {
     /// Puts a message on a system topic into a client's queue.
     pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
         self.clients.set_record(None);
-        // Only the delivering node notifies a named client, or the client would get the message
-        // twice.
+        // For a named client, queue the message only if this node has the right to deliver to it.
+        // If all its nodes did so, the client would get duplicates.
         let progress = self.clients.progress(client);
         if progress.is_none_or(|it| it.has_tenure()) {
             self.queue_notice(client, segment);
         }
     }
 
-    /// Queues a message on a system topic, even if another node delivers for the client.
+    /// Puts a message on a system topic into a client's queue, even if it is a named client to
+    /// which another node delivers.
     pub(super) fn queue_notice(&mut self, client: ClientId, segment: Segment) {
         self.clients.set_record(None);
         let lane = LaneId::default();
@@ -239,7 +249,8 @@ impl Context {
             .clients
             .push(client, &held, lane, &mut self.stats, self.now);
         match pushed {
-            // Ignore a request to pause the publisher, because a system message has none.
+            // A full queue can ask to pause the message's publisher (`Hold`). Ignore that, because
+            // a system message has no publisher.
             Asked::Nothing | Asked::Hold => {}
             Asked::Wake => self.outputs.push_back(Output::Client(client)),
             Asked::Close => self.outputs.push_back(Output::CloseClient(client)),
@@ -265,14 +276,15 @@ impl Context {
         self.wake(resumed);
     }
 
-    /// Resumes publishers that were paused.
+    /// Tells the driver to read again from these publishers, which back-pressure had paused.
     pub(super) fn wake(&mut self, mut resumed: Vec<ClientId>) {
         resumed.sort_unstable();
         resumed.dedup();
         self.outputs.extend(resumed.into_iter().map(Output::Client));
     }
 
-    /// Counts a batch that its peer will never ack.
+    /// Counts the published messages of a batch as dropped, because the peer that they were meant
+    /// for will never ack them.
     pub(super) fn count_lost(&mut self, body: &[Bytes], tally: &Tally, reason: DropReason) {
         self.stats.unacked_messages -= tally.messages;
         self.stats.unacked_bytes -= tally.bytes;
@@ -280,7 +292,8 @@ impl Context {
         body.iter().for_each(|it| self.note_drop(it, reason));
     }
 
-    /// Remembers when and why messages were dropped, for the partition of each.
+    /// Notes the current time and `reason` as the latest drop in the partition of each of these
+    /// dropped messages.
     pub(super) fn note_drop(&mut self, messages: &[u8], reason: DropReason) {
         let mut last: Option<&[u8]> = None;
         let noted = for_each_message(messages, 0..messages.len(), self.limits.frames, |span| {

@@ -1,4 +1,4 @@
-//! The subscriptions of this node's clients, and when all other nodes know them.
+//! Tracks the subscriptions of this node's clients, and which of them all other nodes have acked.
 
 pub(super) mod absent;
 pub(super) mod expired;
@@ -16,29 +16,32 @@ use self::prefixes::Prefix;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 
-/// The prefixes of this node, with a version that rises with each change.
+/// The set of prefixes that this node subscribes to for its clients. The set has a version, which
+/// rises with each change and which the other nodes ack.
 #[derive(Debug, Default)]
 pub(crate) struct Interest {
     prefixes: BTreeMap<Prefix, Held>,
     bytes: usize,
     version: u64,
-    /// Unconfirmed subscriptions, by the version that added their prefix. Each version changes one
-    /// prefix.
+    /// The subscriptions that are not yet confirmed to their clients. The key is the version of
+    /// this node's prefix set that added their prefix, and which all peers must ack first. Each
+    /// version changes one prefix.
     waiting: BTreeMap<u64, SmallVec<[Waiting; 1]>>,
     /// The version of this node's subscriptions that every member has acked.
     ready: u64,
-    /// The last list of all prefixes that was built for a greeting, and its version.
+    /// Caches the list of all subscribed prefixes that this node sends when it greets a peer. The
+    /// number is the version of the subscriptions that the list was built from.
     snapshot: (u64, Weak<Vec<Vec<u8>>>),
 }
 
 #[derive(Debug)]
 struct Held {
     connections: u32,
-    /// The version that added the prefix.
+    /// The version of this node's subscriptions in which this prefix was added.
     since: u64,
 }
 
-/// A subscription that some member has not acked yet.
+/// A client's subscription that is not confirmed yet, because some peer has yet to ack its prefix.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
     pub(crate) client: ClientId,
@@ -47,7 +50,8 @@ pub(crate) struct Waiting {
 }
 
 impl Interest {
-    /// Adds a connection's subscription. Returns `true` if the other nodes must be notified.
+    /// Adds a client's subscription, to be confirmed once all peers have acked its prefix. Returns
+    /// `true` if the prefix is new at this node, so that the peers must be told.
     pub(crate) fn hold(&mut self, prefix: &[u8], client: ClientId, now: Time) -> bool {
         let is_new = self.keep(prefix);
         let since = self.prefixes[prefix].since;
@@ -59,8 +63,8 @@ impl Interest {
         is_new
     }
 
-    /// Adds a subscription that belongs to no connection. Returns `true` if the other nodes must be
-    /// notified.
+    /// Adds a subscription to `prefix` for which no client awaits a confirmation. Returns `true` if
+    /// the prefix is new at this node, so that the peers must be told.
     pub(crate) fn keep(&mut self, prefix: &[u8]) -> bool {
         let version = self.version + 1;
         let held = self.prefixes.entry(prefix.into());
@@ -77,7 +81,8 @@ impl Interest {
         new
     }
 
-    /// Removes a connection's subscription. Returns `true` if the other nodes must be notified.
+    /// Removes one subscription to `prefix`. Returns `true` if it was the last one at this node, so
+    /// that the peers must be told.
     pub(crate) fn release(&mut self, prefix: &[u8]) -> bool {
         let Some(held) = self.prefixes.get_mut(prefix) else {
             return false;
@@ -92,10 +97,11 @@ impl Interest {
         true
     }
 
-    /// Every member has acked this `version` of the subscriptions. Returns the subscriptions that
-    /// can now be confirmed to their clients.
+    /// Notes that all peers have acked this node's subscriptions up to `version`. Returns the
+    /// subscriptions that can now be confirmed to their clients.
     pub(crate) fn acked(&mut self, version: u64) -> Vec<Waiting> {
-        // A returning member may have acked a lower version, but ready subscriptions stay ready.
+        // Never lower the acked version. A peer that returns may have acked only an older one, but
+        // subscriptions that were confirmed to clients stay confirmed.
         self.ready = self.ready.max(version);
         invariant(
             "only existing versions of the subscriptions become ready",
@@ -110,15 +116,16 @@ impl Interest {
         ready
     }
 
-    /// A connection has gone: it needs no confirmations.
+    /// Drops the pending confirmations of a client's subscriptions, because the client has
+    /// disconnected.
     pub(crate) fn forget(&mut self, client: ClientId) {
         for waiting in self.waiting.values_mut() {
             waiting.retain(|waiting| waiting.client != client);
         }
     }
 
-    /// A connection has unsubscribed from a prefix. If it subscribes again, only the new
-    /// subscription is confirmed.
+    /// Drops the pending confirmation of a client's subscription to `prefix`, because the client
+    /// has unsubscribed. If it subscribes again, only the new subscription is confirmed.
     pub(crate) fn forget_prefix(&mut self, client: ClientId, prefix: &[u8]) {
         let held = self.prefixes.get(prefix);
         if let Some(waiting) = held.and_then(|held| self.waiting.get_mut(&held.since)) {
@@ -126,24 +133,26 @@ impl Interest {
         }
     }
 
-    /// How many subscriptions there are to a prefix.
+    /// How many subscriptions to exactly this prefix there are at this node.
     pub(crate) fn count_of(&self, prefix: &[u8]) -> u32 {
         self.prefixes.get(prefix).map_or(0, |held| held.connections)
     }
 
-    /// The version that has added a prefix.
+    /// The version of this node's subscriptions in which `prefix` was added. `None` if this node
+    /// does not subscribe to it.
     pub(crate) fn version_of(&self, prefix: &[u8]) -> Option<u64> {
         self.prefixes.get(prefix).map(|held| held.since)
     }
 
-    /// Whether every member knows of the prefix.
+    /// Whether all peers have acked this node's subscription to `prefix`.
     pub(crate) fn is_ready(&self, prefix: &[u8]) -> bool {
         self.prefixes
             .get(prefix)
             .is_some_and(|held| held.since <= self.ready)
     }
 
-    /// A list of all prefixes. Callers share it until a prefix changes.
+    /// Lists all prefixes that this node subscribes to. Callers share one list until the
+    /// subscriptions change.
     pub(crate) fn snapshot(&mut self) -> Rc<Vec<Vec<u8>>> {
         let (version, last) = &self.snapshot;
         if let Some(last) = last.upgrade().filter(|_| *version == self.version) {
@@ -154,8 +163,8 @@ impl Interest {
         prefixes
     }
 
-    /// Raises the version of the subscriptions without changing them, and returns it. A peer's ack
-    /// of that version cannot be from before this call.
+    /// Raises the version of this node's subscriptions without changing them, and returns the new
+    /// version. If a peer acks that version, it has certainly answered after this call.
     pub(crate) fn renew(&mut self) -> u64 {
         self.version += 1;
         self.version
@@ -177,12 +186,12 @@ impl Interest {
             .map(|(prefix, held)| (&**prefix, held.connections))
     }
 
-    /// Bytes of all prefixes.
+    /// The total length of the distinct prefixes that this node subscribes to.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Number of distinct prefixes.
+    /// The number of distinct prefixes that this node subscribes to.
     pub(crate) fn len(&self) -> usize {
         self.prefixes.len()
     }

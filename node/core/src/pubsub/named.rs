@@ -1,10 +1,10 @@
-//! Clients that are connected to several nodes, and have a name. One node delivers their messages.
-//! The others stand by: they keep each message until that node reports it as received, and one of
-//! them takes over when the node fails.
+//! Named clients: subscribers that connect to several nodes under one name. One of these nodes
+//! delivers the client's messages. The others stand by: they keep each message until the delivering
+//! node reports that the client has received it. If that node fails, one of them takes over.
 //!
-//! A node announces its named clients like subscriptions (`names::announced`), so each node knows
-//! where else a client is connected. The nodes of a client agree on a tenure, which is a term and
-//! the node that delivers in it. The highest tenure counts.
+//! A node announces its named clients to its peers like subscriptions (`names::announced`), so each
+//! node knows where else a client is connected. A client's nodes agree on a tenure: a rising term
+//! number, and the node that delivers in that term. If they disagree, the highest tenure wins.
 
 pub(super) mod client;
 pub(super) mod positions;
@@ -20,35 +20,42 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::pubsub::{ClientState, Message, Tenure};
 
-/// The most entries in one report to another node. Each entry tells up to where a named client has
-/// received one stream of an origin's messages.
+/// The most entries in one status message about named clients to another node. Each entry is the
+/// sequence number up to which a client has received one stream.
 const MAX_POSITIONS: usize = 4096;
 
-/// How many earlier connections of a client stay open.
+/// How many older connections of a named client may stay open at this node after newer ones with
+/// the same name have replaced them.
 const MAX_SPARES: usize = 8;
 
-/// The named clients of this node.
+/// The named clients that are connected to this node.
 ///
-/// Invariant: a name has one current connection here, and is announced while it has one.
+/// Invariant: each name has exactly one current connection here, which is its newest. This node
+/// announces the name to its peers as long as that connection exists.
 #[derive(Debug, Default)]
 pub(super) struct NamedClients {
     clients: BTreeMap<Vec<u8>, NamedClient>,
-    /// For each other node, the names of the clients about which it must get a report.
+    /// For each peer, the names of the clients whose delivery status this node has yet to send to
+    /// that peer.
     due: BTreeMap<Instance, BTreeSet<Vec<u8>>>,
-    /// Clients for which something has changed that may affect who delivers. With many clients,
-    /// looking at all of them after each change would take too long.
+    /// The names of the clients for which this node must decide again which node delivers. With
+    /// many clients, checking all of them after each change would take too long.
     changed: BTreeSet<Vec<u8>>,
     /// Whether this node must decide again for all named clients which node delivers.
     is_changed: bool,
-    /// Clients whose queues may have messages that another node has delivered.
+    /// The clients whose queues must be checked for messages that can be discarded, because another
+    /// node has delivered them.
     released: Vec<ClientId>,
 }
 
 impl NamedClients {
-    /// A client has named itself. An earlier connection with this name is closed: it is left over
-    /// from a broken network, or another program uses the name by mistake. A connection that
-    /// subscribes to `$zmesh.term` stays as a spare: its client may have two addresses of this
-    /// node, and would reconnect for ever.
+    /// Registers a connection under the name that its client has chosen. An earlier connection with
+    /// this name is closed: it is left over from a network fault, or another program uses the name
+    /// by mistake.
+    ///
+    /// But the earlier connection stays open if it subscribes to `$zmesh.term`. Its client may be
+    /// connected to two addresses of this node, and the two connections would replace each other
+    /// for ever.
     pub(super) fn open(
         &mut self,
         context: &mut Context,
@@ -72,8 +79,9 @@ impl NamedClients {
             if let Some(progress) = context.clients.progress_mut(before.client) {
                 progress.set_active(false);
             }
-            // Give up the right to deliver to this client. Another of its nodes should take over,
-            // because that node has the messages from before this new connection.
+            // Give up the right to deliver to this client, so that another of its nodes takes over.
+            // That node still has the messages that were published before this new connection
+            // opened.
             named.give_up(before.tenure(), context.me);
             named.has_replaced = true;
         }
@@ -83,7 +91,8 @@ impl NamedClients {
         self.review_changed(context, subscriptions);
     }
 
-    /// A client has gone.
+    /// Unregisters a named client's connection that has closed. Does nothing if the connection has
+    /// no name.
     pub(super) fn close(
         &mut self,
         context: &mut Context,
@@ -99,14 +108,14 @@ impl NamedClients {
         if named.is_some_and(|it| it.others().next().is_some())
             && let Some(progress) = context.clients.progress_mut(client)
         {
-            // Leave the queued messages to the client's other nodes, which have them too, instead
-            // of counting them as dropped.
+            // The client is also connected to other nodes, which have the messages that are queued
+            // here. So leave the delivery to them, and do not count these messages as dropped.
             progress.hand_over();
         }
         self.remove(context, &name, client);
     }
 
-    /// A client has given up its name.
+    /// Turns a named client into an ordinary subscriber, because it has given up its name.
     pub(super) fn forget_name(
         &mut self,
         context: &mut Context,
@@ -124,8 +133,8 @@ impl NamedClients {
         }
     }
 
-    /// Removes a connection from its name. If it was the current connection, the spare connections
-    /// are closed, so that their clients reconnect.
+    /// Removes `client` from the connections that are registered under `name`. If it was the one in
+    /// use, the older connections with this name are closed too, so that their clients reconnect.
     fn remove(&mut self, context: &mut Context, name: &[u8], client: ClientId) {
         let Some(named) = self.clients.get_mut(name) else {
             return;
@@ -138,25 +147,27 @@ impl NamedClients {
         }
     }
 
-    /// The node is about to stop: other nodes take over its clients once they have received what
-    /// waits for them here.
+    /// Begins to hand all named clients over to their other nodes, because this node is about to
+    /// stop. Each client first receives the messages that are queued for it here.
     pub(super) fn withdraw(&mut self) {
         self.clients.values_mut().for_each(NamedClient::leave);
         self.is_changed = true;
     }
 
-    /// Something has changed that may affect who delivers, for all clients.
+    /// Makes this node decide again, for every named client, which node delivers to it.
     pub(super) fn touch(&mut self) {
         self.is_changed = true;
     }
 
-    /// A client's subscriptions have changed.
+    /// Makes this node decide again which node delivers to a named client, because the client's
+    /// subscriptions have changed.
     pub(super) fn handle_subscribe(&mut self, context: &Context, client: ClientId) {
         self.changed
             .extend(context.clients.name_of(client).map(<[u8]>::to_vec));
     }
 
-    /// Another node has sent changes of its subscriptions, or all of them. They include its named
+    /// Handles a peer's update of its subscriptions, which also tells which named clients are
+    /// connected to that peer. Makes this node decide again which node delivers to the affected
     /// clients.
     pub(super) fn handle_interest(&mut self, message: &Message) {
         if let Message::Interest { changes, .. } = message {
@@ -168,8 +179,9 @@ impl NamedClients {
         }
     }
 
-    /// Schedules the reports that show the clients' other nodes that this node is alive. After a
-    /// pause, also asks whether another node has taken over.
+    /// Schedules status messages to the other nodes of each named client, which show them that this
+    /// node is alive. If this node was paused, also asks them whether one has taken over the
+    /// delivery.
     pub(super) fn handle_tick(&mut self, me: Instance, was_paused: bool, now: Time) {
         let mut covered = BTreeSet::new();
         for named in self.clients.values_mut() {
@@ -238,13 +250,15 @@ impl NamedClients {
         self.released.push(client);
     }
 
-    /// Clients whose queues may have messages that another node has delivered.
+    /// Takes the list of clients whose queues must be checked for messages that can be discarded,
+    /// because another node has delivered them.
     pub(super) fn take_released(&mut self) -> Vec<ClientId> {
         std::mem::take(&mut self.released)
     }
 
-    /// A client's host has acked by TCP all segments written to it, up to `number`. Schedules
-    /// reports of that progress to the client's other nodes.
+    /// Notes that a named client has received the segments written to its connection up to the one
+    /// with this `number`, as TCP acks show. Schedules messages that tell the client's other nodes
+    /// of this progress.
     pub(super) fn handle_acked(&mut self, context: &mut Context, client: ClientId, number: u64) {
         let state = context.clients.get_mut(client);
         let is_news = state.is_some_and(|it| it.handle_acked(number, context.now));
@@ -267,7 +281,8 @@ impl NamedClients {
         }
     }
 
-    /// The host of a client does not answer: another node may reach it.
+    /// Lets another node take over the delivery to a named client, because the client's host no
+    /// longer answers this node.
     pub(super) fn handle_silent(&mut self, context: &Context, client: ClientId) {
         if let Some((name, named)) = self.find(context, client) {
             named.handle_silent(context.me);
@@ -275,7 +290,8 @@ impl NamedClients {
         }
     }
 
-    /// Handles another node's report on the named clients that are connected to both nodes.
+    /// Handles a peer's status message about the named clients that are connected to both nodes. It
+    /// tells which node delivers to each client, and what the client has received.
     pub(super) fn handle_message(
         &mut self,
         context: &mut Context,
@@ -291,7 +307,8 @@ impl NamedClients {
         }
     }
 
-    /// The next report on named clients for another node.
+    /// Builds the next status message about named clients for the peer `node`, if one is due. It
+    /// tells which node delivers to each client, and what the client has received.
     pub(super) fn next_due(&mut self, context: &Context, node: Instance) -> Option<Message> {
         let names = self.due.remove(&node)?;
         let mut left = MAX_POSITIONS;
@@ -316,7 +333,8 @@ impl NamedClients {
         (!states.is_empty()).then_some(Message::Clients(states))
     }
 
-    /// A named client, if this is its current connection.
+    /// The name and state of the named client that uses the connection `client`. `None` if the
+    /// connection has no name, or a newer connection has replaced it.
     fn find(&mut self, context: &Context, client: ClientId) -> Option<(Vec<u8>, &mut NamedClient)> {
         let name = context.clients.name_of(client)?;
         let named = self.clients.get_mut(name)?;
@@ -324,8 +342,9 @@ impl NamedClients {
     }
 }
 
-/// Lets a replaced connection stay open as a spare, if it subscribes to `$zmesh.term`. It still
-/// gets the messages that no other node has. Returns whether it stays.
+/// Lets a named client's old connection stay open when a new one replaces it, if the old one
+/// subscribes to `$zmesh.term`. It still gets those of its queued messages that no other node has.
+/// Returns whether it stays open.
 fn set_aside(context: &mut Context, named: &NamedClient) -> bool {
     let client = context.clients.get_mut(named.client);
     let Some(client) = client.filter(|it| it.subscribed().wants_terms()) else {

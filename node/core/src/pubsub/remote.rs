@@ -46,9 +46,11 @@ pub(crate) struct Remote {
     pub(crate) traffic: Traffic,
 }
 
-/// The parts of publish/subscribe for one peer.
+/// The publish/subscribe state for one peer: its subscriptions, and what waits to be sent to it or
+/// acked by it.
 ///
-/// Invariant: `exempt_bytes` are those of the unacked batches that are exempt and not droppable.
+/// Invariant: `exempt_bytes` is the size of the unacked batches that are exempt from publishers'
+/// budgets, without those that a slow link may drop.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) interest: PeerInterest,
@@ -58,22 +60,24 @@ pub(crate) struct Traffic {
     pub(crate) told: Told,
     pub(crate) flush: Flush,
     pub(crate) questions: Questions,
-    /// The peer's last [`Message::Pause`]: the publishers that must wait, and whether its queues
-    /// are overfull. It has no effect while the peer is absent.
+    /// The peer's last [`Message::Pause`]: which publishers here must wait for its subscribers, and
+    /// whether its subscriber queues are far over their limits. It is ignored while the peer counts
+    /// as dead and its links do not work.
     pause: (BTreeSet<ClientId>, bool),
     /// How much this node's clients had published when the peer last added a subscription.
     published_before: Amount,
     exempt_bytes: usize,
     speed: Speed,
-    /// What to update here when the peer acks a message, by the message's sequence number.
+    /// What to update here when the peer acks a message, by the message's sequence number in the
+    /// session.
     on_acks: VecDeque<(SessionSeq, OnAck)>,
-    /// The total of the published messages that were queued for the peer.
+    /// The count and bytes of all published messages that were ever queued for the peer.
     given: Amount,
 }
 
 impl Traffic {
-    /// Resets the state for a forgotten process that has returned. Its subscriptions stay, because
-    /// it does not resend what this node has acked.
+    /// Resets the state for a peer that returns after this node had given up on it. Keeps the
+    /// peer's subscriptions, because the peer does not resend those that this node has acked.
     fn renew(self) -> Self {
         Self {
             interest: self.interest,
@@ -88,12 +92,14 @@ impl Traffic {
         self.questions.repeat();
     }
 
-    /// The bytes that publishers do not wait for, because the peer is stalled.
+    /// The bytes of unacked messages for the peer that do not count towards their publishers'
+    /// budgets, because the peer was stalled or its link slow. Excludes messages that may be
+    /// dropped.
     pub(crate) fn exempt_bytes(&self) -> usize {
         self.exempt_bytes
     }
 
-    /// Whether the link is too slow for its messages.
+    /// Whether the link to the peer is too slow for the published messages that it must carry.
     fn is_slow(&self) -> bool {
         matches!(self.speed, Speed::Slow(_) | Speed::Certain)
     }
@@ -105,8 +111,9 @@ impl Traffic {
         }
     }
 
-    /// Takes what must be updated for the next message that `ack` covers. Also returns how long
-    /// this node waited before it asked for the ack.
+    /// Takes the pending update for the oldest sent message that has one, if the peer's `ack`
+    /// covers that message. Also returns how long this node waited after sending before it asked
+    /// for the ack.
     pub(crate) fn take_acked(&mut self, ack: &Ack) -> Option<(OnAck, Time)> {
         let put_off = ack.put_off(self.on_acks.front()?.0)?;
         Some((self.on_acks.pop_front()?.1, put_off))
@@ -151,8 +158,9 @@ impl Remote {
         !self.is_member() || self.state().is_closed() && !self.state().is_any_up()
     }
 
-    /// The session has ended with these unacked messages. Returns all published messages, sent or
-    /// not, that the peer's clients do not get.
+    /// Resets the peer's state after its session has ended with the messages `unacked`. Returns the
+    /// body and the bookkeeping of each unacked or unsent batch for the peer's subscribers, so that
+    /// it can be counted as lost.
     fn end(&mut self, unacked: Vec<(SessionSeq, Rc<Carried>)>) -> Vec<(Vec<Bytes>, Tally)> {
         let (mut lost, mut unacked) = (Vec::new(), unacked.into_iter());
         for (number, on_ack) in std::mem::take(&mut self.traffic.on_acks) {
@@ -176,14 +184,15 @@ impl Remote {
         lost
     }
 
-    /// Whether the peer has confirmed that it has sent all messages from before this `version` of
-    /// this node's subscriptions, and this node has acked them all.
+    /// Whether the peer has confirmed that it has sent all messages that it matched before it knew
+    /// `version` of this node's subscriptions, and this node has acked them all.
     pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
         let peer = sessions.by_instance(self.instance());
         self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
     }
 
-    /// The reason for dropped messages when there is no session.
+    /// The reason under which messages for this peer are counted as dropped once its session has
+    /// ended.
     pub(crate) fn loss(&self) -> DropReason {
         match self.state().standing() {
             Standing::Alive => DropReason::PassedOver,
@@ -191,7 +200,8 @@ impl Remote {
         }
     }
 
-    /// Queues messages for the link, in the same batch as neighbours from the same buffer.
+    /// Queues the messages at `ranges` of `chunk` for the link to the peer. With `may_exempt`,
+    /// messages for the peer's subscribers do not count towards their publisher's budget.
     pub(crate) fn add(
         &mut self,
         mut addition: Addition<'_>,
@@ -216,7 +226,8 @@ impl Remote {
         traffic.outgoing.add(addition, chunk, ranges, keeps_order);
     }
 
-    /// Published messages that the peer has not acked.
+    /// The bookkeeping of each batch of published messages that the peer has not acked, sent or
+    /// not.
     fn tallies(&self) -> impl Iterator<Item = &Tally> {
         let sent = self.traffic.on_acks.iter().filter_map(|(_, it)| match it {
             OnAck::Published(tally) => Some(tally),
@@ -225,7 +236,8 @@ impl Remote {
         sent.chain(self.traffic.outgoing.tallies())
     }
 
-    /// Mutable access to the unacked published messages, oldest first.
+    /// The mutable bookkeeping of each batch of published messages that the peer has not acked,
+    /// sent batches first.
     fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         let traffic = &mut self.traffic;
         let sent = traffic.on_acks.iter_mut().filter_map(|(_, it)| match it {
@@ -246,8 +258,9 @@ impl Remote {
         flights.collect()
     }
 
-    /// Exempts the oldest batches from their publishers' budgets, up to `room` bytes, and passes
-    /// their flights to `each`. Returns whether there was room for all.
+    /// Exempts the oldest batches that the peer has not acked from their publishers' budgets, up to
+    /// `room` bytes. Calls `each` for every record in them. Returns whether all batches are exempt
+    /// now.
     pub(crate) fn exempt(&mut self, room: usize, mut each: impl FnMut(&Flight)) -> bool {
         let (mut exempt, mut is_full) = (0, false);
         for tally in self.tallies_mut().filter(|tally| !tally.exempt) {
@@ -283,7 +296,7 @@ impl Remote {
         })
     }
 
-    /// The sum of the published messages that the peer has not acked.
+    /// The count and bytes of the published messages that the peer has not acked.
     pub(crate) fn unacked_amount(&self) -> Amount {
         let mut sum = Amount::default();
         self.tallies().for_each(|it| sum.add(it.messages, it.bytes));

@@ -1,5 +1,6 @@
-//! [`Router`] takes the inputs and passes them to the roles. The inputs from links are in `links`,
-//! and its queries in `queries` and `explain`.
+//! [`Router`] is the entry point of publish/subscribe. It passes each input to this node's part as
+//! origin, owner or receiver. The submodule `links` handles inputs from peers, and `queries` and
+//! `explain` answer questions about the router's state.
 
 mod announcements;
 mod explain;
@@ -39,7 +40,7 @@ use crate::output::Output;
 use crate::peers::Sessions;
 use crate::settings::{QueueConfig, QueueRule, TopicRule};
 
-/// Publish/subscribe at one node, with all its roles.
+/// Publish/subscribe at one node, which acts as origin, owner and receiver of messages.
 #[derive(Debug)]
 pub struct Router {
     context: Context,
@@ -69,7 +70,8 @@ impl Router {
         self.context.limits
     }
 
-    /// Replaces the limits of subscribers' queues, and the queue rules.
+    /// Replaces the limit and drop policy of subscribers' queues: `queue` is the default, and
+    /// `rules` override it for certain topics.
     pub fn handle_queue_rules(&mut self, queue: QueueConfig, rules: &[QueueRule], now: Time) {
         let context = self.context.at(now);
         context.clients.set_rules(queue, rules);
@@ -99,13 +101,13 @@ impl Router {
         self.context.outputs.pop_front()
     }
 
-    /// The queue of outputs. The sessions add their outputs here, so that all wake-ups of links
-    /// keep the order of their causes.
+    /// The router's queue of outputs. [`Sessions`] adds its outputs to the same queue, so that the
+    /// driver wakes links in the order in which either part asked for it.
     pub fn outputs_mut(&mut self) -> &mut VecDeque<Output> {
         &mut self.context.outputs
     }
 
-    /// Checks everything that depends on time.
+    /// Runs the periodic tick of publish/subscribe: timeouts, retries and freeing memory.
     pub fn handle_timeout(&mut self, sessions: &mut Sessions, now: Time) {
         let Self {
             context,
@@ -127,9 +129,9 @@ impl Router {
             .unknown_interest
             .handle_tick(&context.stats, ran_until);
         context.next_tick = now + TICK;
-        // Count the time that publishers were paused, and resume those with room. Only the tick
-        // resumes publishers that wait because messages of closed connections had used up the
-        // budget.
+        // Add to the statistic of how long publishers were paused, and resume those that are within
+        // their budgets. Some were paused because messages of disconnected publishers had used up
+        // the node's budget, and only this tick resumes them.
         context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;
         context.resume_publishers();
         owner.handle_tick(now);
@@ -164,7 +166,8 @@ impl Router {
         self.propagate();
     }
 
-    /// Handles the consequences of an input, such as ended sessions.
+    /// Does the follow-up work of an input: cleans up after ended sessions, decides who delivers to
+    /// named clients, sends the records that are due, and resumes publishers.
     fn propagate(&mut self) {
         let Self {
             context,
@@ -194,7 +197,8 @@ impl Router {
         self.resume();
     }
 
-    /// After a pause, accumulated messages wait for the current subscriptions, like new ones.
+    /// Sends the messages that were held back to form larger records and are now due. After a pause
+    /// of this node, sends nothing until it knows the current subscriptions of its peers.
     fn send_accumulated(&mut self) {
         let (context, origin) = (&mut self.context, &mut self.origin);
         let is_paused = || self.members.joining.is_paused() || context.has_stood_still();
@@ -203,7 +207,8 @@ impl Router {
         }
     }
 
-    /// Takes the new state of the mesh. Call [`Sessions::handle_mesh`] first.
+    /// Updates the router's copy of the mesh's state and of each peer's status. Call
+    /// [`Sessions::handle_mesh`] first.
     pub fn handle_mesh(&mut self, sessions: &mut Sessions, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
         self.context.peers.update_all(sessions);
@@ -254,15 +259,16 @@ impl Router {
         self.context.slow_links.set_lossy(client, true);
     }
 
-    /// Notes that this node can only estimate a client's TCP acks, and only late. So writing to the
-    /// client does not wait for these acks.
+    /// Notes that the driver learns of this client's TCP acks only late, and as an estimate. So
+    /// this node keeps writing to the client without waiting for those acks.
     pub(crate) fn handle_late_acks(&mut self, client: ClientId) {
         if let Some(client) = self.context.clients.get_mut(client) {
             client.note_late_acks();
         }
     }
 
-    /// A client is restricted by the rule with this name, or no longer.
+    /// Records the `name` of the `[[client]]` rule that restricts a client. `None` means that the
+    /// client is unrestricted.
     pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
         if let Some(client) = self.context.clients.get_mut(client) {
             client.set_share(name);
@@ -310,7 +316,8 @@ impl Router {
         Ok(())
     }
 
-    /// A client unsubscribes from a prefix, or leaves the group of this name.
+    /// A client unsubscribes from `prefix`. If `prefix` is the name of a group, the client leaves
+    /// that group.
     pub fn handle_unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
         let (context, subscriptions) = (&mut self.context, &mut self.subscriptions);
         subscriptions.unsubscribe(context, client, prefix);
@@ -323,8 +330,8 @@ impl Router {
         }
     }
 
-    /// A client joins a group, whose `name` includes its prefix. `Inner::Joined` follows when every
-    /// member knows it.
+    /// A client joins a group. `name` contains both the group's name and its topic prefix. The
+    /// output `Inner::Joined` follows when every node of the mesh knows the group.
     pub fn handle_group_joined(
         &mut self,
         client: ClientId,
@@ -337,8 +344,8 @@ impl Router {
             .join_group(context, client, name, has_credit)
     }
 
-    /// The node is about to stop. Removes its clients' subscriptions at all nodes, but keeps the
-    /// messages in their queues.
+    /// This node is about to stop. Tells all peers to drop its clients' subscriptions, but keeps
+    /// the messages that are already in the clients' queues.
     pub fn handle_withdrawal(&mut self) {
         for peer in self.context.peers.members() {
             self.context
@@ -348,14 +355,16 @@ impl Router {
         let withdrawn = self.subscriptions.withdraw(&mut self.context);
         self.named.withdraw();
         self.propagate();
-        // Let the removed prefixes still match messages in transit, for ordinary clients. This must
-        // follow `propagate`, which turns a named client without another node into an ordinary one.
+        // Keep the removed subscriptions in effect locally, so that clients without a name still
+        // get the messages that peers have already sent. This must follow `propagate`, which makes
+        // a named client count as unnamed if it has no other node.
         for (client, prefix) in withdrawn {
             self.context.clients.linger(client, prefix);
         }
     }
 
-    /// Notifies a client that a subscription is not allowed, or only these parts of it.
+    /// Notifies a client that it may not subscribe to all of `prefix`. `allowed` lists the narrower
+    /// prefixes that its rights permit, if any.
     pub(crate) fn notify_denied(
         &mut self,
         client: ClientId,
@@ -364,8 +373,9 @@ impl Router {
         now: Time,
     ) {
         let context = self.context.at(now);
-        // Send the notice unless another node is known to deliver. A named client subscribes before
-        // its nodes have chosen one, and would otherwise get no notice.
+        // Send the notice unless another node is known to deliver to this client. It would be wrong
+        // to require that this node delivers: a named client subscribes before its nodes have
+        // chosen who delivers, and would get no notice.
         if !context.clients.is_elsewhere(client) {
             context.queue_notice(client, system::denied(prefix, allowed));
         }
@@ -388,8 +398,8 @@ impl Router {
         let was_full = is_catching_up && !catching_up::has_room(context, client);
         if context.clients.is_named(client) {
             if context.has_stood_still() {
-                // Write nothing yet: this node has just been paused, so another node may have taken
-                // over the client.
+                // Write nothing to a named client yet. This node has just woken from a pause,
+                // during which another node may have taken over delivery.
                 return None;
             }
             self.receiver.release(context, client);
@@ -408,21 +418,23 @@ impl Router {
         Some(taken.segment)
     }
 
-    /// A client's host has acked the first segments from [`Router::take_segment`], up to this
-    /// number.
+    /// A client's host has sent TCP acks for the first `number` segments that
+    /// [`Router::take_segment`] has returned for this client.
     pub fn handle_client_acked(&mut self, client: ClientId, number: u64, now: Time) {
         let context = self.context.at(now);
         self.named.handle_acked(context, client, number);
         self.propagate();
     }
 
-    /// A client's host has not acked anything for a while, and does not answer.
+    /// A client's host has sent no TCP ack for a while. If it is a named client, lets another of
+    /// its nodes take over delivery.
     pub fn handle_client_silent(&mut self, client: ClientId, now: Time) {
         self.named.handle_silent(self.context.at(now), client);
         self.propagate();
     }
 
-    /// Messages from [`Router::take_segment`] could not be written, because the client has gone.
+    /// Counts messages from [`Router::take_segment`] as dropped instead of delivered, because the
+    /// client disconnected before they were written to its socket.
     pub fn handle_unwritten(&mut self, messages: u64, bytes: usize) {
         let stats = &mut self.context.stats;
         stats.delivered_messages -= messages;

@@ -7,29 +7,33 @@ use crate::stats::Times;
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// A subscriber's queue was full, or all queues together were, and its policy is not
-    /// `drop-oldest`.
+    /// A subscriber's queue was full, or all subscribers' queues together exceeded their memory
+    /// budget. With the policy `drop-oldest`, the reason is `QueueOldest` instead.
     QueueFull,
-    /// A subscriber's queue was full, and its policy keeps the new messages.
+    /// A subscriber's queue with the policy `drop-oldest` dropped the message to make room for
+    /// newer ones.
     QueueOldest,
     /// A subscriber disconnected, or was disconnected, with messages in its queue.
     SubscriberGone,
-    /// An interested node died, left or was cut off before it had the message.
+    /// A node that subscribed to the message died, left or was cut off before it had received the
+    /// message.
     Unreachable,
-    /// An interested node had acked nothing for too long.
+    /// A node that subscribed to the message was given up, because it had acked nothing for too
+    /// long.
     PassedOver,
-    /// The subscriptions of a node were unknown or outdated, so it may have wanted the message.
-    /// Counted once for each such node.
+    /// The message was not sent to a node that may have wanted it, because this node did not know
+    /// that node's current subscriptions. Counted once for each such node.
     InterestUnknown,
     /// The topic begins with `$zmesh.`, which only nodes may use.
     Reserved,
     /// The message was larger than the limit, or had too many frames.
     OverLimit,
-    /// The backlog for a node behind a slow link was full.
+    /// The link to a subscriber's node was slow, and the messages waiting for that link had reached
+    /// their limit.
     SlowLink,
 }
 
-/// The node on a message's way that dropped it.
+/// Where a message was dropped on its way from the publisher to the subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropStage {
     /// The publisher's node.
@@ -70,7 +74,7 @@ impl DropReason {
         Self::ALL[self as usize].0
     }
 
-    /// The node that drops messages for this reason.
+    /// The stage between publisher and subscriber at which messages are dropped for this reason.
     pub fn stage(self) -> DropStage {
         match self {
             Self::Reserved | Self::OverLimit => DropStage::Origin,
@@ -81,7 +85,7 @@ impl DropReason {
         }
     }
 
-    /// The reason for messages that a queue with this policy drops.
+    /// The reason under which drops are counted in a subscriber's queue with this policy.
     pub(crate) fn of_policy(policy: QueuePolicy) -> Self {
         match policy {
             QueuePolicy::DropOldest => Self::QueueOldest,
@@ -90,77 +94,98 @@ impl DropReason {
     }
 }
 
-/// Counters of a node since its start, and sizes of what it holds now.
+/// The statistics of publish/subscribe at one node: counters since the node's start, and gauges of
+/// its current state.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
     /// Messages that clients have published.
     pub taken_messages: u64,
     /// Bytes that clients have published.
     pub taken_bytes: u64,
-    /// Published messages that are done: all interested nodes have them.
+    /// Messages of this node's publishers that have reached all nodes that subscribe to them.
     pub done_messages: u64,
-    /// How long messages took from the publisher until they were done.
+    /// How long the messages of this node's publishers took to reach all nodes that subscribe to
+    /// them.
     pub done_times: Times,
-    /// Pairs of a message that this node matched and an interested node, which can be this one.
+    /// Messages that this node has routed to subscribing nodes, including itself. A message counts
+    /// once for each such node.
     pub routed_messages: u64,
-    /// Routed messages that the interested node has acked.
+    /// Messages that this node has routed to a subscribing node, and that the node has acked. A
+    /// message counts once for each such node.
     pub acked_messages: u64,
-    /// Messages given to links, counted each time.
+    /// Published messages that this node has queued for links to other nodes. A message counts each
+    /// time that it is queued for a link.
     pub forwarded_messages: u64,
-    /// Bytes of the messages given to links.
+    /// Bytes of the published messages that this node has queued for links to other nodes.
     pub forwarded_bytes: u64,
-    /// Pairs of a message and an interested client of this node.
+    /// Messages that have matched a subscriber of this node. A message counts once for each such
+    /// subscriber.
     pub matched_messages: u64,
-    /// Bytes of the messages matched for this node's clients, without reports of dropped messages.
+    /// Bytes of the messages that have matched a subscriber of this node, counted once for each
+    /// subscriber. `$zmesh.dropped` reports about full queues are not included.
     pub matched_bytes: u64,
     /// Messages handed to clients' sockets.
     pub delivered_messages: u64,
     /// Bytes handed to clients' sockets.
     pub delivered_bytes: u64,
-    /// Messages that count as delivered because another node has delivered them to the same client.
+    /// Messages for named clients that this node did not write, because another node of the client
+    /// had delivered them. They also count as delivered.
     pub elsewhere_messages: u64,
-    /// Dropped messages, in the order of [`DropReason::ALL`].
+    /// The number of dropped messages for each reason, in the order of [`DropReason::ALL`].
     pub dropped: [u64; DropReason::ALL.len()],
-    /// Bytes of the dropped messages, in the order of [`DropReason::ALL`].
+    /// The bytes of the dropped messages for each reason, in the order of [`DropReason::ALL`].
     pub dropped_bytes: [u64; DropReason::ALL.len()],
-    /// Duplicate records, which were skipped.
+    /// The number of records and single messages that this node has skipped, because it had
+    /// received them before.
     pub duplicate_records: u64,
-    /// Values that were skipped, because subscribers had a later one.
+    /// Last values that arrived late and were not delivered, because this node's subscribers
+    /// already had a newer value of the topic.
     pub superseded_messages: u64,
-    /// Messages from clients that are not done.
+    /// Messages of this node's publishers that have not yet reached all nodes that subscribe to
+    /// them.
     pub undone_messages: u64,
-    /// Bytes of unfinished messages that count towards the publishers' budgets.
+    /// Bytes of the messages that are in flight from this node's publishers, and count towards
+    /// their back-pressure budgets.
     pub undone_bytes: usize,
     /// Messages that wait in subscribers' queues.
     pub queued_messages: u64,
     /// Bytes that wait in subscribers' queues.
     pub queued_bytes: usize,
-    /// Memory of the subscribers' queues, without those with the policy `block`. A message in
-    /// several queues counts once.
+    /// The memory that the messages in subscribers' queues take. Lanes with the policy `block` are
+    /// not included, and a message in several queues counts once.
     pub queue_memory_bytes: usize,
     /// Messages routed to other nodes, and neither acked nor dropped.
     pub unacked_messages: u64,
-    /// Bytes that other nodes have not acked.
+    /// Bytes of the published messages that this node has routed to other nodes, and that are
+    /// neither acked nor dropped.
     pub unacked_bytes: usize,
-    /// Partitions whose new messages wait here for a change of owner.
+    /// The number of partitions whose new messages this node holds back until a change of their
+    /// owner is complete.
     pub moving_partitions: usize,
-    /// How long the messages of partitions waited here for a change of owner.
+    /// How long this node has held back the messages of a partition during a change of its owner.
     pub move_times: Times,
-    /// Times that a subscriber's queue became full, in the order of [`QueuePolicy::ALL`].
+    /// How often a subscriber became slow, which means that its queue filled up. There is one count
+    /// for each policy, in the order of [`QueuePolicy::ALL`].
     pub became_slow: [u64; QueuePolicy::ALL.len()],
     /// Subscribers whose queue is full now.
     pub full_queues: usize,
-    /// The number of subscribers whose queue has become full and has not recovered yet.
+    /// The number of subscribers whose queue has filled up, and that have not recovered yet. A
+    /// subscriber has recovered when half of its queue is free, and it has lost no message for a
+    /// while.
     pub slow: usize,
-    /// Publishers that are paused now.
+    /// The number of publishers that this node has currently stopped reading from, for
+    /// back-pressure.
     pub throttled: usize,
-    /// How long publishers were paused, added up over all of them, until the last tick.
+    /// The time for which back-pressure has paused publishers, summed over all publishers. It is
+    /// updated on each tick.
     pub throttled_time: Time,
-    /// Messages on topics that were not among the busiest at the time; see [`super::TopicStats`].
+    /// Published messages that no [`super::TopicStats`] counts, because their topic was not among
+    /// the busiest when they were published.
     pub other_topics: u64,
-    /// Distinct prefixes of this node's clients.
+    /// The number of distinct prefixes that this node's clients subscribe to.
     pub prefixes: usize,
-    /// Processes whose sequence numbers are remembered.
+    /// The number of node processes for which this node remembers the last received sequence
+    /// numbers, in order to skip duplicate messages.
     pub origins: usize,
 }
 
@@ -205,7 +230,8 @@ impl Stats {
         ]
     }
 
-    /// Another node has delivered these messages to a client that is connected to both.
+    /// Counts messages as delivered that a named client has received from another of its nodes,
+    /// instead of from this node.
     pub(crate) fn deliver_elsewhere(&mut self, messages: u64, bytes: usize) {
         self.delivered_messages += messages;
         self.delivered_bytes += bytes as u64;
@@ -233,24 +259,28 @@ pub struct ClientStats {
     pub queue_messages: u64,
     /// Bytes that wait for the client.
     pub queue_bytes: usize,
-    /// Since when the client's queue has been full, under one rule at least.
+    /// Since when a lane of the client's queue has been full; the earliest time if several are.
+    /// `None` if no lane is full.
     pub full_since: Option<Time>,
-    /// Bytes of the client's published messages that are not done.
+    /// Bytes that the client has published, and that have not yet reached all nodes that subscribe
+    /// to them.
     pub undone_bytes: usize,
     /// Whether the node has stopped reading the client's messages.
     pub paused: bool,
-    /// The name under which the client is connected to several nodes, and whether this node
-    /// delivers.
+    /// For a named client: its name, and whether this node is the one that currently delivers its
+    /// messages.
     pub name: Option<(Vec<u8>, bool)>,
     /// The lanes of the client's queue: first the one for topics without a rule, then the others in
     /// the order of their first use.
     pub lanes: Vec<LaneStats>,
 }
 
-/// The part of a subscriber's queue that belongs to one rule.
+/// The settings and counters of one lane: the part of a subscriber's queue that holds the topics of
+/// one queue rule.
 #[derive(Clone, Debug)]
 pub struct LaneStats {
-    /// Prefix of the rule; empty for topics without one.
+    /// The topic prefix of the lane's queue rule. It is empty in the lane for topics that match no
+    /// rule.
     pub prefix: Vec<u8>,
     /// What happens when the lane is full.
     pub policy: QueuePolicy,
@@ -258,7 +288,7 @@ pub struct LaneStats {
     pub limit_bytes: usize,
     /// Messages that wait in the lane.
     pub messages: u64,
-    /// Bytes that wait in the lane, including overhead.
+    /// Bytes of the messages that wait in the lane, plus a fixed overhead for each entry.
     pub bytes: usize,
     /// Messages dropped because the lane was full.
     pub dropped_messages: u64,
@@ -279,14 +309,15 @@ pub struct PeerStats {
     pub instance: Instance,
     /// Whether the link to the peer is up.
     pub up: bool,
-    /// Clients' messages given to the peer's link: published messages, requests, replies and tasks.
+    /// The number of clients' messages that this node has passed to its link to the peer: published
+    /// messages, requests, replies and tasks.
     pub messages: u64,
-    /// Bytes given to the peer's link, including messages between the nodes about requests and
-    /// tasks.
+    /// The bytes that this node has passed to its link to the peer. They include the nodes' own
+    /// control messages about requests and tasks.
     pub bytes: u64,
-    /// Bytes that wait for the link.
+    /// Bytes of the published messages that wait to be sent to the peer.
     pub pending_bytes: usize,
-    /// Prefixes that the peer's clients subscribe to.
+    /// The number of prefixes that the peer's clients subscribe to.
     pub prefixes: usize,
     /// How often the link came up.
     pub sessions: u64,

@@ -1,4 +1,5 @@
-//! The way of a message from its subscriber's node into the subscriber's queue.
+//! The receiving side of publish/subscribe: matches the messages that arrive at this node against
+//! its clients' subscriptions, and queues them for these clients.
 
 pub(super) mod blocked;
 pub(super) mod budget;

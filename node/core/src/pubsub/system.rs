@@ -1,4 +1,5 @@
-//! System topics: the messages of a node to its own clients, and the marks of special messages.
+//! Builds the `$zmesh.…` messages that a node sends to its own clients. Also adds and removes the
+//! prefixes in front of a topic by which nodes recognize acked messages and traces.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{self, Item, Span};
@@ -11,22 +12,28 @@ pub(crate) use crate::names::{DROPPED_TOPIC, READY_TOPIC};
 /// The prefix of event topics. The name of the event follows.
 pub(crate) const EVENT_TOPIC: &[u8] = b"$zmesh.event.";
 
-/// A trace message has one frame: this, its id in 16 hexadecimal digits, a space, and the topic
-/// that it is forwarded like. Clients never send or receive it.
+/// The start of a trace: a probe that takes the same route between nodes as the messages of a
+/// topic. Its only frame has this prefix, the trace's id in 16 hexadecimal digits, a space, and
+/// that topic. Clients never send or receive such a frame.
 const TRACE_TOPIC: &[u8] = b"$zmesh.trace ";
 
-/// An acked message begins with this, its deduplication key in [`ACKED_DIGITS`] hexadecimal digits,
-/// a space or [`STORED`], and its topic. Receivers remove all this before they deliver the message.
+/// Between nodes, the first frame of an acked message begins with this prefix. Then come the
+/// idempotency key in [`ACKED_DIGITS`] hexadecimal digits, a space or [`STORED`], and the topic.
+/// The subscriber's node strips everything before the topic.
 const ACKED_TOPIC: &[u8] = b"$zmesh.once ";
 const ACKED_DIGITS: usize = 32;
 
-/// Follows the deduplication key of an acked message that is also in the outbox of an edge.
+/// Separates the idempotency key from the topic in an acked message that an edge has also put into
+/// its outbox. The uplink then does not forward the message a second time. Other acked messages
+/// have a space there.
 const STORED: u8 = b'+';
 
-/// Bytes before the topic in a trace message.
+/// The length of the header before the topic in a trace message: [`TRACE_TOPIC`], 16 digits of the
+/// id, and a space.
 const TRACE_BYTES: usize = TRACE_TOPIC.len() + 17;
 
-/// The topic that a message is matched by: without the prefix that marks an acked or trace message.
+/// The topic in a message's first frame, for matching against subscriptions. Strips the prefix that
+/// nodes put in front of the topic of an acked message or a trace.
 #[inline]
 pub(crate) fn subject(topic: &[u8]) -> &[u8] {
     match topic.first() {
@@ -38,13 +45,15 @@ pub(crate) fn subject(topic: &[u8]) -> &[u8] {
 /// A prefix in front of a message's topic, by which nodes recognize trace and acked messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// A trace message: each node on its way reports it.
+    /// A trace with this id: a probe that follows the route of a topic's messages, and that each
+    /// node on the route reports.
     Trace(u64),
-    /// An acked message: receivers deduplicate it by this key.
+    /// An acked message with this idempotency key, by which the subscribers' nodes skip duplicates.
     Acked(u128),
 }
 
-/// Splits the first frame of an acked or trace message into its mark and its topic.
+/// Parses the prefix that nodes put in front of the topic of an acked message or a trace. Returns
+/// the idempotency key or trace id, and the real topic. Returns `None` for an ordinary message.
 #[inline]
 pub(crate) fn marked(topic: &[u8]) -> Option<(Mark, &[u8])> {
     if topic.first() != Some(&b'$') {
@@ -61,18 +70,20 @@ fn acked_of(topic: &[u8]) -> Option<(u128, &[u8])> {
     Some((u128::from_str_radix(digits, 16).ok()?, subject))
 }
 
-/// Builds a message that asks for an ack, with its deduplication key in front of the topic. `rest`
-/// has the other frames with their headers.
+/// Builds an acked message as it travels between nodes, with its idempotency key in front of the
+/// topic. `rest` has the frames after the topic, with their ZMTP headers.
 pub(crate) fn acked(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
     with_key(key, b' ', topic, rest)
 }
 
-/// Builds an acked message that is marked as being in the outbox of an edge.
+/// Like [`acked`], but flags the message as also being in this edge's outbox, so that the uplink
+/// does not forward it to the hub a second time.
 pub(crate) fn stored(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
     with_key(key, STORED, topic, rest)
 }
 
-/// Whether the first frame of an acked message marks it as being in the outbox of an edge.
+/// Whether the first frame of an acked message has the flag that says that an edge has also put the
+/// message into its outbox.
 pub(crate) fn is_stored(first: &[u8]) -> bool {
     first.get(ACKED_TOPIC.len() + ACKED_DIGITS) == Some(&STORED)
 }
@@ -85,7 +96,8 @@ fn with_key(key: u128, separator: u8, topic: &[u8], rest: &[u8]) -> Segment {
     with_rest(&first, rest)
 }
 
-/// Removes the prefix that marks an acked or trace message, if there is any.
+/// Returns a message as its subscribers see it: without the idempotency key or trace id that nodes
+/// may have put in front of its topic.
 pub fn plain(message: &Bytes) -> Bytes {
     let limits = frames::WIDEST;
     match frames::item_at(message, 0, limits) {
@@ -96,7 +108,7 @@ pub fn plain(message: &Bytes) -> Bytes {
     }
 }
 
-/// Removes the deduplication key or trace id that nodes put in front of a message's topic.
+/// Removes the idempotency key or trace id that nodes put in front of a message's topic.
 pub(crate) fn unmarked(message: &[u8], span: &Span) -> Segment {
     let topic = span.topic(message);
     let behind = span.topic_end as usize;
@@ -130,37 +142,44 @@ pub(crate) fn trace(id: u64, topic: &[u8]) -> Segment {
     message(&[&frame])
 }
 
-/// A message about an event.
+/// Builds the `$zmesh.event.…` message that tells subscribers of an event at this node. Its frames
+/// are `topic` and `json`.
 pub(crate) fn event(topic: &[u8], json: &[u8]) -> Segment {
     message(&[topic, json])
 }
 
-/// A message that says that every member knows a subscription.
+/// Builds the `$zmesh.ready` message, which tells a client that all nodes know of its subscription
+/// to `prefix`.
 pub(crate) fn ready(prefix: &[u8]) -> Segment {
     message(&[READY_TOPIC, prefix])
 }
 
-/// The `$zmesh.term` message, which tells a named client that this node begins to deliver in the
-/// term `number`, or with `None` that it has stopped.
+/// Builds the `$zmesh.term` message for a named client. `Some` says that this node begins to
+/// deliver, and has the number of this tenure, by which the client orders its nodes' messages.
+/// `None` says that this node has stopped delivering.
 pub(crate) fn term(number: Option<u64>) -> Segment {
     let number = number.map(|it| it.to_string()).unwrap_or_default();
     message(&[TERM_TOPIC, number.as_bytes()])
 }
 
-/// The `$zmesh.current` message that tells a watcher the state of its snapshot.
+/// Builds the `$zmesh.current` message, which tells a client that watches last values the state of
+/// its snapshot of them. `word` is `begin`, `pending`, `complete` or `no-rule`.
 pub(crate) fn current(word: &str) -> Segment {
     message(&[CURRENT_TOPIC, word.as_bytes()])
 }
 
-/// A message that says that a subscription is not allowed, or only these parts of it.
+/// Builds the `$zmesh.denied` message, which tells a client that its rights do not cover a
+/// subscription to `prefix`. `allowed` lists the narrower prefixes that the client does get, if
+/// any.
 pub(crate) fn denied(prefix: &[u8], allowed: &[Vec<u8>]) -> Segment {
     let mut frames = vec![DENIED_TOPIC, prefix];
     frames.extend(allowed.iter().map(Vec::as_slice));
     message(&frames)
 }
 
-/// A message about dropped messages: how many here, why, how many in total, and the prefix of their
-/// queue rule.
+/// Builds the `$zmesh.dropped` message, which tells a subscriber that `count` messages are missing
+/// at this place in its queue. `total` is the number that its connection has lost so far, and
+/// `prefix` names the queue rule of the dropped messages.
 pub(crate) fn dropped(count: u64, reason: DropReason, total: u64, prefix: &[u8]) -> Segment {
     let (count, total) = (count.to_string(), total.to_string());
     let frames = [
@@ -173,7 +192,9 @@ pub(crate) fn dropped(count: u64, reason: DropReason, total: u64, prefix: &[u8])
     message(&frames)
 }
 
-/// The `$zmesh.dropped` message for an unknown number of messages that have not crossed an uplink.
+/// Builds the `$zmesh.dropped` message which tells a subscriber that an uplink has lost an unknown
+/// number of messages. `total` is the number of messages that the subscriber's queue has dropped so
+/// far.
 pub(crate) fn lost_by_uplink(total: u64) -> Segment {
     message(&[
         DROPPED_TOPIC,

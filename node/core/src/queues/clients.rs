@@ -1,4 +1,5 @@
-//! Passes the inputs of this node's clients to the roles for pushers and for workers.
+//! The methods of [`Queues`] for this node's clients: those that push tasks, and those that work on
+//! tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,12 +21,14 @@ impl Queues {
         self.pushes.open(client);
     }
 
-    /// A PUSH socket has disconnected. Its tasks stay.
+    /// Forgets a PUSH socket that has disconnected. The tasks that it has pushed are still
+    /// delivered.
     pub fn handle_pusher_closed(&mut self, client: ClientId) {
         self.pushes.close(client);
     }
 
-    /// A PUSH socket has sent tasks. Returns the error of the last invalid one.
+    /// Accepts the tasks that a PUSH socket has sent, at the positions `spans` in `chunk`. If any
+    /// task is invalid, returns the error text for the last invalid task.
     pub fn handle_pushes(
         &mut self,
         client: ClientId,
@@ -40,34 +43,40 @@ impl Queues {
         wrong
     }
 
-    /// A message of a PUSH socket exceeded the limits, and was dropped.
+    /// Counts a message from a PUSH socket as refused, because it was too large or had too many
+    /// frames. The driver has already skipped its bytes.
     pub fn handle_excess(&mut self) {
         self.pushes.note_refused();
     }
 
-    /// Whether a pusher may be read now. If not, [`Output::Client`] follows when it may.
+    /// Whether the driver may read more tasks from a client's socket now. If not,
+    /// [`Output::Client`] follows when the driver may continue.
     pub fn may_read(&self, client: ClientId) -> bool {
         self.pushes.may_read(client, &self.context.limits)
     }
 
-    /// A client wants its pushes to a full queue refused, so that the node can go on reading its
+    /// From now on, refuses a client's pushes to a full queue, as the client has asked. Without
+    /// this, such pushes wait for room, and the node may have to stop reading the client's
     /// connection.
     pub(crate) fn handle_refusals_wanted(&mut self, client: ClientId) {
         self.pushes.refuse_when_full(client);
     }
 
-    /// Accepts a client's pushes to a queue again. After a refused push, later ones must wait for
-    /// its resend, and the client now says that it will not resend.
+    /// Accepts a client's pushes to a queue again, because the client has given up a refused push.
+    /// To keep the order of tasks, the node accepts no later push until the refused one is resent
+    /// or given up.
     pub(crate) fn handle_resume(&mut self, client: ClientId, queue: &[u8]) {
         self.pushes.resume(client, queue);
     }
 
-    /// The numbers of uncommitted tasks, in the order of their arrival.
+    /// The sequence numbers of the tasks that this node's clients have pushed, and that are not
+    /// committed yet. This node numbers the tasks in the order of their arrival.
     pub fn uncommitted(&self) -> BTreeSet<u64> {
         self.pushes.numbers()
     }
 
-    /// Adds published messages to the queues of groups.
+    /// Pushes published messages as tasks into the work queues of the groups that subscribe to
+    /// them.
     pub fn handle_grouped(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
         self.pushes
@@ -75,7 +84,7 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// A client has sent acked pushes.
+    /// Handles pushes for which the client wants an ack. Each is acked when its task is committed.
     pub(crate) fn handle_acked_pushes(&mut self, client: ClientId, all: Vec<AckedPush>, now: Time) {
         if all.is_empty() {
             return;
@@ -85,7 +94,8 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// A client cancels a task.
+    /// Asks the owner of `queue` to cancel a task for a client. The answer follows as
+    /// `Inner::Cancelled` with the same `id`.
     pub(crate) fn handle_cancel(
         &mut self,
         (client, id): (ClientId, PushId),
@@ -103,13 +113,15 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Whether a client waits for the answer to a push or a cancellation.
+    /// Whether a client still waits for this node to ack one of its pushes, or to answer its
+    /// request to cancel a task.
     pub(crate) fn is_awaited_by(&self, client: ClientId) -> bool {
         self.pushes.budget().is_awaited_by(client) || self.inquiries.is_awaited_by(client)
     }
 
-    /// Whether a restricted pusher is within its share of the budget, and so may be read. No output
-    /// tells when that changes, so the driver must ask again after a while.
+    /// Whether the driver may read more tasks from a restricted client, because the client is
+    /// within its share of the node's budget for uncommitted tasks. No output tells when that
+    /// changes, so the driver must ask again after a while.
     pub(crate) fn has_share(&self, client: ClientId) -> bool {
         self.pushes.has_share(client, &self.context.limits)
     }
@@ -120,14 +132,16 @@ impl Queues {
         self.pushes.set_name(client, name);
     }
 
-    /// Replaces the prefixes of the queue names that each restricted client may use. A queue counts
-    /// towards the limits of the client whose prefix it has.
+    /// Sets, for each restricted client, the prefixes of the queue names that it may use. A queue
+    /// whose name begins with such a prefix counts towards that client's share of the node's limits
+    /// on queues.
     pub(crate) fn handle_shares(&mut self, shares: Shares) {
         self.owner.set_shares(&mut self.context, shares);
     }
 
-    /// A client joins a group. With a credit, it reports which messages it has done. Without one, a
-    /// message is done when it is written. `sticky` keeps the messages of a topic together.
+    /// Adds a client to a group, as a worker of the group's `queue`. With a `credit`, the client
+    /// must ack each message. Without a credit, a message is done once it is written to the
+    /// client's socket. With `sticky`, the messages of one topic go to the same client.
     pub fn handle_member(
         &mut self,
         client: ClientId,
@@ -142,7 +156,8 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// A client leaves a group.
+    /// Removes a client from the workers of a group's `queue`, because the client has left the
+    /// group.
     pub fn handle_member_left(&mut self, client: ClientId, queue: Bytes, now: Time) {
         self.enter(now);
         self.workers.unwork(&mut self.context, client, queue);
@@ -157,14 +172,16 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// A PULL socket gets no more tasks.
+    /// Stops giving tasks of `queue` to a client that is about to be disconnected, such as a PULL
+    /// socket or a client of a group.
     pub(crate) fn handle_retired(&mut self, client: ClientId, queue: &Bytes, now: Time) {
         self.enter(now);
         self.workers.unwork_here(&mut self.context, client, queue);
         self.dispatch_local();
     }
 
-    /// A worker is out of reach, or back. Meanwhile, it keeps its tasks and gets no new ones.
+    /// Sets whether a worker is temporarily unreachable, as when the uplink to its edge is down. An
+    /// unreachable worker keeps the tasks that it has, and gets no new ones.
     pub(crate) fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
         self.enter(now);
         self.workers
@@ -172,13 +189,15 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// A DEALER socket sends a command about queues.
+    /// Executes a worker's command from a DEALER socket: to start or stop working for a queue, or
+    /// to report on a task.
     pub fn handle_command(&mut self, client: ClientId, command: Command, now: Time) {
         self.handle_scoped(client, None, command, now);
     }
 
-    /// Like [`Queues::handle_command`]. With a `scope`, other nodes accept the client's reports on
-    /// tasks only for the queues that the scope permits.
+    /// Like [`Queues::handle_command`], with the rights of a restricted client in `scope`. If the
+    /// client's report on a task is passed to other nodes, they accept it only for a queue that
+    /// these rights permit.
     pub(crate) fn handle_scoped(
         &mut self,
         client: ClientId,
@@ -207,18 +226,19 @@ impl Queues {
             Command::Reject { id, reason } => {
                 workers.handle_report(context, reporter, &id, Outcome::Rejected(reason));
             }
-            // Other commands are not about queues.
+            // Ignore all other commands, because they are not those of a queue's worker.
             _ => {}
         }
         self.dispatch_local();
     }
 
-    /// The queue of a task that a client names, if a client of this node has the task.
+    /// The queue of the task with this `id`, if the task is in flight at a worker of this node. The
+    /// worker `client` is searched first.
     pub(crate) fn queue_of(&self, client: ClientId, id: &[u8]) -> Option<&Bytes> {
         self.workers.queue_of(client, TaskId::parse(id)?)
     }
 
-    /// The tasks of a client with their queues, in no order.
+    /// The tasks in flight at a worker, each with the name of its queue, in no order.
     pub(crate) fn tasks_of(&self, client: ClientId) -> impl Iterator<Item = (TaskId, &Bytes)> {
         self.workers.tasks_of(client)
     }
@@ -230,12 +250,13 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The next bytes to write to a client: whole messages.
+    /// Takes the next tasks to write to a worker's socket, as the bytes of whole messages.
     pub fn take_segment(&mut self, client: ClientId) -> Option<Bytes> {
         self.workers.take_bytes(&mut self.context, client)
     }
 
-    /// More bytes of a worker's segment from [`Queues::take_segment`] have been written.
+    /// Notes that the driver has written another `bytes` bytes from [`Queues::take_segment`] to a
+    /// worker's socket.
     pub fn handle_written(&mut self, client: ClientId, bytes: usize, now: Time) {
         self.enter(now);
         let context = &mut self.context;
@@ -243,19 +264,23 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Whether a client has no task that its connection must stay open for.
+    /// Whether a draining node may disconnect a worker, because it need not wait for any task in
+    /// flight at that worker.
     pub fn is_idle(&self, client: ClientId) -> bool {
-        // Tasks that stay on the disk need no worker to finish them first.
+        // Count even a busy worker as idle if this node stops with its queues on its disk. The
+        // worker's tasks then survive the stop, so the drain need not wait for them.
         !self.workers.is_awaited(client) || self.context.mesh.stops_on_disk()
     }
 
-    /// The groups for which a client of this node is working on a message, and is not late with it.
+    /// The names of the groups with a message that a client of this node is working on, and that
+    /// has not timed out.
     pub(crate) fn groups_with_jobs(&self, now: Time) -> BTreeSet<Bytes> {
         self.workers.groups_with_jobs(&self.context, now)
     }
 
-    /// Notes which groups have durable subscribers. These groups keep their backlog as long as
-    /// groups whose members ack.
+    /// Notes which groups without clients belong to durable subscribers, whose messages are stored
+    /// while they are away. Such subscribers do not ack, but their backlog gets the same long
+    /// lifetime as that of a group whose clients ack.
     pub(crate) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
         self.owner.note_durable_groups(is_durable);
     }
@@ -270,12 +295,12 @@ impl Queues {
         self.workers.queues_of(client).nth(1).is_some()
     }
 
-    /// Whether a client is a worker that does not report outcomes.
+    /// Whether a client gets tasks without reporting them as done or failed, as a PULL socket does.
     pub fn is_silent(&self, client: ClientId) -> bool {
         self.workers.is_silent(client)
     }
 
-    /// The number of tasks that a client has.
+    /// The number of tasks that a worker has been given and has not finished yet.
     pub fn in_flight_of(&self, client: ClientId) -> usize {
         self.workers.in_flight_of(client)
     }

@@ -1,4 +1,5 @@
-//! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
+//! The state that the roles of work queues (pusher, owner, replica and worker) share, such as the
+//! view of the mesh and the outgoing messages. This module makes no decisions.
 
 mod abandoned;
 mod drops;
@@ -35,10 +36,12 @@ use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{BACKLOG_PROTOCOL, Change, Message, TaskId};
 use crate::wire::{PartitionId, PartitionSet, Trailing};
 
-/// The state that all roles share. Each role gets it with every input.
+/// The state that the roles of work queues (pusher, owner, replica and worker) share. Each role
+/// gets it with every input.
 ///
-/// **Invariant:** sequence numbers never repeat, and the driver is woken for whatever is sent. With
-/// a disk, a replica's acks wait in the journal until that is synced.
+/// **Invariant:** `next_seq` never returns a number twice, and the driver is woken for every
+/// message that is queued for a peer. At a node with a disk, a replica acks a change only after the
+/// disk has synced it.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) me: Instance,
@@ -48,31 +51,37 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     rules: RuleSet<WorkQueueRule>,
     pub(super) shares: Shares,
-    /// The partitions that this node has gained since the members last agreed on the ring. Their
-    /// queues deliver nothing until the members agree, or until `arriving_until`.
+    /// The partitions that this node has become the owner of since all nodes last agreed on the
+    /// ring. Their queues deliver no tasks until the nodes agree again, or at the latest until
+    /// `arriving_until`.
     arriving: PartitionSet,
     arriving_until: Awake,
-    /// The last queue that was looked up, and its owner.
+    /// The cache of `cached_owner_of`: the name of the queue that was looked up last, and its
+    /// owner.
     last_owner: Option<(Bytes, Instance)>,
     pub(super) incoming: Incoming,
     pub(super) windows: Windows,
     pub(super) steps: Steps,
     pub(super) outbox: Outbox,
     pub(super) outputs: VecDeque<Output>,
-    /// When the queues are checked next.
+    /// The time of the next tick, which checks the timers of all work queues. `None` while nothing
+    /// needs checking.
     next_tick: Option<Time>,
-    /// The last sequence number. Changes, deliveries and pieces of hand-offs share these numbers.
+    /// The last number that `next_seq` has returned. This one counter numbers the changes to
+    /// queues, the deliveries of tasks, and the pieces of hand-offs.
     seq: u64,
-    /// The changes that the disk has yet to sync. `None` at a node without a disk.
+    /// The changes to queues that are not synced to the disk yet. `None` at a node without a disk.
     pub(super) journal: Option<Box<Journal>>,
     pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
     pub(super) drops: Drops,
     /// At an edge: the queues that may have new tasks for the hub.
     pub(super) advanced: Option<BTreeSet<Bytes>>,
-    /// At an edge: the queues whose tasks are not sent to the hub.
+    /// At an edge: the name prefixes of the queues whose tasks stay at the edge, instead of going
+    /// to the hub. `None` at other nodes.
     pub(super) local: Option<Prefixes>,
-    /// For each queue that has forgotten finished ids lately, the age of the youngest of these ids.
+    /// The queues that have forgotten ids of finished tasks since the last `take_forgotten`, each
+    /// with the age of the newest id that it has forgotten.
     forgotten_age: BTreeMap<Bytes, Time>,
 }
 
@@ -106,8 +115,9 @@ impl Context {
     }
 
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
-        // Cap a task's timeout, `time`, at its `time-limit`. The limit only starts with a worker's
-        // first report of progress, and would otherwise not apply to a worker that sends none.
+        // Cap `time`, for which a worker may be silent about a task, at `time-limit`, the task's
+        // longest total run time. `time-limit` is enforced only after a worker's first report of
+        // progress, so a worker that never reports could otherwise exceed it.
         let limited = |rule: &WorkQueueRule| WorkQueueRule {
             time: rule.time.min(rule.jobs.time_limit.unwrap_or(Time::MAX)),
             ..rule.clone()
@@ -120,8 +130,8 @@ impl Context {
         self.rules.get(queue)
     }
 
-    /// Replaces the mesh, and drops the messages for nodes that have gone. Returns the former ring,
-    /// if that has changed.
+    /// Updates this node's view of the mesh, and drops the unsent messages for nodes that have
+    /// gone. If the ring has changed, returns the former ring.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> Option<Arc<Ring>> {
         self.outbox.keep_nodes(mesh);
         if let Some(journal) = &mut self.journal {
@@ -147,16 +157,20 @@ impl Context {
         self.mesh.awake_time(self.now)
     }
 
-    /// Whether the ring has changed, and this node waits for the members to agree.
+    /// Whether the ring has changed, and this node still waits for all peers to confirm that they
+    /// have the same ring and have handed off their copies. The wait ends after
+    /// [`AGREEMENT_TIMEOUT`].
     fn is_rebalancing(&self) -> bool {
         !self.mesh.is_agreed() && self.awake_time() < self.arriving_until
     }
 
-    /// Whether other nodes may still send earlier tasks of a queue, its finished ids or its
-    /// workers. The queue delivers nothing meanwhile.
+    /// Whether a queue must not deliver tasks yet, because its state here may be incomplete. Older
+    /// tasks, ids of finished tasks or registrations of workers may still arrive, for example after
+    /// a change of owner.
     pub(super) fn is_arriving(&self, queue: &[u8]) -> bool {
-        // A node with a disk also waits until it has a ring. Before that, it takes itself for the
-        // owner of all queues that it has restored.
+        // Hold deliveries back at a starting node with a disk until it knows the ring. Without a
+        // ring, the node would take itself for the owner of every queue that it has loaded from its
+        // disk.
         let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
         is_starting
             || self.mesh.is_catching_up()
@@ -164,30 +178,35 @@ impl Context {
             || self.is_merging(queue)
     }
 
-    /// Whether earlier tasks of a queue may still come: the queue [is arriving](Self::is_arriving),
-    /// or a hand-off is incomplete. In the second case, the tasks that are here can be delivered.
+    /// Whether older tasks of a queue may still reach this node. That is so while
+    /// [`Self::is_arriving`] holds the queue's deliveries back. It is also so while a hand-off to
+    /// this node is incomplete, although the tasks that have arrived can then be delivered.
     pub(super) fn awaits_tasks(&self, queue: &[u8]) -> bool {
         self.is_arriving(queue) || self.incoming.precedes(queue)
     }
 
-    /// Whether this node is merging one of its own copies into a queue.
+    /// Whether this node is still merging another local copy of a queue, such as a promoted
+    /// replica, into the copy that it has as the owner.
     pub(super) fn is_merging(&self, queue: &[u8]) -> bool {
         self.incoming.is_from(queue, self.me)
     }
 
-    /// Whether a node knows the messages of [`BACKLOG_PROTOCOL`].
+    /// Whether a node is alive, and its link protocol has at least the version
+    /// [`BACKLOG_PROTOCOL`]. From that version on, the pieces of a queue's copy can omit the bodies
+    /// of tasks.
     pub(super) fn knows_backlogs(&self, node: Instance) -> bool {
         self.mesh.is_live(node) && self.mesh.supports(node, BACKLOG_PROTOCOL)
     }
 
-    /// Whether this node has just become the owner of a queue, and holds its deliveries back until
-    /// the members agree on the ring.
+    /// Whether this node has just become the owner of a queue, and delivers none of the queue's
+    /// tasks until all nodes agree on the ring.
     pub(super) fn is_new_owner(&self, queue: &[u8]) -> bool {
         self.is_rebalancing() && self.arriving.contains(PartitionId::of_topic(queue))
     }
 
-    /// Whether `owner` has lost a queue to a successor that may already be delivering the same
-    /// tasks. A successor waits for a live former owner, but only for a limited time.
+    /// Whether `owner` no longer owns a queue, and the new owner may already be delivering the
+    /// queue's tasks. The new owner starts to deliver when `owner` is dead, or when its limited
+    /// wait for the hand-off is over.
     pub(super) fn is_succeeded(&mut self, owner: Instance, queue: &Bytes) -> bool {
         self.cached_owner_of(queue) != owner
             && (self.awake_time() >= self.arriving_until || !self.mesh.is_live(owner))
@@ -219,7 +238,8 @@ impl Context {
         }
     }
 
-    /// Whether this is an edge that moves the tasks of a queue to its hub.
+    /// Whether this node belongs to an edge, and the tasks of `queue` are forwarded to the edge's
+    /// hub.
     pub(super) fn is_for_hub(&self, queue: &[u8]) -> bool {
         self.local.as_ref().is_some_and(|it| !it.covers(queue))
     }
@@ -251,13 +271,14 @@ impl Context {
         self.next_tick = None;
     }
 
-    /// Schedules the next check of the queues.
+    /// Schedules the next tick, which checks the timers of all work queues, unless one is scheduled
+    /// already.
     pub(super) fn start_ticking(&mut self) {
         self.next_tick.get_or_insert(self.now + TICK);
     }
 
-    /// Sends a message, unless the receiver has gone. Dropping the message is safe, because the
-    /// receiver's successor gets the whole state.
+    /// Queues a message for the node `to`, or drops the message if that node has gone. Dropping is
+    /// safe, because the node that takes over its queues is sent the whole current state anyway.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if self.mesh.is_live(to) {
             self.wake_link(to);
@@ -265,21 +286,24 @@ impl Context {
         }
     }
 
-    /// Asks a stopping `node` to keep its copy of a queue on its disk, if the queue has no replica.
+    /// Asks a stopping `node` to leave the copies that it hands off on its disk, if `queue` has no
+    /// replica. Without that, this node would have the queue's only copy.
     pub(super) fn ask_to_park(&mut self, node: Instance, queue: &Bytes) {
         if self.mesh.must_park(node) && self.replica_of(queue).is_none() {
             self.send(node, Message::Park);
         }
     }
 
-    /// Notifies the driver that messages wait for a link, unless some already do.
+    /// Tells the driver that there are messages to send to the node `to`. Does nothing if earlier
+    /// messages still wait for that node, because the driver then knows already.
     pub(super) fn wake_link(&mut self, to: Instance) {
         if to != self.me && !self.outbox.is_sending(to) {
             self.outputs.push_back(Output::Link(to));
         }
     }
 
-    /// Notifies a pusher's node that its tasks up to this number are committed.
+    /// Tells the node `to` that the tasks which it has pushed to `queue` are committed, up to the
+    /// one that it has numbered `number`.
     pub(super) fn ack_committed(&mut self, to: Instance, queue: Bytes, number: u64) {
         if self.mesh.is_live(to) {
             self.outbox.ack_committed(PeerQueue::new(to, queue), number);
@@ -287,8 +311,8 @@ impl Context {
         }
     }
 
-    /// Notifies a publisher's node that a group has no room for its messages. The notice has the
-    /// form of an ack, but covers no task.
+    /// Tells a publisher's node that the work queue of a group is full. The notice is a `Committed`
+    /// message with the flag `full` and the task number 0, so it acks no task.
     pub(super) fn report_full(&mut self, to: Instance, queue: &Bytes) {
         let (queue, number, full) = (queue.clone(), 0, Trailing(vec![true]));
         self.send(
@@ -301,7 +325,8 @@ impl Context {
         );
     }
 
-    /// Counts acked tasks that a queue drops. The first drop in a while also causes an output.
+    /// Counts tasks that a queue drops although their push was already acked. The first such drop
+    /// in a while is also reported as [`Output::TasksDropped`].
     pub(super) fn note_drop(&mut self, queue: &Bytes, why: DropReason, tasks: usize) {
         if tasks > 0 && self.drops.add(queue, why, tasks as u64, self.now) {
             let dropped = Output::TasksDropped(queue.clone(), why);
@@ -309,8 +334,8 @@ impl Context {
         }
     }
 
-    /// Notifies an owner that its replica here includes a change, once the disk has the change,
-    /// too.
+    /// Acks to a queue's owner that the replica at this node has applied the changes up to `seq`.
+    /// At a node with a disk, the ack waits until these changes are synced.
     pub(super) fn ack_replicated(&mut self, key: PeerQueue, seq: ChangeSeq) {
         match &mut self.journal {
             Some(journal) => journal.defer_ack(key, seq),
@@ -321,7 +346,8 @@ impl Context {
         }
     }
 
-    /// The disk has synced a batch. Sends the acks that have waited for it, and returns its queues.
+    /// Handles the disk's sync of a batch: sends the acks to owners that this node's replicas have
+    /// held back for it. Returns the names of the queues with changes in that batch.
     pub(super) fn handle_synced(&mut self) -> impl Iterator<Item = Bytes> + use<> {
         let (acks, queues) = self.journal_mut().handle_synced();
         for (key, seq) in acks {
@@ -336,8 +362,8 @@ impl Context {
         journal.expect("only a node with a disk stores anything")
     }
 
-    /// Parks tasks that have been handed off: they stay on the disk, although they are about to
-    /// leave the store `from`.
+    /// Parks tasks that this node has handed off to another node. They then stay on this node's
+    /// disk, although they are about to be removed from `from`, the queue's copy in memory.
     pub(super) fn park(&mut self, queue: &Bytes, from: (&Store, &Deduplication), tasks: &[TaskId]) {
         if !tasks.is_empty() {
             self.parked.add(queue, from, tasks, self.now);
@@ -345,8 +371,9 @@ impl Context {
         }
     }
 
-    /// Runs the `merge` of a piece. Meanwhile, the journal skips the tasks and message ids in
-    /// `stored`, because the disk has them already.
+    /// Runs `merge`, which merges a received piece of a queue's copy. The tasks and idempotency
+    /// keys in `stored` are on the disk already, so the merge does not schedule them for writing
+    /// again.
     pub(super) fn with_stored<T>(
         &mut self,
         stored: Stored,
@@ -362,8 +389,9 @@ impl Context {
         result
     }
 
-    /// Tells the journal of a change that is about to be applied to `copy`, and parks handed-off
-    /// tasks if necessary.
+    /// Schedules a change of a queue for writing to the disk. Call this before the change is
+    /// applied to `copy`. If the change removes handed-off tasks while the mesh needs parking,
+    /// these tasks are parked, and so stay on the disk.
     pub(super) fn note_change(
         &mut self,
         owner: Instance,
@@ -384,30 +412,31 @@ impl Context {
         }
     }
 
-    /// A copy of a queue is dropped with its finished ids, so the disk must rewrite the queue's
-    /// ids.
+    /// Schedules a rewrite of a queue's finished task ids on the disk, because this node has
+    /// dropped some of these ids from memory, for example with a copy of the queue.
     pub(super) fn note_dropped(&mut self, queue: &Bytes) {
         if let Some(journal) = &mut self.journal {
             journal.note_dropped(queue);
         }
     }
 
-    /// A queue has forgotten finished ids of this age or more, and has not handed them to another
-    /// node.
+    /// Notes that a queue has forgotten ids of finished tasks without handing them to another node.
+    /// `age` is the age of the newest of these ids. Also schedules a rewrite of the queue's
+    /// finished ids on the disk.
     pub(super) fn note_forgotten(&mut self, queue: &Bytes, age: Time) {
         let least = self.forgotten_age.entry(queue.clone()).or_insert(age);
         *least = age.min(*least);
         self.note_dropped(queue);
     }
 
-    /// For each queue that has forgotten finished ids since the last call, the age of the youngest
-    /// of these ids.
+    /// The queues that have forgotten ids of finished tasks since the last call, each with the age
+    /// of the newest id that it has forgotten.
     pub(super) fn take_forgotten(&mut self) -> BTreeMap<Bytes, Time> {
         std::mem::take(&mut self.forgotten_age)
     }
 
-    /// The last change that this node's disk has synced. Without a disk, all changes count as
-    /// synced.
+    /// The sequence number of the last change to a queue that this node's disk has synced. Without
+    /// a disk, it is the maximum, so that all changes count as synced.
     pub(super) fn synced(&self) -> ChangeSeq {
         self.journal
             .as_ref()

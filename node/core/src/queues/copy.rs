@@ -1,7 +1,8 @@
 //! One node's copy of a queue: its tasks, and the ids of those that are finished.
 //!
-//! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from a
-//! change (`merge`), so the replica always keeps the same tasks as the owner.
+//! The owner and its replica apply the same [`Change`]s. Only the owner decides on consequences,
+//! such as dropping a duplicate after a merge, and it sends them as further changes. So the replica
+//! keeps the same tasks as the owner.
 
 mod deduplication;
 mod finished;
@@ -36,10 +37,11 @@ use crate::copies::MOST_KEYS;
 use crate::mesh::Time;
 use crate::wire::queues::{Change, MessageId, Note, Piece, ReportedTask, Standing, TaskId};
 
-/// How many ranges of finished ids all copies of a node keep. Each takes about 32 bytes.
+/// How many ranges of finished task ids a node keeps at most, over all its copies of queues. Each
+/// range takes about 32 bytes.
 const MAX_RANGES: usize = 1_000_000;
 
-/// Estimated memory of a message id.
+/// The estimated memory for remembering one idempotency key.
 const MESSAGE_ID_BYTES: usize = 100;
 
 #[derive(Debug, Default)]
@@ -49,7 +51,8 @@ pub(super) struct QueueCopy {
     pub(super) deduplication: Deduplication,
 }
 
-/// The parts of a copy that expire: its finished ids and its message ids.
+/// The parts of a queue's copy that expire: the ids of its finished tasks, and its idempotency
+/// keys.
 pub(super) struct Ids<'a> {
     finished: &'a mut Finished,
     pub(super) messages: &'a mut Deduplication,
@@ -102,7 +105,7 @@ impl QueueCopy {
                     _ => {}
                 }
             }
-            // These changes concern the replica as a whole, and no task.
+            // Nothing to apply: these changes only begin, complete or remove a replica as a whole.
             Change::Reset | Change::Seen(_) | Change::Forget => {}
             Change::Add(retired) => match *retired {},
         }
@@ -129,8 +132,8 @@ impl QueueCopy {
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
         }
-        // Set the ages of the new tasks: as the piece states them, or else counted from the end of
-        // a task's delay.
+        // Set the ages of the tasks that this piece has added. Use the age that the piece states.
+        // If it states none for a delayed task, the age counts from the end of the delay.
         let delays = piece.notes.iter().filter_map(|(id, note)| match note {
             Note::Delay(ms) => Some((*id, Entered::at(now + Time::from_millis(*ms)))),
             _ => None,
@@ -143,7 +146,8 @@ impl QueueCopy {
         }
     }
 
-    /// Copies tasks from another store, with their notes and message ids.
+    /// Copies these `tasks` from `store` into this copy, with their idempotency keys and their
+    /// notes, such as delays.
     pub(super) fn add_from(
         &mut self,
         store: &Store,
@@ -169,9 +173,9 @@ impl QueueCopy {
         }
     }
 
-    /// A worker that had lost its connection says that it still has a task. Notes that as the
-    /// task's first report of progress, if it has none, so that the task waits for this worker if
-    /// this replica becomes the owner.
+    /// Notes in a replica that a reconnected worker still has a task. This counts as the task's
+    /// first report of progress, if there was none. So the task waits for that worker if this node
+    /// becomes the queue's owner.
     pub(super) fn note_reclaim(&mut self, task: ReportedTask, now: Time) {
         if self.store.notes().of(task.id).is_first_report(task.mark) {
             self.store
@@ -179,7 +183,7 @@ impl QueueCopy {
         }
     }
 
-    /// The message ids of these tasks.
+    /// The idempotency keys of those of these tasks that have one.
     pub(super) fn keys_of(
         &self,
         tasks: impl Iterator<Item = TaskId>,
@@ -187,7 +191,8 @@ impl QueueCopy {
         tasks.filter_map(|id| self.deduplication.key_of(id))
     }
 
-    /// Adds a task of this copy to a piece, with the task's notes and age.
+    /// Adds a task of this copy to a piece for another copy, with the task's age and its notes,
+    /// such as a delay.
     pub(super) fn export(&self, id: TaskId, task: &Task, piece: &mut Piece, now: Time) {
         piece.tasks.push(task.entry(id));
         piece
@@ -198,12 +203,14 @@ impl QueueCopy {
             .extend(task.entered.age_ms(now).map(|ms| (id, ms)));
     }
 
-    /// The message id of a task, for another copy.
+    /// Exports a task's idempotency key, if it has one, in the form that is sent to other copies of
+    /// the queue.
     pub(super) fn message_id_of(&self, id: TaskId, now: Time) -> Option<MessageId> {
         self.message_id(self.deduplication.key_of(id)?, now)
     }
 
-    /// Exports the message id with this key. The tasks that this copy has are listed first.
+    /// Exports an idempotency key with the ids of the tasks that were created under it. The tasks
+    /// that this copy still has are listed first.
     fn message_id(&self, key: u128, now: Time) -> Option<MessageId> {
         let mut id = self.deduplication.get(key, now)?;
         id.tasks.sort_by_key(|task| !self.store.contains(*task));
@@ -219,8 +226,8 @@ impl QueueCopy {
     }
 }
 
-/// Forgets old finished ids and message ids. If a node still has too many, the copies with the most
-/// forget their oldest ones.
+/// Forgets the expired finished ids and idempotency keys in these copies of queues. If the node
+/// still has too many of either, the copies that have the most forget their oldest.
 pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>)>) {
     let now = context.now;
     let ids: usize = copies.iter().map(|it| it.1.messages.len()).sum();

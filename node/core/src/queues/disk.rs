@@ -26,22 +26,26 @@ use crate::disk::{Clocks, MessageIdRow, QueueRows, RecentIds, Rows};
 use crate::mesh::Time;
 
 impl Queues {
-    /// Starts the journal, because this node has a disk.
+    /// Starts tracking which changes of the queues must be written to the disk. Only a node with a
+    /// disk calls this.
     pub(crate) fn open_disk(&mut self) {
         self.context.journal = Some(Box::default());
     }
 
-    /// Whether there are changes for the disk, and if so, whether someone waits for them.
+    /// `None` if the queues have nothing to write to the disk. Otherwise, whether the write is
+    /// urgent, for example because an ack waits for it.
     pub(crate) fn unsynced(&self) -> Option<bool> {
         self.context.journal.as_ref()?.unsynced()
     }
 
-    /// Groups without members keep their messages for this time, up to a limit.
+    /// Keeps groups that have no clients from dropping their messages for `time`, so that the
+    /// clients can reconnect. The time is capped at `GROUP_RETURN_TIMEOUT`.
     pub(crate) fn keep_groups(&mut self, time: Time, now: Time) {
         self.owner.keep_groups(time, now);
     }
 
-    /// For how much longer groups without members keep their messages after a restart or a restore.
+    /// The rest of the grace period after a restart or a restore, during which groups that have no
+    /// clients drop no messages.
     pub(crate) fn keeps_groups(&self, now: Time) -> Time {
         self.owner.keeps_groups(now)
     }
@@ -52,8 +56,8 @@ impl Queues {
         self.context.take_forgotten()
     }
 
-    /// Merges up to `most` rows of a queue from this node's disk. Returns whether all its rows are
-    /// merged now.
+    /// Loads up to `most` of the rows that were read from this node's disk into the queue in
+    /// memory. Returns whether all rows of the queue are loaded now.
     pub(crate) fn restore(
         &mut self,
         queue: &Bytes,
@@ -69,8 +73,9 @@ impl Queues {
         }
         let is_complete = stored.tasks.is_empty() && ids.is_empty();
         if is_complete {
-            // Make the journal rewrite the queue's finished ids on the disk, because it does not
-            // know how many rows of them the earlier process has stored.
+            // Have all disk rows with the queue's finished ids replaced by one. Such rows are
+            // compacted by their count, and this process does not know how many were stored before
+            // the restart.
             context.note_dropped(queue);
         }
         if is_complete && !self.replicas.spares().is_merging(queue) {
@@ -80,7 +85,8 @@ impl Queues {
         is_complete
     }
 
-    /// Adds all changes to a batch.
+    /// Adds the rows for the queues' pending changes to the next `batch` for the disk. New
+    /// idempotency keys go into `recent`.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let (seq, parked) = (self.context.last_seq(), &self.context.parked);
         let copies = |queue: &Bytes| copies_of(queue, &self.owner, &self.replicas, parked);
@@ -89,13 +95,14 @@ impl Queues {
         journal.take_changes(seq, copies, batch, recent, now);
     }
 
-    /// The tasks that the batch from [`Self::take_changes`] erases, and that live on under other
-    /// ids.
+    /// Takes the list of removed tasks whose messages may still exist under other task ids, such as
+    /// duplicates. The disk must not erase such a task before it has stored the replacement.
     pub(crate) fn take_replaced(&mut self) -> Replaced {
         self.context.journal_mut().take_replaced()
     }
 
-    /// The disk begins to write a batch with all changes so far. The previous batch must be synced.
+    /// Notes that the disk begins to write the queues' changes so far, so later changes go into the
+    /// next batch. The previous batch must already be synced.
     pub(crate) fn note_batch(&mut self) {
         self.context.journal_mut().note_batch();
     }

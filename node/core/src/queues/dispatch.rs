@@ -1,4 +1,5 @@
-//! Passes each message to the role that handles it.
+//! Passes each message about work queues to the role of this node that handles it: pusher, owner,
+//! replica or worker.
 
 use bincode::serde::Compat;
 use bytes::Bytes;
@@ -14,8 +15,9 @@ use crate::mesh::Instance;
 use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
 
 impl Queues {
-    /// Handles the messages between the roles of this node, and sends pieces of copies while their
-    /// windows have room.
+    /// Handles the messages that this node has sent to itself, such as from its pusher role to its
+    /// owner role. Also lets waiting queues send pieces of their copies, while the send windows
+    /// have room.
     pub(super) fn dispatch_local(&mut self) {
         let me = self.context.me;
         loop {
@@ -94,7 +96,7 @@ impl Queues {
         }
     }
 
-    /// Dispatches the messages between the copies of a queue.
+    /// Passes a message about the replication, hand-off or parking of a queue to its handler.
     fn dispatch_copy(&mut self, from: Instance, message: Message) {
         let (context, owner) = (&mut self.context, &mut self.owner);
         match message {
@@ -138,8 +140,9 @@ impl Queues {
         (self.pushes).release(&mut self.context, queue, number, Outcome::Unreplicated);
     }
 
-    /// A peer has begun a new session to this node. Its earlier answers may be lost, so the roles
-    /// repeat their questions.
+    /// Handles a new session from peer `from` to this node. Messages may have been lost with the
+    /// previous session. So this node resends its workers' registrations, and whatever the peer has
+    /// yet to ack or answer.
     fn handle_linked_back(&mut self, from: Instance) {
         let context = &mut self.context;
         self.workers.send_registrations(context, from);

@@ -6,7 +6,7 @@ use crate::mesh::{Time, mix};
 use crate::settings::JobRule;
 use crate::wire::queues::{FailureKind, Outcome, TaskId};
 
-/// The kind of a failure, and the text that operators see.
+/// Why a delivery of a task has failed: the kind of failure, and the text that operators see.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) why: FailureKind,
@@ -14,7 +14,8 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// A failure that no worker has explained.
+    /// Creates a task's failure with a fixed text, for cases in which no worker has reported a
+    /// reason.
     pub(super) fn new(why: FailureKind, reason: &'static str) -> Self {
         let reason = Bytes::from_static(reason.as_bytes());
         Self { why, reason }
@@ -33,7 +34,7 @@ impl Failure {
 }
 
 impl FailureKind {
-    /// Whether the worker itself has given the task back.
+    /// Whether the worker has reported this failure itself, unlike a timeout or a lost connection.
     pub(super) fn is_reported(self) -> bool {
         matches!(self, Self::Failed | Self::Deferred(_) | Self::Rejected)
     }
@@ -43,8 +44,8 @@ impl FailureKind {
         self.is_reported() || matches!(self, Self::Stuck | Self::CrashedAlone)
     }
 
-    /// The delay that the worker or the rule asks for, for a task that has now failed this many
-    /// times.
+    /// How long a task waits for its retry after its failure number `failures`, if the worker or
+    /// the queue's `rule` asks for a delay.
     pub(super) fn delay(self, rule: &JobRule, id: TaskId, failures: u8) -> Option<Time> {
         match self {
             Self::Deferred(ms) => Some(Time::from_millis(ms)),
@@ -53,7 +54,8 @@ impl FailureKind {
     }
 }
 
-/// How long a task waits after this many failures, by its rule. Its id decides the jitter.
+/// How long a task waits for its retry after this many failures, according to the queue's `rule`.
+/// The jitter is derived from the task's id.
 pub(super) fn backoff(rule: &JobRule, id: TaskId, failures: u8) -> Time {
     let random = mix(mix(id.origin ^ id.number) ^ u64::from(failures));
     rule.delay_after(failures, random as u16)

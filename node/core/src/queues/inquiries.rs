@@ -1,4 +1,5 @@
-//! The client's node: asks the owner of a queue to cancel a task, or for the id of a pushed one.
+//! Inquiries, at the node of the client that makes them. An inquiry asks a queue's owner to cancel
+//! a task, or to tell which task id a push has got.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,20 +14,23 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
 use crate::wire::queues::{Inquiry, Message, Verdict};
 
-/// Limits of open inquiries. Only cancellations are limited for each client: one ack can commit all
-/// pushes of a client, and each push may then need an inquiry for its id.
+/// How many inquiries to queue owners may be unanswered at a node: cancellations, and lookups of a
+/// pushed task's id. Only cancellations also have a limit for each client, because all pushes of a
+/// client can need their lookups at the same moment.
 const MAX_OPEN: usize = 100_000;
 const MAX_CANCELLATIONS_OF_CLIENT: usize = 1000;
 
-/// The open inquiries of this node's clients.
+/// The unanswered inquiries of this node's clients. Each asks a queue's owner to cancel a task, or
+/// for the id of a pushed task.
 ///
-/// **Invariant:** each inquiry gets exactly one answer. A task can be on its way to the owner. So a
-/// client only gets "unknown" if the owner repeats that answer after all other nodes have stated
-/// that they have nothing left of the queue.
+/// **Invariant:** each inquiry gets exactly one answer. If the owner does not know the task, it may
+/// still be in a hand-off. So a client only gets "unknown" if the owner repeats that answer after
+/// all other nodes have stated that they have nothing left of the queue.
 #[derive(Debug, Default)]
 pub(super) struct Inquiries {
-    /// The open inquiries. Each round of questions has a new ticket, so that late answers match
-    /// nothing.
+    /// The unanswered inquiries, by the ticket number that their answers must name. An inquiry gets
+    /// a new ticket each time that it is sent, so that late answers to an earlier attempt are
+    /// ignored.
     open: BTreeMap<Ticket, Open>,
     last_ticket: Ticket,
     of_clients: HashMap<ClientId, usize, FixedState>,
@@ -40,8 +44,8 @@ struct Open {
     inquiry: Inquiry,
     since: Time,
     round: Round,
-    /// The nodes whose answers are missing. If the set is empty, the inquiry begins again at the
-    /// next check.
+    /// The nodes that were asked and have not answered yet. If the set is empty, the next tick
+    /// starts the inquiry over by asking the queue's owner.
     asked: BTreeSet<Instance>,
 }
 
@@ -118,15 +122,17 @@ impl Inquiries {
         }
     }
 
-    /// A session with a node begins, in either direction. Questions or answers may be lost.
+    /// Handles a new session to or from `peer`. The inquiries that wait for this peer start over at
+    /// the next tick, because a question or its answer may be lost.
     pub(super) fn handle_session(&mut self, peer: Instance) {
         let affected = self.open.values_mut().filter(|it| it.asked.contains(&peer));
         affected.for_each(|it| it.asked.clear());
     }
 
-    /// Fails the inquiries that have timed out, and repeats those that no node will answer. An
-    /// inquiry keeps waiting for a former owner that is alive, because only that node knows whether
-    /// it has cancelled the task.
+    /// Fails the inquiries that have timed out. Resends those that can expect no answer, for
+    /// example because the asked node has died. If the queue has only moved, an inquiry keeps
+    /// waiting for the former owner, because only that node knows whether it has cancelled the
+    /// task.
     pub(super) fn check(&mut self, context: &mut Context) {
         invariant("each open inquiry counts for its client", || {
             self.of_clients.values().sum::<usize>() == self.open.len()
@@ -167,8 +173,9 @@ impl Inquiries {
             };
             context.send(*node, message);
         }
-        // Store only the nodes that really got the question. A dead owner that is still in the ring
-        // got none. If it were back by the next check, the inquiry would wait for it in vain.
+        // Wait only for the answers of live nodes, because nothing was sent to a dead one. If a
+        // dead owner stayed listed and came back before the next tick, the inquiry would wait for
+        // its answer in vain.
         (open.round, open.asked) = (round, asked);
         open.asked.retain(|it| context.mesh.is_live(*it));
         self.open.insert(self.last_ticket, open);

@@ -7,12 +7,14 @@ use super::{LastTasks, Queues};
 use crate::mesh::{ClientId, Time};
 
 impl Queues {
-    /// The node begins to drain, so workers that ack get no more tasks.
+    /// Handles the start of this node's drain. Those of its workers that ack their tasks get no
+    /// more tasks.
     pub fn handle_leaving(&mut self, now: Time) {
         self.enter_stage(Stage::Leaving, now);
     }
 
-    /// The drain nears its end: no worker gets more tasks, and the node no longer waits for jobs.
+    /// Handles the last stage of this node's drain. None of its workers gets more tasks, and the
+    /// node no longer waits for the tasks that they are running.
     pub fn handle_retiring(&mut self, now: Time) {
         self.enter_stage(Stage::Retiring, now);
     }
@@ -23,12 +25,13 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The node's clients are being disconnected.
+    /// Notes that this draining node has begun to disconnect its clients.
     pub fn handle_withdrawal(&mut self) {
         self.pushes.withdraw();
     }
 
-    /// Tasks that would be lost if the node ended now and had no replica.
+    /// Estimates how many tasks this draining node must still get to safety: its clients'
+    /// uncommitted pushes, and the tasks in its queues and replicas that must move to other nodes.
     pub fn tasks_left(&self) -> usize {
         if self.context.mesh.stops_on_disk() {
             return self.pushes.len();
@@ -38,7 +41,8 @@ impl Queues {
             + self.replicas.tasks_at_risk(&self.context)
     }
 
-    /// Whether the node may stop, because everything is handed over or there is no other node.
+    /// Whether the work queues let this draining node stop. They do when its tasks are handed off
+    /// or no node is left to take them, and it waits for none of its workers.
     pub fn is_drained(&self) -> bool {
         let context = &self.context;
         if context.mesh.stops_on_disk() {
@@ -74,16 +78,17 @@ impl Queues {
         self.pushes.mark();
     }
 
-    /// Lets the uncommitted tasks that `last` selects exceed the limits of their queues from the
-    /// next tick on, so that this draining node can stop.
+    /// Lets tasks that this draining node's clients have pushed be committed even to full queues,
+    /// so that the node can stop. `last` selects the tasks. This takes effect at the next tick.
     pub(crate) fn hurry(&mut self, last: LastTasks, now: Time) {
         self.enter(now);
         self.pushes.set_last(last);
         self.context.start_ticking();
     }
 
-    /// Whether any task from before [`Self::mark_pushed`] is uncommitted, and would be lost with
-    /// this node.
+    /// Whether any task that clients had pushed before the call of [`Self::mark_pushed`] is still
+    /// uncommitted, so that the drain must wait for it. False if neither another node nor the disk
+    /// could take it.
     pub(crate) fn has_marked(&self) -> bool {
         let mesh = &self.context.mesh;
         let is_in_vain = mesh.live().is_empty() && !mesh.stops_on_disk();

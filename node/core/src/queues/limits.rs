@@ -5,47 +5,52 @@ use super::copy::OVERHEAD_BYTES;
 /// The limits of work queues at one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Tasks of one queue, without dead letters. Further tasks stay at their pushers' nodes.
+    /// How many tasks one queue may have, not counting dead letters. Tasks beyond this limit stay
+    /// uncommitted, and wait at their pushers' nodes.
     pub queue_tasks: usize,
-    /// The bytes of the tasks of one queue, plus 128 for each.
+    /// How many bytes the tasks of one queue may take. Each task counts as its body plus 128 bytes.
     pub queue_bytes: usize,
     /// How many queues a node may own.
     pub queues: usize,
     /// How many queues without tasks and workers a node keeps. Beyond this, it forgets the oldest
     /// at once.
     pub unused_queues: usize,
-    /// Bytes of the tasks of all queues. Further tasks stay at their pushers, but each queue may
-    /// always have an equal share, so the total can exceed this limit.
+    /// How many bytes the tasks of all queues that a node owns may take. Beyond this, new tasks
+    /// wait at their pushers' nodes. A queue that uses less than an equal share still accepts
+    /// tasks, so the total can exceed this limit.
     pub all_bytes: usize,
-    /// The part of `all_bytes` that is divided equally among the queues, as room that each may
-    /// always use. It is less than the whole if memory is short. It also limits the number of
-    /// tasks, because a small task can take several times the bytes that it counts as.
+    /// The part of the task budget `all_bytes` that is divided equally among the queues, as room
+    /// that each may always use. It is below `all_bytes` on a node with little memory. A node also
+    /// accepts only one task for each 128 of these bytes, because a small task can take several
+    /// times its counted size in memory.
     pub shared_bytes: usize,
-    /// How many dead letters a queue may have in addition to its limit of tasks. Further dead
-    /// letters count against that limit, and new tasks evict them.
+    /// How many dead letters a queue may have on top of its limit of tasks. Dead letters beyond
+    /// this number count against the limit of tasks, and are evicted when new tasks need the room.
     pub dead_tasks: usize,
-    /// How many bytes of dead letters a queue may have in addition to its limit for tasks. New
-    /// tasks can evict the excess.
+    /// How many bytes of dead letters a queue may have on top of its byte limit for tasks. Dead
+    /// letters beyond this are evicted when new tasks need the room.
     pub dead_bytes: usize,
     /// How many bytes of dead letters all queues together may have in addition to the budget for
     /// tasks.
     pub all_dead_bytes: usize,
-    /// Uncommitted tasks of one pusher. The node stops reading from a pusher that has this many.
-    /// For a client with notices, the limit applies to each queue, and further pushes are refused.
+    /// How many uncommitted tasks one pusher may have before the node stops reading from it. If the
+    /// client has asked for notices from the node, the limit applies to each queue separately, and
+    /// pushes beyond it are refused instead.
     pub pusher_tasks: usize,
-    /// Bytes of the uncommitted tasks of one pusher.
+    /// How many bytes the uncommitted tasks of one pusher may take.
     pub pusher_bytes: usize,
-    /// Bytes of the uncommitted tasks of all pushers.
+    /// How many bytes the uncommitted tasks of all pushers at this node may take.
     pub uncommitted_bytes: usize,
-    /// How many bytes may wait to be written to one worker.
+    /// How many bytes of tasks may wait to be written to one worker's socket.
     pub client_bytes: usize,
-    /// How many bytes of hand-offs to one peer may be unacked. The same limit applies to filling
-    /// new replicas there. `piece_bytes` and `step_tasks` are derived from it.
+    /// How many bytes of hand-offs to one peer may be unacked. The backfills of replicas at that
+    /// peer have a separate limit of the same size. The sizes of a piece and of a step of bulk work
+    /// are derived from this value.
     pub window_bytes: usize,
 }
 
 impl Limits {
-    /// About the memory of a queue without tasks.
+    /// The approximate memory that a queue without tasks takes.
     pub const EMPTY_QUEUE_BYTES: usize = 8 << 10;
 
     /// The minimum that a task counts against the node's budget `all_bytes`, however small the task
@@ -54,7 +59,7 @@ impl Limits {
         self.all_bytes.saturating_mul(OVERHEAD_BYTES) / self.shared_bytes.max(1)
     }
 
-    /// The size of a piece of a copy.
+    /// The target size of the pieces in which a queue's copy is sent to another node.
     pub(super) fn piece_bytes(&self) -> usize {
         (self.window_bytes / 16).max(1)
     }

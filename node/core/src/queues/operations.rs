@@ -16,16 +16,18 @@ use crate::wire::queues::TaskId;
 pub enum Operation {
     /// Removes the tasks that wait for a worker or for the end of a delay.
     Purge,
-    /// Removes all committed tasks, and the queue unless it has workers. A group without members
-    /// ends.
+    /// Removes all committed tasks. Also removes the queue itself, unless it has workers. So a
+    /// group to which no client is subscribed ceases to exist.
     Delete,
     /// Removes a dead letter.
     Discard(TaskId),
     /// Gives a dead letter to workers again.
     Retry(TaskId),
-    /// Stops deliveries. The time is that of the wall clock, since 1970.
+    /// Stops the queue's deliveries to workers. The value is when the command was given, by the
+    /// wall clock since 1970.
     Pause(Time),
-    /// Ends a pause.
+    /// Restarts the deliveries of a paused queue. The value is when the command was given, by the
+    /// wall clock since 1970.
     Resume(Time),
 }
 
@@ -35,30 +37,32 @@ pub enum Operation {
 pub struct Operated {
     /// The number of tasks that the operation has changed.
     pub tasks: usize,
-    /// Whether this node owns the queue, and has it.
+    /// Whether this node is the owner for the queue's name, and the queue exists here.
     pub exists: bool,
-    /// The operation must be repeated, because the queue is moving or has more tasks than one call
-    /// removes.
+    /// Whether the operation is incomplete and must be repeated, because the queue is moving
+    /// between nodes, or has more tasks than one call removes.
     pub is_partial: bool,
     /// The queue's owner in this node's view.
     pub owner: Option<Instance>,
-    /// The operation survives this node's death once [`Queues::is_replicated`] holds for this
-    /// change.
+    /// The number of the queue's latest change after the operation. The operation survives this
+    /// node's death once [`Queues::is_replicated`] returns true for this number.
     pub change: u64,
 }
 
-/// Dead letters that one call has given to workers again.
+/// The result of [`Queues::handle_retry`], which gives a batch of dead letters to workers again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Retried {
     /// The number of retried dead letters.
     pub tasks: usize,
-    /// Where the next call must continue, if more dead letters are left.
+    /// If more dead letters are left, the position to pass as `after` to the next call of
+    /// [`Queues::handle_retry`].
     pub next: Option<u64>,
 }
 
 impl Retried {
-    /// How many dead letters one call retries, so that it delays messages only for a moment.
+    /// How many dead letters are retried at a time, so that the node's other work is held up only
+    /// for a moment.
     pub const MAX_TASKS: usize = 10_000;
 }
 
@@ -72,9 +76,9 @@ pub struct WaitingTask {
     pub attempts: u8,
     /// The reason of the task's last failure, if this owner knows it.
     pub reason: Bytes,
-    /// How long the task is still held back.
+    /// The time until the task's delay ends, or zero if it has none.
     pub delay: Time,
-    /// The task's frames with their headers.
+    /// The task's content: its ZMTP frames, including the frame headers.
     pub body: Bytes,
 }
 
@@ -88,13 +92,14 @@ pub struct RunningTask {
     pub attempts: u8,
     /// The reason of the task's last failure, if this owner knows it.
     pub reason: Bytes,
-    /// The worker that has the task. `None` if it is unknown, or the task waits for a lost worker.
+    /// The worker that has the task. `None` if that worker is unknown, or was lost and may still
+    /// return to continue the task.
     pub worker: Option<WorkerId>,
     /// How long the task has been in flight.
     pub age: Time,
     /// Whether the task's worker reports progress.
     pub reports_progress: bool,
-    /// The task's frames with their headers.
+    /// The task's content: its ZMTP frames, including the frame headers.
     pub body: Bytes,
 }
 
@@ -108,7 +113,8 @@ impl Queues {
         operated
     }
 
-    /// Gives the next dead letters of a queue to workers again. The first call begins `after` 0.
+    /// Gives a batch of a queue's dead letters to workers again. Pass 0 as `after` for the first
+    /// batch, and then [`Retried::next`] of the previous result.
     pub fn handle_retry(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
         let context = &mut self.context;
@@ -117,18 +123,20 @@ impl Queues {
         retried
     }
 
-    /// The number of the latest change of a queue, if this node has the queue.
+    /// The sequence number of a queue's latest change, if this node has the queue. Pass it to
+    /// [`Self::is_replicated`] to learn when the queue's current state is safe.
     pub fn last_change(&self, queue: &[u8]) -> Option<u64> {
         self.owner.last_change(queue).map(|it| it.0)
     }
 
-    /// Whether the replica of a queue includes this change, and the disks of both nodes do.
+    /// Whether a queue's changes up to the number `change` have reached its replica, and the disks
+    /// of both the owner and the replica.
     pub fn is_replicated(&self, queue: &[u8], change: u64) -> bool {
         self.owner
             .is_replicated(&self.context, queue, ChangeSeq(change))
     }
 
-    /// The first waiting tasks of a queue, `max` at most.
+    /// The first `max` tasks of a queue that wait for a worker or for the end of a delay.
     pub fn waiting_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
         self.owner.waiting_tasks(queue, max, now)
     }
@@ -149,14 +157,14 @@ impl Queues {
             .running_tasks(queue, max, (now, self.context.mesh.awake_time(now)))
     }
 
-    /// Whether this node owns all queues of which it has tasks, and has no replica left to take
-    /// over.
+    /// Whether this node has no tasks left to hand off to other owners, and no replica of a lost
+    /// owner left to promote.
     pub(crate) fn is_settled(&self) -> bool {
         self.owner.is_settled(&self.context) && !self.replicas.has_orphans(&self.context)
     }
 
-    /// Adds about `bytes` of the tasks after a cursor to a page of a backup. Returns the next
-    /// cursor, or `None` at the end.
+    /// Adds about `bytes` of this node's tasks to `page`, one part of a backup, starting behind the
+    /// cursor `after`. Returns the cursor for the next part, or `None` when all tasks are read.
     pub(crate) fn read_backup(
         &self,
         after: &Cursor,
@@ -168,8 +176,8 @@ impl Queues {
     }
 
     /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, tasks that are
-    /// already finished are added under new ids. Returns the number of the queue's change that
-    /// includes the added tasks.
+    /// already finished are added under new ids. Returns the sequence number of the queue's latest
+    /// change, so that the caller can wait until the tasks are replicated.
     pub(crate) fn add_backup(
         &mut self,
         (queue, stored): (&Bytes, QueueRows),

@@ -1,4 +1,5 @@
-//! Access to the tasks of a queue without a worker, for an edge that moves them to its hub.
+//! Lets an edge read and finish the tasks of its queues directly, without registering as a worker,
+//! to forward them to its hub.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +15,8 @@ use crate::wire::edges::{OutboxId, OutboxTask};
 use crate::wire::queues::{Attempts, Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
 
 impl Queues {
-    /// Makes the queues wake [`ClientId::INTERNAL`] whenever one of them may have new tasks for
-    /// this edge's hub.
+    /// From now on, wakes the uplink's client [`ClientId::INTERNAL`] whenever a queue may have new
+    /// tasks for this edge's hub. Queues whose names match `local` stay at the edge.
     pub(crate) fn watch_outboxes(&mut self, local: Prefixes) {
         self.context.local = Some(local);
         self.context.advanced = Some(BTreeSet::new());
@@ -30,18 +31,22 @@ impl Queues {
             .unwrap_or_default()
     }
 
-    /// Whether this node owns a queue, and no earlier tasks are on their way to it.
+    /// Whether this node may forward a queue's tasks to the hub now. It must own the queue, and
+    /// expect no earlier tasks from other copies. The queue must not be paused or busy with bulk
+    /// work.
     pub(crate) fn may_deliver(&self, queue: &Bytes) -> bool {
         self.owner.may_deliver(&self.context, queue)
     }
 
-    /// Sets the time for [`Self::may_deliver`]. A node without queues has no tick that would do so.
+    /// Updates the queues' current time, on which [`Self::may_deliver`] depends. A node without
+    /// queues runs no tick for them, so that time could be outdated.
     pub(crate) fn note_time(&mut self, now: Time) {
         self.enter(now);
     }
 
-    /// The tasks after a position, without dead letters: their positions, and whether they are
-    /// committed.
+    /// Reads a queue's tasks behind the position `after`, except dead letters. Each item has the
+    /// task's position, whether it is committed, and the task in the form that an edge sends to its
+    /// hub.
     pub(crate) fn outbox<'a>(
         &'a self,
         queue: &[u8],
@@ -122,7 +127,8 @@ impl Queues {
         })
     }
 
-    /// Finishes tasks, or makes them dead letters with a reason.
+    /// Finishes these tasks of an edge's outbox. With a `refusal`, they become dead letters
+    /// instead, with that text as the reason.
     pub(crate) fn end_in_outbox(
         &mut self,
         queue: &Bytes,
@@ -160,7 +166,8 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Adds a task that this node has created itself. The limits of the queue do not apply.
+    /// Appends a task to a queue on behalf of the edge itself instead of a client, such as a last
+    /// value for the hub. The limits of the queue do not apply.
     pub(crate) fn append_to_outbox(&mut self, queue: &Bytes, body: Bytes, delay: Time, now: Time) {
         self.enter(now);
         let id = TaskId {

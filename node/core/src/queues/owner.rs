@@ -1,9 +1,9 @@
 //! The owner of queues: stores their tasks, replicates them, and gives them to workers.
 //!
-//! [`QueueOwner`] passes each input to the parts that all queues share, and to the [`OwnedQueue`]
-//! that it concerns. `reports` and `jobs` have the inputs from workers' nodes, `copies` those from
-//! other copies, and `inquiries` those about single tasks, and `operations` and `backup` those from
-//! operators.
+//! [`QueueOwner`] applies the node's limits, and passes each input to the [`OwnedQueue`] that it
+//! concerns. The modules `reports` and `jobs` handle the inputs from workers' nodes, and `copies`
+//! those from replicas and other owners. `inquiries` handles questions about single tasks.
+//! `operations` and `backup` serve operators.
 
 mod admission;
 mod backup;
@@ -40,18 +40,19 @@ use crate::names::groups::GROUP;
 use crate::settings::Shares;
 use crate::wire::queues::{AckedTask, NewEntry};
 
-/// This node in its role as an owner.
+/// This node in its role as the owner of work queues.
 ///
-/// **Invariant:** pushed tasks and registrations reach a queue only through the [`Admission`].
-/// Other copies are always merged, because their tasks are acked.
+/// **Invariant:** pushed tasks and workers' registrations reach a queue only if [`Admission`] finds
+/// them within the node's limits. Another copy of a queue is merged regardless of the limits,
+/// because its tasks were already acked to their pushers.
 #[derive(Debug)]
 pub(super) struct QueueOwner {
     queues: Registry,
     admission: Admission,
     groups: Groups,
     unconfirmed: Unconfirmed,
-    /// The last queue for which this node has asked a former owner for pieces, so that the queues
-    /// take turns.
+    /// The queue for which this node last asked a former owner to send more pieces of a hand-off.
+    /// The next request is for a queue after this one, so that the queues take turns.
     asked: Bytes,
 }
 
@@ -66,7 +67,7 @@ impl QueueOwner {
         }
     }
 
-    /// Whether everything is handed over, so that no other node needs this one as an owner.
+    /// Whether this node has handed off all its queues, so that no other node needs it as an owner.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
         self.queues.is_drained(context)
     }
@@ -90,9 +91,9 @@ impl QueueOwner {
         moving
     }
 
-    /// Estimates how many tasks this node still has to hand off, without its own uncommitted
-    /// pushes. The estimate can be too low, because it subtracts handed-off tasks even if they are
-    /// already gone here. So a queue with tasks counts at least 1.
+    /// Estimates how many tasks this node still has to hand off, not counting the uncommitted
+    /// pushes of its own clients. The estimate can be too low, because a task that was handed off
+    /// and then removed here is subtracted twice. So a queue with tasks counts as at least 1.
     pub(super) fn tasks_left(&self, me: Instance) -> usize {
         let counts = self
             .queues
@@ -104,7 +105,8 @@ impl QueueOwner {
             .sum()
     }
 
-    /// Whether there is nothing to check.
+    /// Whether this owner has no queues and no unanswered cancellations, so that a tick has nothing
+    /// to check.
     pub(super) fn is_empty(&self) -> bool {
         self.queues.all().is_empty() && self.unconfirmed.is_empty()
     }
@@ -139,7 +141,8 @@ impl QueueOwner {
         self.groups.time_left(now)
     }
 
-    /// A pusher's node sends tasks. `after` is the number of the task before them.
+    /// Handles tasks that the pusher's node `from` sends to a queue. `after` is the number of that
+    /// node's preceding task for this queue, which reveals whether tasks were lost in between.
     pub(super) fn handle_push(
         &mut self,
         context: &mut Context,
@@ -151,8 +154,9 @@ impl QueueOwner {
         let has_bodies = !acked.is_empty() || tasks.iter().any(|it| !it.task.body.is_empty());
         let (admission, queues) = (&mut self.admission, &self.queues);
         if !admission.accepts_tasks(context, queues, queue, from, has_bodies) {
-            // Ignore the refused tasks: the pusher's node keeps them, and then stops reading from
-            // the pusher. Report a group as full, because publishers must not wait for room.
+            // This node refuses the queue, so ignore the tasks. The pusher's node keeps them, and
+            // stops reading from the pusher when it has too many. For a group, tell that node that
+            // the group is full, because publishers must not wait for room.
             if queue.starts_with(GROUP) {
                 context.report_full(from, queue);
             }
@@ -179,8 +183,8 @@ impl QueueOwner {
         }
     }
 
-    /// Commits the tasks that the replica has, as far as the queue has room, and gives tasks to
-    /// workers.
+    /// Commits the pushed tasks that have reached the replica, as far as the queue's limits allow.
+    /// Then gives ready tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, queue: &Bytes) {
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
         if let Some(owned) = self.queues.get_mut(queue) {
@@ -191,8 +195,9 @@ impl QueueOwner {
         }
     }
 
-    /// Continues work on a queue that was too much for one go: ending delays, committing,
-    /// delivering and sending pieces.
+    /// Continues the work on a queue that did not fit into the previous step. Makes delayed tasks
+    /// ready, commits and delivers tasks, and sends pieces of the queue to its replica or next
+    /// owner.
     pub(super) fn resume(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.end_pauses(context);
@@ -201,8 +206,9 @@ impl QueueOwner {
         }
     }
 
-    /// Marks tasks as redelivered if another owner may have got them, from a replica or a pusher's
-    /// node that is cut off from this node.
+    /// Marks tasks as redelivered if a node that is cut off from this one may also have them, as
+    /// their replica or their pusher's node. Another owner may get the tasks from that node and
+    /// deliver them.
     pub(super) fn mark_cut_off(&mut self, context: &mut Context) {
         for (_, owned) in self.queues.iter_mut() {
             owned.mark_cut_off(context);
@@ -225,8 +231,9 @@ impl QueueOwner {
         }
     }
 
-    /// Checks queues for late tasks and for tasks that belong to another owner, and retires those
-    /// that are no longer used.
+    /// Runs the owner's periodic work. It redelivers tasks that have timed out, continues
+    /// hand-offs, and retires unused queues. `replica_bytes` is the size of this node's replicas,
+    /// which can reduce the room for new tasks.
     pub(super) fn check(&mut self, context: &mut Context, replica_bytes: usize) {
         self.groups.observe(context);
         let mut due = self.queues.begin_check(context, self.admission.refused());
@@ -256,8 +263,9 @@ impl QueueOwner {
         self.admission.ask_refused(context, &self.queues);
     }
 
-    /// Tells the publishers' nodes that a group is full, because acked messages must not wait for
-    /// room. Each check repeats the report, so a lost or overtaken report does no harm.
+    /// If a group's queue is full, tells the publishers' nodes, because messages that ask for an
+    /// ack must be refused instead of waiting for room. Each tick repeats this, so it does no harm
+    /// if one notification is lost or outdated.
     fn report_full_group(&self, context: &mut Context, queue: &Bytes) {
         let has_publishers = queue.starts_with(GROUP) || queue == MESSAGES_OUTBOX;
         let owned = self.queues.get(queue).filter(|_| has_publishers);
@@ -269,9 +277,10 @@ impl QueueOwner {
         }
     }
 
-    /// Handles a group's queue that has lost its members. Moves its messages to the group's queues
-    /// for other topic prefixes, if these match and have members. Drops the remaining messages if
-    /// the members have been gone for too long, or other queues need the room.
+    /// Handles a group's queue that has lost all its clients. A group has one queue for each topic
+    /// prefix, so each message moves to another of these queues that matches it and has clients.
+    /// The remaining messages are dropped if the clients have been gone for too long, or other
+    /// queues need the room.
     fn drop_abandoned(&mut self, context: &mut Context, queue: &Bytes, needs_room: bool) {
         let Some(mut review) = self.groups.review(context, &self.queues, queue, needs_room) else {
             return;
@@ -300,8 +309,8 @@ impl QueueOwner {
             }
             gone.extend(tasks);
         }
-        // The messages leave this queue only after they have entered the other queues, so that the
-        // replica's node always has each message.
+        // Remove the moved messages from this queue only now, after they have entered the group's
+        // other queues. In this order, the replica's node has each message at all times.
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
             if !gone.is_empty() {
@@ -315,7 +324,8 @@ impl QueueOwner {
         }
     }
 
-    /// Merges pieces of another copy into a queue.
+    /// Runs `merge`, which adds pieces of another copy to a queue. Creates the queue first if this
+    /// node lacks it.
     fn merge(
         &mut self,
         context: &mut Context,

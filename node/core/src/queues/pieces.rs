@@ -1,5 +1,6 @@
-//! Receives the pieces of copies. If this node has a task in another copy, its body is not sent,
-//! allocated or written to the disk again.
+//! Receives the pieces of queues that other nodes hand off or replicate to this node. If this node
+//! already has a task in another copy, the task's body is not transferred, allocated or written to
+//! the disk again.
 
 use bytes::Bytes;
 
@@ -22,14 +23,16 @@ impl Queues {
         tasks: u64,
         bytes: u64,
     ) {
-        // Cap the received sizes, so that their sums cannot overflow.
+        // Cap the counts that the peer has sent, so that adding up several announcements cannot
+        // overflow.
         let [items, bytes] = [tasks, bytes].map(|it| it.min(1 << 40) as usize);
         self.owner
             .expect_copy(&mut self.context, from, queue, Amount { items, bytes });
         self.tell_held(from, queue);
     }
 
-    /// A former owner hands off a piece. It repeats any piece that gets no ack.
+    /// Merges a piece of a queue that its former owner `from` hands off. If the piece omits a task
+    /// body that this node lacks, it is ignored and gets no ack, so the former owner resends it.
     pub(super) fn handle_piece(
         &mut self,
         from: Instance,
@@ -58,8 +61,8 @@ impl Queues {
         mut change: Change,
     ) {
         let stored = match &mut change {
-            // Do not search this node's other copies for these tasks, because a complete replica
-            // gets only newly pushed tasks.
+            // Skip the search for these tasks' bodies in this node's other copies of the queue.
+            // After its backfill, a replica gets only newly pushed tasks, which no other copy has.
             Change::Merge(it) if it.omitted.is_empty() && self.replicas.is_complete(&key) => {
                 Some(Stored::default())
             }
@@ -81,7 +84,8 @@ impl Queues {
         }
     }
 
-    /// Tells the sender of a copy which bodies it can omit.
+    /// Tells node `to`, which is about to send its copy of `queue`, which tasks this node already
+    /// has or knows as finished. That node can then omit their bodies.
     fn tell_held(&mut self, to: Instance, queue: &Bytes) {
         let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
         let finished = copies
@@ -100,8 +104,9 @@ impl Queues {
         }
     }
 
-    /// Fills in the bodies of a piece from this node's copies. Returns the part of the piece that
-    /// the disk already has, or `None` if an omitted body is missing.
+    /// Fills in the task bodies that the sender has omitted from `piece`, from this node's copies
+    /// of the queue. Returns which parts of the piece are already on the disk, or `None` if this
+    /// node lacks an omitted body.
     fn complete(&mut self, queue: &Bytes, piece: &mut Piece) -> Option<Stored> {
         let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
         let mut omitted = std::mem::take(&mut piece.omitted.0).into_iter().peekable();
@@ -137,8 +142,8 @@ impl Queues {
             })
     }
 
-    /// Merges promoted replicas into this node's queues and drops released replicas, as far as this
-    /// step allows.
+    /// Does one step of the background work on replicas that have ended: merges promoted replicas
+    /// into this node's own queues, and drops the replicas that their owners no longer need.
     pub(super) fn advance_spares(&mut self) {
         let (context, owner) = (&mut self.context, &mut self.owner);
         for (queue, amount) in self.replicas.spares_mut().take_promoted() {

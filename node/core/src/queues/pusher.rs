@@ -1,4 +1,5 @@
-//! The pusher's node: stores tasks and messages for groups until their owners have committed them.
+//! The role of the pusher's node. It sends its clients' tasks, and their messages for groups, to
+//! the owners of the queues, and stores them until they are committed.
 
 mod acked;
 mod budget;
@@ -33,7 +34,8 @@ use crate::wire::queues::Pushed;
 
 /// The uncommitted tasks of this node's clients.
 ///
-/// **Invariant:** each listed queue has tasks, and the budget counts exactly these tasks.
+/// **Invariant:** each entry of `queues` has at least one task, and `budget` counts exactly the
+/// tasks in `queues`.
 #[derive(Debug, Default)]
 pub(super) struct Pushes {
     queues: BTreeMap<Bytes, Outgoing>,
@@ -42,14 +44,17 @@ pub(super) struct Pushes {
     refusals: Refusals,
     /// How many tasks of this node's clients have been committed.
     committed: u64,
-    /// Messages that were refused or dropped.
+    /// Counts the invalid messages of PUSH sockets, and the published messages that were dropped
+    /// because their group was full.
     counts: Counts,
-    /// The node's clients are being disconnected.
+    /// Whether this node is leaving and disconnects its clients. It then refuses pushes that ask
+    /// for an ack.
     is_withdrawn: bool,
-    /// The number of the newest task when [`Pushes::mark`] was called. A drain waits for the tasks
-    /// up to this number.
+    /// The sequence number of the newest uncommitted task when [`Pushes::mark`] was called. A drain
+    /// waits until the tasks up to this number are committed.
     marked: u64,
-    /// Which tasks may exceed the limits of their queues. It is set near the end of a drain.
+    /// Which of this node's uncommitted tasks the owners must accept even into full queues. It is
+    /// set near the end of a drain, because these tasks would be lost when the node stops.
     last: Option<LastTasks>,
 }
 
@@ -62,9 +67,9 @@ impl Pushes {
         self.budget.len()
     }
 
-    /// Whether no tasks are left that must be committed before this node may stop. Publishers of
-    /// acked messages continue until they are disconnected, so their messages do not count before
-    /// that.
+    /// Whether a drain need not wait for any more tasks to be committed. Tasks whose clients wait
+    /// for acks are ignored until the node disconnects its clients, because such clients keep
+    /// sending new tasks until then.
     pub(super) fn is_idle(&self) -> bool {
         self.budget.len() == 0 || !self.is_withdrawn && self.budget.are_all_awaited()
     }
@@ -75,8 +80,9 @@ impl Pushes {
         self.marked = newest.max().unwrap_or(0);
     }
 
-    /// One item for each uncommitted task that was pushed before the call of [`Self::mark`]: its
-    /// PUSH socket, or `None` if it has another source.
+    /// Yields one item for each task that a drain still waits for: those pushed before
+    /// [`Self::mark`] and not yet committed. The item is the task's client if that is a PUSH
+    /// socket, or else `None`.
     pub(super) fn marked(&self) -> impl Iterator<Item = Option<ClientId>> {
         let queues = self.queues.values();
         queues
@@ -91,13 +97,15 @@ impl Pushes {
         self.budget.open(client);
     }
 
-    /// A pusher has disconnected. Its tasks stay.
+    /// Forgets a client that has disconnected. Its uncommitted tasks are still sent to their
+    /// owners.
     pub(super) fn close(&mut self, client: ClientId) {
         self.budget.close(client);
         self.refusals.close(client);
     }
 
-    /// From now on, the limits refuse a client's pushes, instead of stopping its connection.
+    /// From now on, answers this client's pushes with an error when it has too many uncommitted
+    /// tasks. By default, the node stops reading from the client instead.
     pub(super) fn refuse_when_full(&mut self, client: ClientId) {
         self.refusals.open(client);
     }
@@ -118,7 +126,8 @@ impl Pushes {
         self.budget.has_share(client, limits) || self.refusals.are_wanted_by(client)
     }
 
-    /// The numbers of the tasks, in the order of their arrival.
+    /// The sequence numbers of all uncommitted tasks. This node numbers tasks in the order in which
+    /// its clients push them.
     pub(super) fn numbers(&self) -> BTreeSet<u64> {
         self.queues.values().flat_map(Outgoing::numbers).collect()
     }
@@ -127,19 +136,21 @@ impl Pushes {
         self.committed
     }
 
-    /// Adds the sizes and counts of pushed tasks to those of the node.
+    /// Adds to `stats` how many tasks of this node's clients are committed, uncommitted, invalid or
+    /// dropped.
     pub(super) fn add_to(&self, stats: &mut Stats) {
         stats.taken += self.committed;
         stats.uncommitted += self.len();
         stats.counts.add(self.counts);
     }
 
-    /// A message of a PUSH socket was not a valid task.
+    /// Counts a message from a PUSH socket that was not a valid task.
     pub(super) fn note_refused(&mut self) {
         self.counts.refused += 1;
     }
 
-    /// The node's clients are being disconnected.
+    /// Notes that this node is leaving and disconnects its clients. From now on, pushes that ask
+    /// for an ack get an error.
     pub(super) fn withdraw(&mut self) {
         self.is_withdrawn = true;
     }
@@ -148,7 +159,8 @@ impl Pushes {
         self.is_withdrawn
     }
 
-    /// Adds tasks from a PUSH socket. Returns the error of the last invalid one.
+    /// Parses the messages of a PUSH socket as tasks, and sends them to the owners of their queues.
+    /// Skips invalid messages, and returns the error text for the last of those.
     pub(super) fn handle_tasks(
         &mut self,
         context: &mut Context,
@@ -174,8 +186,9 @@ impl Pushes {
         wrong
     }
 
-    /// Adds published messages for groups. A full group drops them, unless `is_patient` lets them
-    /// wait for room.
+    /// Sends published messages to the owners of their groups' queues, and stores them until they
+    /// are committed. A message for a full group is dropped, unless `is_patient` lets it wait for
+    /// room.
     pub(super) fn handle_grouped(
         &mut self,
         context: &mut Context,
@@ -204,8 +217,10 @@ impl Pushes {
         queues.iter().for_each(|queue| self.send(context, queue));
     }
 
-    /// Whether a group refuses a new message. An acked message is also refused if the owner has
-    /// reported the group as full, because its publisher must not wait for room.
+    /// Whether a new message for a group must be refused, because this node has too many
+    /// uncommitted messages for that group. A message that asks for an ack (`is_acked`) is also
+    /// refused while the owner reports the group as full, because its publisher must not wait for
+    /// room.
     pub(super) fn is_group_full(&self, context: &Context, queue: &[u8], is_acked: bool) -> bool {
         let outgoing = self.queues.get(queue);
         let size = outgoing.map_or(Amount::default(), Outgoing::size);
@@ -213,7 +228,8 @@ impl Pushes {
             || (self.budget).is_group_full(size, self.queues.len(), &context.limits)
     }
 
-    /// Adds tasks whose pusher wants acks.
+    /// Handles pushes that ask for an ack. Each task is either refused with an error, or sent to
+    /// its queue's owner and stored until it is committed.
     pub(super) fn handle_acked(
         &mut self,
         context: &mut Context,
@@ -221,8 +237,9 @@ impl Pushes {
         all: Vec<AckedPush>,
     ) {
         let (mut queues, now) = (Vec::new(), context.now);
-        // Check whether the pushes must be refused. The node stops reading from a pusher at its
-        // limits, but pushes that were already read can exceed them.
+        // Refuse the pushes if this node is leaving or the client has far too many uncommitted
+        // tasks. Back-pressure alone is not enough, because it does not stop pushes that were
+        // already read from the socket.
         let is_edge = all.first().is_some_and(|it| it.previous.is_some());
         let refusal = self.refusal(context, client, is_edge);
         let has_refusals = self.refusals.are_wanted_by(client);
@@ -240,9 +257,9 @@ impl Pushes {
                 is_tracked: push.is_tracked,
             };
             let outgoing = self.queues.get_mut(&push.queue);
-            // Let a resend wait for the same uncommitted task, instead of adding a second. The
-            // owner could not deduplicate it if the queue stayed full until the idempotency key
-            // expired.
+            // If this push repeats an uncommitted task, let the client wait for that task's ack,
+            // and add no duplicate. At a full queue, a duplicate could wait until the owner has
+            // forgotten the idempotency key, and would then run, too.
             if let Some(acked) = outgoing.and_then(|it| it.find(push.key)) {
                 if let Some((replaced, needs_answer)) = acked.add_waiter(waiter) {
                     self.budget.end_wait(replaced.client);
@@ -269,8 +286,9 @@ impl Pushes {
         context.start_ticking();
     }
 
-    /// Why all pushes of a client are refused now, if they are. An edge that has used its share is
-    /// paused, not refused: a refusal would break its uplink.
+    /// The error that all pushes of a client get now, if this node is leaving or has too many
+    /// uncommitted tasks. An edge gets no error for exceeding its own share of the memory budget,
+    /// because that would break its uplink. The node stops reading from it instead.
     fn refusal(&self, context: &Context, client: ClientId, is_edge: bool) -> Option<PushError> {
         if self.is_withdrawn {
             Some(PushError::Leaving)
@@ -281,8 +299,8 @@ impl Pushes {
         }
     }
 
-    /// Whether to accept a push of a client that wants an error, instead of back-pressure, when a
-    /// queue is full. The client's limits apply to each queue separately.
+    /// Whether to accept a push from a client that has asked for errors instead of back-pressure.
+    /// The limits on such a client's uncommitted tasks apply to each queue separately.
     fn admit(&mut self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
@@ -295,7 +313,8 @@ impl Pushes {
         self.refusals.admit(client, push, has_room)
     }
 
-    /// Adds a task. [`Pushes::send`] sends it.
+    /// Numbers a new task, charges it to the memory budget, and stores it as uncommitted. The
+    /// caller must then call [`Pushes::send`] to send it to the owner.
     fn add(&mut self, context: &Context, source: Source, queue: Bytes, body: &Bytes) {
         let outgoing = self.queues.get(&queue);
         let newest = outgoing.and_then(Outgoing::newest_own);
@@ -316,16 +335,17 @@ impl Pushes {
         self.queues.entry(queue).or_insert_with_key(new).add(push);
     }
 
-    /// Sends as many tasks to the owner as may be in flight.
+    /// Sends the unsent tasks of `queue` to its owner, up to the limit of tasks and bytes in
+    /// flight.
     fn send(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(outgoing) = self.queues.get_mut(queue) {
             outgoing.send(context, queue);
         }
     }
 
-    /// Asks the owner for the ids of the committed tasks up to `number`, for the pushers that want
-    /// them. Only the owner knows which pushes were deduplicated. Call this before
-    /// [`Pushes::release`].
+    /// Asks the owner for the ids of the committed tasks up to sequence number `number`, if their
+    /// clients want the id with the ack. Only the owner knows the id, because a duplicate push gets
+    /// the id of the earlier task. Call this before [`Pushes::release`] removes the tasks.
     pub(super) fn identify(
         &mut self,
         context: &mut Context,
@@ -342,7 +362,8 @@ impl Pushes {
         }
     }
 
-    /// The owner has taken over all tasks up to this number.
+    /// Removes the tasks of `queue` up to sequence number `number`, because the owner has them now.
+    /// Answers their clients according to `outcome`, and sends the owner further tasks.
     pub(super) fn release(
         &mut self,
         context: &mut Context,
@@ -369,7 +390,8 @@ impl Pushes {
         self.send(context, queue);
     }
 
-    /// An owner has no room in a group. The messages stay, but their publishers wait no longer.
+    /// Handles an owner's report that a group's queue is full. Publishers that wait for acks get an
+    /// error, but their messages stay at this node, and may still be committed.
     pub(super) fn handle_full(&mut self, context: &mut Context, from: Instance, queue: &Bytes) {
         let outgoing = self.queues.get_mut(queue).into_iter();
         for receipt in outgoing.flat_map(|it| it.note_full(from)) {
@@ -377,7 +399,8 @@ impl Pushes {
         }
     }
 
-    /// Sends an error for each task that has waited too long.
+    /// Sends a timeout error to each client that has waited too long for the ack of a push. The
+    /// task stays, and may still be committed.
     pub(super) fn report_late(&mut self, context: &mut Context) {
         if !self.budget.is_awaited() {
             return;
@@ -392,30 +415,33 @@ impl Pushes {
         }
     }
 
-    /// A new session to a node begins. Tasks that were sent before may be lost.
+    /// Handles a new session to `peer`. Resends the uncommitted tasks of the queues that `peer`
+    /// owns, because they may have been lost with the old session.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for (queue, outgoing) in &mut self.queues {
             outgoing.repeat_for(context, queue, peer);
         }
     }
 
-    /// Resends the last task of each queue that `peer` owns, to get a new ack. The peer has begun a
-    /// new session to this node, so its acks may be lost, and it cannot repeat them for queues that
-    /// it has forgotten since.
+    /// Handles a new session from `peer` to this node, after which the peer's earlier acks may be
+    /// lost. Resends the last sent task of each queue that `peer` owns, to get a new ack. The peer
+    /// cannot always repeat its acks unasked, because it may have removed the queue since.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
         for (queue, outgoing) in &mut self.queues {
             outgoing.repeat_last_for(context, queue, peer);
         }
     }
 
-    /// An owner reports that tasks are missing.
+    /// Resends the uncommitted tasks of `queue`, because its owner `from` reports that it lacks
+    /// some of them.
     pub(super) fn handle_missing(&mut self, context: &mut Context, from: Instance, queue: &Bytes) {
         if let Some(outgoing) = self.queues.get_mut(queue) {
             outgoing.repeat_for(context, queue, from);
         }
     }
 
-    /// Queues may have new owners, which get the uncommitted tasks.
+    /// Handles a change of the ring: resends the uncommitted tasks of each queue that has a new
+    /// owner.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
         for (queue, outgoing) in &mut self.queues {
             outgoing.follow_owner(context, queue);
@@ -423,12 +449,14 @@ impl Pushes {
     }
 }
 
-/// Why this node need not keep some tasks any longer.
+/// Why the pusher's node may stop storing tasks that it has sent to their owner. This decides which
+/// answer their clients get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The owner has committed the tasks, so their clients get acks.
     Committed,
-    /// Only the owner has the tasks, and this node drains. Their clients get `timeout`.
+    /// The owner has the tasks but has not replicated them, and this node is draining, so it waits
+    /// no longer. The clients get the error `timeout` instead of acks.
     Unreplicated,
 }
 

@@ -17,32 +17,38 @@ use crate::mesh::{Instance, Time};
 use crate::settings::Scope;
 use crate::wire::queues::{Change, Piece, ReportedTask};
 
-/// The ack of a node that has no replica. The owner then sends everything.
+/// The special number with which a node acks a change if it has no replica of the queue. The owner
+/// then replicates the whole queue anew.
 pub(super) const NO_REPLICA: ChangeSeq = ChangeSeq::ZERO;
 
-/// The ack of a node that has removed its replica on request.
+/// The special number with which a node acks that it has removed a replica, as the owner has
+/// requested.
 pub(super) const FORGOTTEN: ChangeSeq = ChangeSeq::MAX;
 
-/// When a reconnected worker asks for its tasks back, at most this many are looked up in each
-/// replica. A node can have thousands of replicas.
+/// When a reconnected worker lists the tasks that it is still running, at most this many of them
+/// are looked up in each replica. That bounds the CPU time, because a node can have thousands of
+/// replicas.
 const MAX_RECLAIMS: usize = 256;
 
 /// The replica of one queue.
 ///
-/// **Invariant:** the replica includes its owner's changes up to `seq` without a gap, and acks no
-/// others. While it is rebuilt, it keeps all earlier tasks.
+/// **Invariant:** the replica has applied all of its owner's changes up to `seq`, and acks no later
+/// change. When the owner restarts the replication, the replica keeps its old tasks until the new
+/// backfill is complete.
 #[derive(Debug, Default)]
 struct Replica {
     copy: QueueCopy,
     /// Whether the owner has sent all its tasks.
     is_complete: bool,
-    /// The last change that is included, and when it came.
+    /// The sequence number of the owner's last change that this replica has applied, and when that
+    /// change arrived.
     seq: ChangeSeq,
     changed_at: Time,
     /// The tasks from before the owner last restarted the replication. They stay in case the owner
     /// dies before the replica is complete again.
     former: Former,
-    /// Whether this node has sent the owner any ack for the replica, even if only [`NO_REPLICA`].
+    /// Whether this node has answered any of the owner's changes for this replica. It ensures that
+    /// the owner is told only once that the replica is missing ([`NO_REPLICA`]).
     is_reported: bool,
 }
 
@@ -80,9 +86,9 @@ impl Replicas {
         &mut self.spares
     }
 
-    /// Continues to empty the replicas that this node takes over or no longer needs. Returns the
-    /// next piece to merge into one of its own queues, or `None` if there is no more to do in this
-    /// go.
+    /// Continues the stepwise work of dropping unneeded replicas and reading promoted ones. Returns
+    /// a queue's name and the next piece of its promoted replica, for the caller to merge into this
+    /// node's own queue. `None` if the work or the current step is over.
     pub(super) fn advance_spares(&mut self, context: &mut Context) -> Option<(Bytes, Piece)> {
         let replica_of = |owner, queue: &Bytes| {
             Some(&self.queues.get(&PeerQueue::new(owner, queue.clone()))?.copy)
@@ -94,8 +100,9 @@ impl Replicas {
         self.queues.get(key).is_some_and(|it| it.is_complete)
     }
 
-    /// Clears the lists of task bodies that this node's replicas of a queue claim to have, so that
-    /// other nodes send every body.
+    /// Makes this node's replicas of a queue stop telling other nodes which task bodies they have,
+    /// so that those nodes send every body. Called when a sender has omitted a body that this node
+    /// lacks.
     pub(super) fn clear_held(&mut self, queue: &Bytes) {
         for (_, replica) in self.queues.iter_mut().filter(|(key, _)| key.queue == queue) {
             replica.copy.store.clear_held();
@@ -126,8 +133,9 @@ impl Replicas {
         replicas.map(|it| (&it.copy, &it.former)).collect()
     }
 
-    /// Notes in the replicas that a reconnected worker is still running these tasks. If their owner
-    /// has died, this may be the only report of that work that survives.
+    /// Notes in the replicas that a reconnected worker is still running the `reclaimed` tasks. If
+    /// the queue's owner has died, the next owner then reserves these tasks for the worker instead
+    /// of redelivering them. `scope` limits the queues that the worker may use.
     pub(super) fn note_reclaims(
         &mut self,
         context: &Context,
@@ -148,14 +156,15 @@ impl Replicas {
         }
     }
 
-    /// Whether a replica's owner has gone.
+    /// Whether this node has a replica whose owner has died or left, or is still merging such a
+    /// replica into its own queues.
     pub(super) fn has_orphans(&self, context: &Context) -> bool {
         let mut owners = self.queues.keys().map(|key| key.node);
         owners.any(|owner| !context.mesh.is_live(owner)) || self.spares.merging().next().is_some()
     }
 
-    /// Whether no owner needs this node any more. An owner releases a replica when the next one is
-    /// complete.
+    /// Whether this node has no replicas left, so that no owner depends on it. An owner lets this
+    /// node remove a replica once the new replica at another node is complete.
     pub(super) fn are_released(&self) -> bool {
         self.queues.is_empty() && self.spares.is_empty()
     }
@@ -168,7 +177,8 @@ impl Replicas {
             || self.spares.is_merging(queue)
     }
 
-    /// The number of tasks whose owners cannot be reached, so that these may be their only copies.
+    /// The number of tasks in this node's replicas whose owners cannot be reached. This node may
+    /// have the only copy of these tasks.
     pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
         let replicas = self.queues.iter();
         let at_risk = replicas.filter(|(key, _)| !context.mesh.is_reachable(key.node));
@@ -180,15 +190,18 @@ impl Replicas {
             .items
     }
 
-    /// Sends all acks again, because the owner may have missed some with the old link.
+    /// Handles a new session to `peer`. Repeats the latest ack for each replica of that peer's
+    /// queues, because acks may have been lost with the old session.
     pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
         let replicas = self.queues.iter().filter(|(key, _)| key.node == peer);
         replicas.for_each(|(key, replica)| confirm(context, key.clone(), replica.seq));
         context.wake_link(peer);
     }
 
-    /// An owner lists the replicas that belong here. This node promotes its other replicas from
-    /// that owner, because the owner may have considered this node dead, and have no other replica.
+    /// Handles an owner's list of the queues of which this node should have replicas, and reports
+    /// those that are missing. Unlisted replicas from that owner are promoted, not dropped: the
+    /// owner may have given them up because it considered this node dead, and may have no other
+    /// replica.
     pub(super) fn handle_list(
         &mut self,
         context: &mut Context,
@@ -206,7 +219,9 @@ impl Replicas {
         context.wake_link(from);
     }
 
-    /// An owner sends a change, with the sequence number of the previous one.
+    /// Applies an owner's change number `seq` to a replica, and acks it. `after` is the number of
+    /// the previous change. If the replica is not at that number, the change is not applied, unless
+    /// it restarts or removes the replica.
     pub(super) fn handle_change(
         &mut self,
         context: &mut Context,
@@ -234,8 +249,9 @@ impl Replicas {
             } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
             }
-            // Note that the owner gets an ack, so that `NO_REPLICA` is sent only once. That ack
-            // tells the owner that this node has considered it dead, and has promoted the replica.
+            // Remember that the owner has been answered, so that further changes for a missing
+            // replica do not each get the ack `NO_REPLICA`. A replica is missing if this node has
+            // promoted it, because it considered the owner dead.
             replica.is_reported = true;
             replica.seq
         };
@@ -258,8 +274,9 @@ impl Replicas {
         self.promote(|key, _| gone.contains(&key.node))
     }
 
-    /// Promotes the replicas that arrived after their owner was reported dead, once that owner has
-    /// stopped. As long as it answers, it may deliver these tasks without a redelivery mark.
+    /// Promotes the replicas that an owner has sent after gossip declared it dead, once that owner
+    /// has fallen silent. An owner that still answers may deliver the same tasks itself, without
+    /// marking them as possible duplicates.
     pub(super) fn promote_orphans(&mut self, context: &Context) {
         let mesh = &context.mesh;
         self.promote(|key, replica| {
@@ -306,9 +323,10 @@ impl Replica {
     }
 }
 
-/// Acks a replica's changes, unless its owner counts as dead. Without the ack, that owner keeps its
-/// former replica. That is necessary, because this node would not notice if the owner really died.
-/// The owner's return begins a session, which repeats the acks.
+/// Acks a replica's changes up to `seq`, unless this node considers the owner dead. In that case,
+/// this node would not notice the owner's real death, so the owner must not rely on this replica.
+/// Without the ack, the owner keeps its previous replica at another node. If the owner returns, the
+/// ack is sent in the new session.
 fn confirm(context: &mut Context, key: PeerQueue, seq: ChangeSeq) {
     if matches!(seq, NO_REPLICA | FORGOTTEN) || context.mesh.is_awaited(key.node) {
         context.ack_replicated(key, seq);

@@ -1,13 +1,14 @@
-//! The sequence numbers of queues. Messages and the public API carry them as plain integers.
+//! The types of the sequence numbers that work queues use. Messages between nodes and the public
+//! API carry them as plain integers.
 
 /// Numbers the changes that an owner makes to its queues. Replicas and the disk ack these numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ChangeSeq(pub(super) u64);
 
 impl ChangeSeq {
-    /// Precedes every change.
+    /// Lower than the sequence number of any real change.
     pub(super) const ZERO: Self = Self(0);
-    /// Follows every change.
+    /// Higher than the sequence number of any real change.
     pub(super) const MAX: Self = Self(u64::MAX);
 
     pub(super) fn next(self) -> Self {
@@ -19,14 +20,15 @@ impl ChangeSeq {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PieceSeq(pub(super) u64);
 
-/// Numbers the deliveries of an owner. A worker's registration names the last delivery that has
-/// arrived, so the owner can tell lost tasks from tasks in transit.
+/// Numbers an owner's deliveries of tasks to workers. A worker's registration lists its tasks, and
+/// the last number that its node has received. So the owner can tell whether an unlisted task is
+/// lost or still in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct DeliverySeq(pub(super) u64);
 
 impl DeliverySeq {
-    /// Precedes every delivery. A task that a worker has brought from another owner or connection
-    /// has this number.
+    /// Lower than the number of any real delivery. It is used for a task that the worker has got
+    /// from a former owner, or over an earlier connection.
     pub(super) const ZERO: Self = Self(0);
 }
 
@@ -35,7 +37,8 @@ impl DeliverySeq {
 pub(super) struct ArrivalSeq(u64);
 
 impl ArrivalSeq {
-    /// A reclaimed task has arrived over an earlier connection, so it precedes all other tasks.
+    /// The number for a task that the worker has got over an earlier connection and is still
+    /// running. It sorts before all tasks that have arrived over the current connection.
     pub(super) const RECLAIMED: Self = Self(0);
 
     pub(super) fn next(self) -> Self {
@@ -43,7 +46,8 @@ impl ArrivalSeq {
     }
 }
 
-/// Numbers the inquiries of a node, so that each answer finds its question.
+/// Numbers a node's requests to owners to cancel a task or to tell its id, so that each answer can
+/// be matched with its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(pub(super) u64);
 

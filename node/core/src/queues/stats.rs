@@ -12,17 +12,18 @@ use crate::workers::OutboundStats;
 /// The outcomes of tasks, counted since the node's start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Tasks that were given to a worker, counted each time.
+    /// Deliveries of tasks to workers, including redeliveries.
     pub given: u64,
     /// Deliveries of tasks that a worker may have had before.
     pub again: u64,
     /// Tasks that were done.
     pub done: u64,
-    /// Tasks that failed too often.
+    /// Tasks that have become dead letters.
     pub dead: u64,
     /// Dead letters that were dropped to make room.
     pub dead_dropped: u64,
-    /// Messages that were dropped because their group was too slow, or had had no members for long.
+    /// Messages for a group that were dropped, because the group was full or had long been without
+    /// subscribers.
     pub unclaimed: u64,
     /// Messages from PUSH sockets that were not valid tasks.
     pub refused: u64,
@@ -30,16 +31,17 @@ pub struct Counts {
     pub purged: u64,
     /// Tasks that a cancellation has removed.
     pub cancelled: u64,
-    /// Jobs that have exceeded their time limit while they reported progress.
+    /// Attempts at tasks that were ended by the queue's `time-limit`, although their workers still
+    /// reported progress.
     pub expired: u64,
     /// Tasks that were dropped because of their `max-age`.
     pub too_old: u64,
 }
 
-/// Counters and sizes of a node.
+/// The statistics of all work queues and groups at one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Tasks of this node's pushers that are committed.
+    /// How many tasks from this node's clients have been committed since the node's start.
     pub taken: u64,
     /// Tasks of this node's pushers that are not committed yet.
     pub uncommitted: usize,
@@ -57,9 +59,10 @@ pub struct Stats {
     pub of_groups: usize,
     /// Ready tasks of queues without workers.
     pub unattended: usize,
-    /// Bytes of all tasks.
+    /// The bytes of all tasks in the queues that this node owns.
     pub bytes: usize,
-    /// The bytes of committed tasks that are still to be done. They count against the budget.
+    /// The bytes of committed tasks that are still to be done. They count against the node's memory
+    /// budget, `limit_bytes`.
     pub open_bytes: usize,
     /// The node's budget for tasks, in bytes.
     pub limit_bytes: usize,
@@ -72,7 +75,7 @@ pub struct Stats {
     pub unreplicated: usize,
     /// Queues that an operator has paused.
     pub paused: usize,
-    /// Queues in an outage.
+    /// Queues in an outage, which means that their workers fail all tasks.
     pub outages: usize,
     /// The outcomes of the tasks.
     pub counts: Counts,
@@ -97,7 +100,8 @@ pub struct QueueStats {
     pub bytes: usize,
     /// The node with the replica, and whether the replica is complete.
     pub replica: Option<(Instance, bool)>,
-    /// Since when the queue has no complete replica, although there is another node.
+    /// Since when the queue has lacked a complete replica, although another live node could store
+    /// one.
     pub unreplicated_since: Option<Time>,
     /// How many of the queue's two nodes, the owner and the replica's node, have a disk.
     pub disks: u8,
@@ -110,24 +114,25 @@ pub struct QueueStats {
     pub is_stray: bool,
     /// For how long the queue's oldest ready task has waited.
     pub oldest: Option<Time>,
-    /// The `warn-after` of the queue's rule, if the rule sets it.
+    /// For how long tasks may wait or keep failing before a finding warns of it, if the queue's
+    /// rule sets `warn-after`.
     pub warn_after: Option<Time>,
-    /// Set if tasks have failed for as long as `warn-after`, and none was done meanwhile.
+    /// Set if the queue has had failures and no success for at least its `warn-after` time.
     pub failing: Option<FailingTasks>,
     /// When the current outage began, in which all tasks of the queue fail.
     pub outage_since: Option<Time>,
-    /// Node and client of each worker, its credit, and the number of its tasks.
+    /// For each worker: its node, its client id, its credit, and how many tasks it has in flight.
     pub workers: Vec<(Instance, ClientId, u32, usize)>,
-    /// The broken workers: they fail all tasks, which other workers then do.
+    /// The workers that seem broken: they keep failing tasks that other workers then complete.
     pub broken: Vec<WorkerId>,
     /// The outcomes of the queue's tasks.
     pub counts: Counts,
 }
 
-/// The failures of a queue since a task was last done.
+/// Describes a queue whose tasks keep failing, with no success in between.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailingTasks {
-    /// The time since the first failure.
+    /// For how long the queue's tasks have been failing without any success.
     pub time: Time,
     /// The reason of the last failure, if this owner knows it.
     pub reason: Bytes,
@@ -140,9 +145,9 @@ pub struct DeadTask {
     pub id: TaskId,
     /// How often the task has failed.
     pub attempts: u8,
-    /// The task's frames with their headers.
+    /// The task's payload, as ZMTP frames including their frame headers.
     pub body: Bytes,
-    /// The reason that the task's last worker gave, or nothing if this owner knows none.
+    /// The error text of the task's last failure. It is empty if this owner knows none.
     pub reason: Bytes,
 }
 
@@ -152,13 +157,15 @@ impl Queues {
         self.owner.list(&self.context, max)
     }
 
-    /// At most `max` queues: first those that are stopped or lack workers or a replica, then those
-    /// with the most tasks.
+    /// The statistics of the `max` queues that most need attention. First come those that are
+    /// paused or fail all tasks, then those that lack workers or a replica, then those with the
+    /// most tasks.
     pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
         self.owner.busiest(&self.context, max)
     }
 
-    /// The `max` fullest queues, each with its usage from 0 to 1. At 1, its pushers wait.
+    /// The names of the `max` fullest queues, each with the used fraction of its capacity, from 0
+    /// to 1. At 1, the queue's pushers must wait.
     pub fn fullest(&self, max: usize) -> Vec<(Bytes, f64)> {
         self.owner.fullest(&self.context, max)
     }
@@ -168,12 +175,14 @@ impl Queues {
         self.owner.oldest(max, now)
     }
 
-    /// The queues that have dropped tasks for this reason lately, and how many.
+    /// The queues that have recently dropped tasks for the reason `why`, each with its number of
+    /// dropped tasks.
     pub fn drops(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
         self.context.drops.recent(why, now)
     }
 
-    /// The queues that this node refuses, because it has too many.
+    /// The names of the queues that this node refuses to create, because it has reached its limit
+    /// of queues.
     pub fn refused(&self) -> impl Iterator<Item = &Bytes> {
         self.owner.refused_queues()
     }
@@ -183,7 +192,8 @@ impl Queues {
         self.owner.queue(&self.context, name)
     }
 
-    /// Counts of the messages that a client was given, and of those that wait for it.
+    /// How many tasks and group messages a worker's connection has been sent, and how many still
+    /// wait to be written to it.
     pub fn outbound_stats(&self, client: ClientId) -> OutboundStats {
         self.workers.outbound_stats(client)
     }
@@ -214,7 +224,7 @@ impl Queues {
         tasks.map(|(_, task)| task.body.clone()).collect()
     }
 
-    /// Counters and sizes.
+    /// The statistics of all work queues and groups at this node.
     pub fn stats(&self) -> Stats {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
@@ -228,7 +238,8 @@ impl Queues {
         stats
     }
 
-    /// The tasks that have yet to reach their next owner or their replica.
+    /// The count and size of the tasks that this node has yet to hand off or replicate, and of
+    /// those that it stores in replicas for other owners.
     pub fn moving(&self) -> Moving {
         let mut moving = self.owner.moving();
         moving.replicas = self.replicas.amount();

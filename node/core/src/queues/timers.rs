@@ -54,11 +54,12 @@ use crate::mesh::Time;
 
 // Ticks and steps
 
-/// The time from one check of the queues to the next.
+/// How often a node checks the timers of its queues.
 pub(super) const TICK: Time = Time::from_millis(100);
 
-/// How often the tick also does its slower work: it forgets old ids, answers late pushes, promotes
-/// orphaned replicas, and stops waiting for silent hand-offs.
+/// How often the tick also does its less urgent work. It forgets old finished ids and idempotency
+/// keys, times out uncommitted pushes, promotes leftover replicas of dead owners, and stops waiting
+/// for hand-offs whose senders have fallen silent.
 pub(super) const EXPIRY_EVERY: Time = Time::from_secs(1);
 
 /// Work on many tasks is divided into steps. The next step starts this long after the start of the
@@ -71,14 +72,14 @@ pub(super) const STEP_EVERY: Time = Time::from_millis(1);
 /// error. The task stays, and may still be committed.
 pub(super) const PUSH_TIMEOUT: Time = Time::from_secs(30);
 
-/// How long a node waits for an owner to cancel a task, or to name the id of a pushed task, before
-/// the client gets a timeout error. This outlasts a failover, but not the timeout of commands over
-/// HTTP.
+/// How long a node waits for an owner to cancel a task, or to tell the id of a pushed task, before
+/// the client gets a timeout error. This is longer than a failover takes, but shorter than the
+/// timeout of commands over HTTP.
 pub(super) const INQUIRY_TIMEOUT: Time = Time::from_secs(10);
 
-/// If the pusher's node is still in contact this long after the owner has acked tasks, it surely
-/// has the ack. A later cut then does not mark these tasks as redelivered. A silent node counts as
-/// cut off after half this time.
+/// If a pusher's node is still in contact this long after the owner has acked its tasks, it surely
+/// has the ack, because a silent node counts as cut off after half this time. It will then not
+/// resend these tasks to another owner, so a later cut need not mark them as redelivered.
 pub(super) const COMMIT_CONFIRMED_AFTER: Time = Time::from_secs(4);
 
 /// This long after a pusher's node has gone, the owner forgets which tasks it has received from
@@ -87,18 +88,23 @@ pub(super) const GONE_PUSHER_LIFETIME: Time = Time::from_secs(600);
 
 // Tasks at workers
 
-/// If a queue's `time` is below this, the owner asks the worker's node to ack each delivery at
-/// once. A task cannot time out before that ack, which otherwise takes a good part of a second.
+/// If a queue's task timeout (`time`) is below this, the owner asks the worker's node to ack the
+/// receipt of each delivery at once. A task cannot time out before that ack, which is normally
+/// delayed by a good part of a second.
 pub(super) const SHORT_TASK_TIME: Time = Time::from_secs(1);
 
-/// After a report of progress, a task does not time out for at least this long, even if its queue
-/// has a shorter `time`. A worker needs some seconds to notice that its node's host is lost. The
-/// worker's node also waits this long beyond `time-limit` before it ends a job without the owner.
+/// After a report of progress, a task does not time out for at least this long, even if the queue's
+/// timeout (`time`) is shorter. If the worker's node is lost, the worker needs some seconds to
+/// notice that and to report elsewhere.
+///
+/// The worker's node also waits this long after `time-limit` for the owner to end a job, before it
+/// ends the job itself.
 pub(super) const MIN_PROGRESS_TIMEOUT: Time = Time::from_secs(5);
 
-/// When a task with reports of progress loses its worker or its owner, the worker has this long to
-/// ask for it back before it is redelivered. A worker needs up to 4 s to notice a lost host, and
-/// must then send its next report. The worker's new node searches for the task for equally long.
+/// How long a task on which a worker has reported progress stays reserved for that worker, after
+/// the worker's connection or the queue's owner is lost. Then the task is redelivered. A worker
+/// needs up to 4 s to notice a lost node, and reclaims the task with its next report. Its new node
+/// searches for the task's owner for equally long.
 pub(super) const RECLAIM_TIMEOUT: Time = Time::from_secs(15);
 
 /// When a worker reports a task that it did not get over this connection, its node asks all owners
@@ -106,16 +112,18 @@ pub(super) const RECLAIM_TIMEOUT: Time = Time::from_secs(15);
 /// time.
 pub(super) const FIRST_SEARCH_PAUSE: Time = Time::from_millis(200);
 
-/// The longest pause between two searches for a reported task: see [`FIRST_SEARCH_PAUSE`].
+/// The longest pause before a node asks all owners again for a task that a worker has reported, but
+/// did not get over its current connection.
 pub(super) const MAX_SEARCH_PAUSE: Time = Time::from_secs(1);
 
-/// After a node has sent a worker's progress to the owners, it collects further reports for a tenth
-/// of the queue's `time`, but at most for this long.
+/// A worker's node batches reports of progress. After it has sent some to the owners, it waits for
+/// a tenth of the queue's task timeout (`time`), but at most this long, before it sends more.
 pub(super) const MAX_PROGRESS_INTERVAL: Time = Time::from_secs(1);
 
-/// A suspect is a task with which a worker has crashed, so it should run alone. The worker's node
-/// holds it back for up to this long while other tasks run, and then holds later tasks back behind
-/// the suspect. The wait doubles with each redelivery.
+/// A task that is suspected of crashing workers should run alone. So the worker's node holds it
+/// back for up to this long while the worker runs other tasks. Once the suspected task runs, later
+/// tasks are held back in the same way. The wait doubles with each redelivery of the suspected
+/// task.
 pub(super) const FIRST_ISOLATION_WAIT: Time = Time::from_millis(250);
 
 /// A worker's node holds a task back for at most this long so that a task suspected of crashing
@@ -124,111 +132,128 @@ pub(super) const MAX_ISOLATION_HOLD: Time = Time::from_secs(2);
 
 // Failures and outages
 
-/// If a failed task waits at least this long, the replica gets the reason of the failure, too.
-/// After a shorter delay, a new owner would soon see the next attempt itself.
+/// If a failed task's retry delay is at least this long, its error text is replicated, so that
+/// operators still see it after a failover. With a shorter delay, a new owner soon gets a new text
+/// from the next attempt.
 pub(super) const LONG_RETRY_DELAY: Time = Time::from_secs(10);
 
-/// An outage begins if many tasks fail in a row, and none is done within this time of the first
-/// failure. The owner waits because reports of failures overtake reports of successes.
+/// If many tasks fail in a row, the owner waits this long after the first failure before it assumes
+/// an outage of the workers. A success may still come, because failures are reported sooner than
+/// successes.
 pub(super) const OUTAGE_BEGINS_AFTER: Time = Time::from_millis(200);
 
-/// If no task fails for this time plus the queue's `time`, the earlier failures no longer count
-/// towards an outage.
+/// If no task of a queue fails for this long plus the queue's task timeout (`time`), the earlier
+/// failures no longer count as evidence for an outage of the workers.
 pub(super) const MAX_FAILURE_GAP: Time = Time::from_secs(300);
 
-/// If a new outage begins within this time after a success has ended the previous outage, both
-/// share one time limit.
+/// If the workers again fail all tasks within this time after a success has ended their outage, the
+/// earlier outage continues. So the rule's `outage` time, for which failures use up no attempts,
+/// does not restart.
 pub(super) const OUTAGE_RELAPSE_WITHIN: Time = Time::from_secs(60);
 
-/// In an outage, failed tasks are retried one by one. Each task gets a turn within this time, as
-/// far as [`MIN_OUTAGE_SPACING`] allows.
+/// In an outage, when the workers fail all tasks, retries are spread out so that each task is
+/// retried once within this time. With many tasks it takes longer, because retries are at least
+/// [`MIN_OUTAGE_SPACING`] apart.
 pub(super) const OUTAGE_RETRY_ROUND: Time = Time::from_secs(10);
 
-/// The least time between two retries in an outage, so that a backlog does not flood the workers.
+/// The least time between two retries while a queue's workers fail all tasks, so that a backlog
+/// does not flood the workers.
 pub(super) const MIN_OUTAGE_SPACING: Time = Time::from_millis(20);
 
-/// The longest time between two retries in an outage, so that the owner soon notices a repair.
+/// The longest time between two retries while a queue's workers fail all tasks, so that the owner
+/// soon notices when they work again.
 pub(super) const MAX_OUTAGE_SPACING: Time = Time::from_secs(1);
 
-/// A worker is reported as broken for this long after its last failure. The report must end by
-/// itself, because without new tasks the worker cannot show its repair.
+/// A worker that fails tasks that others can do is shown to operators as broken for this long after
+/// its last failure. The warning must expire, because without new tasks the worker cannot show that
+/// it works again.
 pub(super) const BROKEN_WORKER_REPORTED_FOR: Time = Time::from_secs(3600);
 
 // Old tasks, ids and queues
 
-/// How often the owner searches the next part of a queue for tasks beyond `max-age`. Old tasks at
-/// the front are dropped at each visit of the queue.
+/// How often the owner scans one more section of a queue for tasks older than `max-age`. Such tasks
+/// at the front of the queue are dropped sooner: whenever a tick checks the queue.
 pub(super) const MAX_AGE_SWEEP_EVERY: Time = Time::from_secs(1);
 
-/// After a queue has dropped acked tasks, a finding reports that for this long, which is enough for
-/// an alert.
+/// After a queue has dropped tasks that it had accepted, a finding warns of that for this long, so
+/// that an alert has time to fire.
 pub(super) const DROP_REPORTED_FOR: Time = Time::from_secs(600);
 
-/// A queue forgets the finished ids of an origin this long after it last finished a task of that
-/// origin, unless the origin is an edge. An outdated copy can then bring these tasks back.
+/// A queue forgets the ids of the finished tasks from one pushing node this long after it has last
+/// finished a task from that node. A merge with an outdated copy can then bring these tasks back.
+/// The ids of tasks from edges do not expire in this way.
 pub(super) const FINISHED_ID_LIFETIME: Time = Time::from_secs(7 * 24 * 3600);
 
-/// When copies merge after a network partition, two uses of an expired idempotency key count as one
-/// message if their ages differ by less than this. It is well below `KEY_LIFETIME`, because ages
-/// omit the time in transit, and a later reuse of the key must count as a new message.
+/// After a network partition, both copies of a queue can have the same expired idempotency key. The
+/// two pushes count as duplicates if their times differ by less than this.
+///
+/// A client may reuse a key for a new task after `KEY_LIFETIME`. This limit is well below that,
+/// because the compared times are off by the time that a copy was in transit.
 pub(super) const SAME_MESSAGE_WITHIN: Time = Time::from_secs(60);
 
-/// An offset that is added to the timestamps of idempotency keys, because a key can be older than
-/// this process. It equals the highest age that a message between nodes can state.
+/// An offset that is added to the timestamps of idempotency keys, so that a key older than this
+/// process does not get a negative timestamp. It equals the highest age of a key that the wire
+/// format can express.
 pub(super) const MESSAGE_ID_CLOCK_OFFSET: Time = Time::from_millis(u32::MAX as u64);
 
 /// A queue without tasks and workers becomes dormant this long after its last use: users no longer
 /// see it, and only its finished ids and idempotency keys stay.
 pub(super) const DORMANT_AFTER: Time = Time::from_secs(600);
 
-/// Replaces [`DORMANT_AFTER`] while a node has more than half of its maximum number of queues. If
-/// it refuses new queues, a queue with only dead letters becomes dormant, too, and drops them.
+/// The shorter time after which an unused queue becomes dormant (hidden from users), while the node
+/// has more than half of its maximum number of queues. If the node already refuses new queues, a
+/// queue with only dead letters becomes dormant, too, and drops its dead letters.
 pub(super) const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
 
-// Groups without members
+// Groups without subscribers
 
-/// This long after a group's queue has lost its last member, its messages may move to the group's
-/// queue for another topic prefix, or be dropped if other queues need the room. After a network
-/// partition, no message is dropped for equally long.
+/// A group has one queue for each subscribed topic prefix. This long after such a queue has lost
+/// its last subscriber, its messages may move to another matching queue of the group, or be dropped
+/// if other queues need the room. Drops also wait this long after a network partition, so that
+/// subscribers can return.
 pub(super) const GROUP_ABANDONED_AFTER: Time = Time::from_secs(30);
 
-/// How often a group's queue without members moves a short backlog to the group's queues for other
-/// topic prefixes. A long backlog moves every [`GROUP_ABANDONED_AFTER`].
+/// A group has one queue for each subscribed topic prefix. A queue that has no subscribers left and
+/// only a short backlog moves its messages this often to the group's other matching queues. With a
+/// long backlog, it does so every [`GROUP_ABANDONED_AFTER`].
 pub(super) const GROUP_MOVE_EVERY: Time = Time::from_secs(1);
 
-/// A group whose members ack, or are durable subscribers, keeps its backlog for this long after it
-/// has lost its last member.
+/// How long a group keeps its backlog after its last subscriber has gone, if its subscribers ack
+/// their messages or are durable.
 pub(super) const GROUP_BACKLOG_LIFETIME: Time = Time::from_secs(24 * 3600);
 
-/// For this long after a restart of all nodes or a restore, groups without members drop no
-/// messages, because their members may still be starting.
+/// For this long after a restart of all nodes or the restore of a backup, groups without
+/// subscribers drop no messages, because their subscribers may still be starting.
 pub(super) const GROUP_RETURN_TIMEOUT: Time = Time::from_secs(600);
 
 // Hand-offs and replicas
 
-/// If the ack of a piece of a copy takes longer than this plus two of the fastest round trips, the
-/// window of unacked pieces shrinks. Otherwise, it grows.
+/// The queueing delay that hand-offs and backfills aim for. If the ack of a piece takes longer than
+/// this plus twice the fastest round trip, the window of unacked pieces shrinks. If the ack is
+/// faster, the window grows.
 pub(super) const WINDOW_TARGET_DELAY: Time = Time::from_millis(100);
 
 /// If no piece of a hand-off was sent or acked for this long, the former owner repeats the unacked
 /// pieces. The time doubles with each repetition, because the links may be slow.
 pub(super) const HANDOFF_REPEAT_AFTER: Time = Time::from_secs(5);
 
-/// The limit up to which [`HANDOFF_REPEAT_AFTER`] doubles.
+/// The longest wait before the unacked pieces of a hand-off are resent. The wait starts at
+/// [`HANDOFF_REPEAT_AFTER`], and doubles with each resend.
 pub(super) const MAX_HANDOFF_REPEAT_AFTER: Time = Time::from_secs(80);
 
-/// While a piece is unacked in a mesh with disks, the former owner asks this often which tasks are
-/// finished. Full disks can sync the piece only when all copies have dropped the finished tasks.
+/// While a hand-off piece is unacked in a mesh with disks, the former owner asks the new owner this
+/// often which tasks are finished, and drops those. The ack may be waiting for a full disk, which
+/// gets room only when all copies have dropped the finished tasks.
 pub(super) const HANDOFF_ASK_FINISHED_EVERY: Time = Time::from_secs(2);
 
-/// If the new owner cannot ack a piece of a hand-off within this time, a disk may be full. The
-/// owner then asks for further pieces as its workers need them, because only finished tasks make
-/// room.
+/// If the new owner cannot ack a hand-off piece within this time, a disk may be full. The new owner
+/// then requests further pieces whenever its workers run short of tasks. That keeps the workers
+/// going, and only finishing tasks frees disk space.
 pub(super) const HANDOFF_STALLED_AFTER: Time = Time::from_secs(1);
 
-/// If a node gets a hand-off from the peer that it takes for the owner, it waits this long before
-/// it hands the queue back. The peer may have the newer ring, and a needless hand-off would mark
-/// the tasks as redelivered.
+/// If a peer hands a queue off to this node, but this node's ring names that peer as the owner,
+/// this node waits this long before it hands the queue back. The peer may have the newer ring, and
+/// a needless hand-off would mark the tasks as redelivered.
 pub(super) const HANDOFF_RETURN_DELAY: Time = Time::from_secs(1);
 
 /// If a former owner sends no piece for this long, the new owner delivers without waiting for the
@@ -236,13 +261,14 @@ pub(super) const HANDOFF_RETURN_DELAY: Time = Time::from_secs(1);
 /// marked as redelivered.
 pub(super) const HANDOFF_SILENCE_TIMEOUT: Time = Time::from_secs(10);
 
-/// Two copies agree on the delay of a task if they differ by at most this. A delay seems longer at
-/// the receiver by the time that its piece was in transit.
+/// In a merge of two copies of a queue, a task's remaining delays count as equal if they differ by
+/// at most this. A received delay is too long by the time that it has spent in transit.
 pub(super) const DELAY_TOLERANCE: Time = Time::from_secs(60);
 
 /// If an owner that is considered dead has sent no change for this long, and no longer answers, the
 /// replica's node takes over the tasks.
 pub(super) const REPLICA_ORPHANED_AFTER: Time = Time::from_secs(2);
 
-/// How often a node with parked tasks asks their owners which tasks are finished, to erase those.
+/// How often a node with parked tasks asks the owners of their queues which tasks are finished, so
+/// that it can erase those from its disk.
 pub(super) const PARKED_ASK_FINISHED_EVERY: Time = Time::from_secs(10);

@@ -1,4 +1,4 @@
-//! The worker's node: passes tasks to workers, and reports the outcomes to the owner.
+//! The role of a worker's node: passes tasks to workers, and their outcomes to the queue's owner.
 
 mod client;
 mod elsewhere;
@@ -29,17 +29,18 @@ use crate::wire::queues::{
 use crate::workers::OutboundStats;
 use crate::workers::relay::Reporter;
 
-/// The clients of this node that are workers.
+/// The clients of this node that take tasks from queues.
 ///
-/// **Invariant:** each change of a worker's credit is noted in the `reports`. A worker with unsent
-/// progress is in `progressed`, and one with held tasks in `isolating`, so that checks find them.
+/// **Invariant:** each change of a worker's credit is queued in `reports` for the queue's owner. A
+/// worker with unsent progress is in `progressed`, and one from which tasks are held back is in
+/// `isolating`, so that the next tick finds them.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     clients: BTreeMap<ClientId, Worker>,
     reports: Reports,
     relay: Relay,
     unmatched: Unmatched,
-    /// Workers whose progress the owners do not know yet.
+    /// The workers whose progress on their tasks has yet to be sent to the queues' owners.
     progressed: BTreeSet<ClientId>,
     /// Workers with tasks that are held back, so that a task suspected of crashing workers runs
     /// alone.
@@ -50,7 +51,7 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// The number of clients with a credit.
+    /// The number of clients that are registered as workers for at least one queue.
     pub(super) fn len(&self) -> usize {
         let clients = self.clients.values();
         clients.filter(|it| !it.credits().is_empty()).count()
@@ -84,7 +85,7 @@ impl Workers {
         worker.is_some_and(|it| it.silent().has_queues())
     }
 
-    /// The queue of a task, if this client or another one has it.
+    /// The queue of a task that any worker of this node has. `client` is searched first.
     pub(super) fn queue_of(&self, client: ClientId, id: TaskId) -> Option<&Bytes> {
         let first = self.clients.get(&client).into_iter();
         let mut all = first.chain(self.clients.values());
@@ -101,8 +102,8 @@ impl Workers {
         worker.map(|it| it.backlog().stats()).unwrap_or_default()
     }
 
-    /// Runs the timers of the workers: passes on held-back tasks, sends progress to the owners, and
-    /// asks them again for reported tasks that no connection has.
+    /// Runs the workers' timers. Gives workers their held-back tasks, and sends their progress to
+    /// the queues' owners. Repeats the searches for reported tasks that no connection here has.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.check_held(context);
         self.progressed.retain(|client| {
@@ -112,8 +113,8 @@ impl Workers {
         self.unmatched.check(context);
     }
 
-    /// An owner asks for the unwritten tasks of a slow worker that does not ack, because another
-    /// worker is idle.
+    /// Returns to a queue's owner the tasks that still wait to be written to a slow worker that
+    /// does not ack. The owner has asked for them, because another worker is idle.
     pub(super) fn handle_recall(&mut self, context: &mut Context, key: WorkerKey) {
         let (queue, client) = (&key.queue, &key.client);
         let is_closed = self.is_closed(*client, queue);
@@ -123,8 +124,8 @@ impl Workers {
         let Some(tasks) = worker.recall(queue) else {
             return;
         };
-        // Send the registration before the tasks are taken from the worker. The owner would treat
-        // tasks that it does not list as lost, and mark them as redelivered.
+        // Send the worker's registration now, while it still lists the recalled tasks. The owner
+        // would treat unlisted tasks as lost, and mark them as redelivered.
         let registration = worker.registration(key.clone(), is_closed);
         self.reports.send_one(context, key.owner, registration);
         for id in &tasks {
@@ -133,8 +134,8 @@ impl Workers {
         send_failed(context, key, tasks, Failure::new(FailureKind::Unseen, ""));
     }
 
-    /// Keeps tasks that this node holds back from timing out, because their worker has not seen
-    /// them.
+    /// Restarts the timeouts of the tasks that this node holds back from workers, which have not
+    /// seen them yet. Then gives the workers those tasks that need not wait any longer.
     fn check_held(&mut self, context: &mut Context) {
         for client in std::mem::take(&mut self.isolating) {
             if let Some(first) = self.clients.get(&client).and_then(Worker::first_held) {
@@ -144,31 +145,31 @@ impl Workers {
         }
     }
 
-    /// Whether something waits for [`Workers::check`].
+    /// Whether any timer of the workers is running, so that ticks must call [`Workers::check`].
     pub(super) fn needs_checks(&self) -> bool {
         let has_reports = !self.progressed.is_empty() || !self.unmatched.is_empty();
         has_reports || !self.isolating.is_empty()
     }
 
-    /// A peer has gone without acking this message. Any tasks that it reports as done are reported
-    /// to the next owner.
+    /// Handles a message that peer `to` had not acked when it went away. If the message reports
+    /// tasks as done, keeps that report for the queue's next owner.
     pub(super) fn note_lost(&mut self, context: &Context, to: Instance, message: &Message) {
         self.reports.take_back(context, to, message);
     }
 
-    /// Nodes have joined or left.
+    /// Drops the unsent reports for nodes that have gone, or redirects them to the new owners.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
         self.relay.keep_nodes(context.mesh.live());
         self.reports.handle_nodes(context);
     }
 
-    /// A session to a node begins. Relayed reports may have been lost.
+    /// Sends `peer` the recently relayed `done` reports again, because a new session to it begins.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         self.relay.handle_link_up(context, peer);
     }
 
-    /// Builds the next report for node `to`: done tasks, relayed outcomes or a changed
-    /// registration.
+    /// Builds the next message for node `to`: done tasks, workers' reports about tasks that came
+    /// through another node, or a worker's changed registration.
     pub(super) fn take_message(&mut self, context: &mut Context, to: Instance) -> Option<Message> {
         if let Some(message) = self.reports.take_done(context, to) {
             return Some(message);
@@ -177,19 +178,19 @@ impl Workers {
             return Some(message);
         }
         let key = self.reports.take_changed(to)?;
-        // Queue the redelivery marks of the worker's tasks. They reach the owner after the
-        // registration, which is returned directly.
+        // A registration lists the worker's tasks without their redelivery marks, so send the marks
+        // separately. They are only queued here, so they arrive after the registration.
         self.send_marks(context, &key, None);
         let mut registration = self.registration(key);
         if context.owner_of(&registration.queue) != to {
-            // The queue has moved, so unregister the worker. A former owner that has workers cannot
-            // finish its drain.
+            // Node `to` no longer owns the queue, so unregister the worker there. A former owner
+            // cannot finish its drain while workers are registered with it.
             registration.credit = 0;
         }
         Some(Message::Registration(registration))
     }
 
-    /// An owner gives tasks to a worker.
+    /// Gives a worker the tasks that owner `from` has sent, or returns them if it takes none now.
     pub(super) fn handle_give(
         &mut self,
         context: &mut Context,
@@ -206,7 +207,7 @@ impl Workers {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, WorkerKey::new(from, queue, client), tasks, unseen);
-            // If the worker is still connected, tell its owners which tasks it takes now.
+            // Resend the worker's registrations, so that the owners learn whether it takes tasks.
             if let Some(worker) = self.clients.get(&client) {
                 self.reports.update_all(context, client, worker);
             }
@@ -229,8 +230,8 @@ impl Workers {
         self.release_held(context, client);
     }
 
-    /// Marks unwritten tasks as redelivered if other nodes may have delivered them, because this
-    /// node was paused or has lost contact to their owner.
+    /// Marks tasks that wait to be written to workers as redelivered, if this node was paused or
+    /// has lost contact to their queue's owner. Other nodes may have delivered them meanwhile.
     pub(super) fn mark_cut_off(&mut self, context: &Context) {
         let was_away = context.mesh.was_away();
         for worker in self.clients.values_mut() {
@@ -255,7 +256,7 @@ impl Workers {
         Some(segment)
     }
 
-    /// More bytes have been written to a client.
+    /// Counts bytes written to a client. A task that needs no ack is done once it is fully written.
     pub(super) fn handle_written(&mut self, context: &mut Context, client: ClientId, bytes: usize) {
         let Some(worker) = self.clients.get_mut(&client) else {
             return;
@@ -270,8 +271,8 @@ impl Workers {
         }
     }
 
-    /// A worker makes a report about a task. It need not have the task: another node may have given
-    /// it, or the worker has reconnected since.
+    /// Handles a worker's report about a task. The task may have come over another connection: from
+    /// another node, or before the worker reconnected.
     pub(super) fn handle_report(
         &mut self,
         context: &mut Context,
@@ -281,7 +282,7 @@ impl Workers {
     ) {
         let client = reporter.at.1;
         if id == b"$zmesh.error" {
-            // The worker took an error message for a task. Ignore it: another error could loop.
+            // The worker mistook an error for a task. Do not answer: another error could loop.
             return;
         }
         let Some(task) = TaskId::parse_reported(id) else {
@@ -294,7 +295,7 @@ impl Workers {
         }
     }
 
-    /// An owner reports that a job has exceeded its time limit.
+    /// Tells a worker that its task has exceeded `time-limit`, as the queue's owner has found.
     pub(super) fn handle_expired(
         &mut self,
         context: &mut Context,
@@ -307,7 +308,7 @@ impl Workers {
         }
     }
 
-    /// Passes a report about a task to the owner. Returns whether the client had the task.
+    /// Passes a client's report to the queue's owner. Returns whether the client had the task.
     fn apply_report(
         &mut self,
         context: &mut Context,
@@ -335,8 +336,8 @@ impl Workers {
             .is_some()
     }
 
-    /// Reports a task's outcome to the owner. Returns its arrival number, if the client had the
-    /// task.
+    /// Removes a done or failed task from a client, and tells the queue's owner. If the client had
+    /// the task, returns the task's position in the order in which the client's tasks arrived.
     fn end(
         &mut self,
         context: &mut Context,
@@ -361,15 +362,15 @@ impl Workers {
         Some(number)
     }
 
-    /// Sends an owner the redelivery marks of a worker's tasks, or of `only` one of them.
+    /// Sends a queue's owner the redelivery marks of a worker's running tasks, or of `only` one.
     fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
         if let Some(worker) = self.clients.get(&key.client) {
             worker.send_marks(context, key, only);
         }
     }
 
-    /// Tells the owners, now or at a later tick, that a client has reported the task with this
-    /// arrival number.
+    /// Restarts the timeouts of a client's tasks, from the one that arrived as `number` onwards,
+    /// because the client has made progress. The queues' owners are told now or at a later tick.
     fn note_progress(&mut self, context: &mut Context, client: ClientId, number: ArrivalSeq) {
         let worker = self.clients.get_mut(&client);
         if worker.is_some_and(|it| it.note_progress(context, client, number)) {
@@ -399,7 +400,7 @@ impl Workers {
         worker.refuse(context, client, text);
     }
 
-    /// A client has disconnected. Its tasks go to other workers.
+    /// Removes a disconnected worker, and returns its tasks to the queues' owners.
     pub(super) fn remove(&mut self, context: &mut Context, client: ClientId) {
         let Some(mut worker) = self.clients.remove(&client) else {
             return;
@@ -409,7 +410,7 @@ impl Workers {
         let (queues, why) = worker.crash();
         for (queue, mut tasks) in queues {
             if self.stage == Stage::Retiring {
-                // Report no task as failed, because this draining node has closed the connection.
+                // Report no task as failed: this node's drain closed the connection, not a crash.
                 tasks.clear();
             }
             let owner = context.owner_of(&queue);

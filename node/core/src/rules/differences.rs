@@ -13,11 +13,12 @@ use crate::settings::{RuleSubject, WorkQueueRule};
 use crate::text;
 use crate::wire::rules::{Queue, Settings, Topic};
 
-/// The maximum number of differences that are listed. More have a common cause, such as a missing
-/// file.
+/// The most settings that are listed as differing between members. If more differ, they probably
+/// have a common cause, such as a missing configuration file.
 const MOST_LISTED: usize = 32;
 
-/// The description of a difference names at most this many nodes for each value.
+/// The text about a setting that differs between members names at most this many nodes for each
+/// value of the setting.
 const MOST_NODES: usize = 5;
 
 /// A member whose settings are compared.
@@ -25,14 +26,15 @@ struct Compared<'a> {
     name: &'a str,
     settings: &'a Settings,
     min_copies: Option<u8>,
-    /// For how long the member's rules still count, if the member is absent.
+    /// If the member is absent: the time until its rules are forgotten.
     left: Option<Time>,
 }
 
-/// The value of a setting: its rank, by which the highest wins a merge, and its text.
+/// The value of a setting, as a number for comparing and as text for display. When topic rules are
+/// merged, the value with the highest number wins.
 type Value = (u64, String);
 
-/// What a setting belongs to.
+/// What a setting applies to: the whole node, the topics with a prefix, or a queue.
 #[derive(Clone, Copy)]
 enum Subject<'a> {
     Node,
@@ -41,13 +43,13 @@ enum Subject<'a> {
 }
 
 impl MeshRules {
-    /// Notes the `min-copies` of a peer or of this node.
+    /// Records the setting `min-copies` of a peer or of this node, to report it if members differ.
     pub(crate) fn handle_min_copies(&mut self, node: Instance, copies: u8) {
         self.changes += u64::from(self.min_copies.insert(node, copies) != Some(copies));
     }
 
-    /// The settings that differ between members. An absent member only counts while its rule is
-    /// the one that applies.
+    /// The settings that differ between members. An absent member is only listed if its value wins
+    /// the merge of the topic rules, and no present member has that value.
     pub fn differences(&self, now: Time) -> Vec<Difference> {
         let others = self.others.values().map(|it| (&it.rules, it.until));
         let members = others.chain([(&self.own, None)]);
@@ -232,18 +234,20 @@ pub struct Difference {
     pub prefix: Option<String>,
     /// The name of the queue, for a setting of `[[work-queue]]`.
     pub queue: Option<String>,
-    /// Each value with its members, the highest first.
+    /// Each value of the setting, with the members that have configured it. The highest value comes
+    /// first.
     pub values: Vec<SettingValue>,
-    /// The value that all nodes apply, for a setting of `[[topic]]`. Otherwise, each node applies
-    /// its own.
+    /// For a setting of `[[topic]]`: the merged value, which all nodes apply. `None` for other
+    /// settings, where each node applies its own value.
     pub applies: Option<String>,
-    /// The time until the applied value expires, if only absent members have that value.
+    /// If only absent members have configured the value that all nodes apply: the time until their
+    /// rules expire, and the value stops applying.
     pub ends_in_seconds: Option<u64>,
-    /// A sentence for people, without a full stop.
+    /// A sentence that describes the difference for people, without a full stop.
     pub text: String,
 }
 
-/// One value of a setting.
+/// One of the values of a setting that differs between members, and the members that have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SettingValue {

@@ -1,5 +1,5 @@
-//! The settings `when-full` and `notify-expiry` of topic rules. They travel beside the rules, as a
-//! list of the positions of the rules that have them.
+//! The settings `when-full` and `notify-expiry` of topic rules. In messages between nodes, they are
+//! not part of a rule. A separate list has the indexes of the rules that set them.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +57,8 @@ impl Flags {
         self.notifying.extend(other.notifying.iter().cloned());
     }
 
-    /// Whether the longest of the member's rules that matches a prefix has `notify-expiry`.
+    /// Whether a member has set `notify-expiry` for `prefix`. Of its rules in `topics`, the one
+    /// with the longest matching prefix decides.
     pub(super) fn notifies(&self, topics: &[Topic], prefix: &str) -> bool {
         let matching = topics.iter().filter(|it| prefix.starts_with(&it.prefix));
         !self.notifying.is_empty()

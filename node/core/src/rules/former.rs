@@ -1,8 +1,8 @@
-//! The `keep` rules that no member has any longer. Their removal may be a mistake, so they count
-//! for as long as those of an absent member, but only for storing: nobody can read their values.
+//! The `keep` rules that no member has any longer. Their removal may be a mistake, so their last
+//! values stay stored for an hour, although nobody can read them.
 //!
-//! New messages and deletions are still stored. So a rule that returns brings back no outdated
-//! value.
+//! New messages and deletions are still stored during that hour. So if a rule is added again, it
+//! brings back no outdated value.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,33 @@ use crate::mesh::Time;
 use crate::settings::TopicRule;
 use crate::wire::rules::{FormerRules, Topic, make_valid};
 
-/// The most removals of `keep` rules that a node remembers. Beyond that, the earliest removal
-/// becomes final.
+/// The most removals of `keep` rules that a node remembers, so that they can be undone without
+/// losing last values. Beyond that, the earliest removal becomes final.
 const MOST_LISTS: usize = 16;
 
-/// The most bytes of removed topic rules that a node sends or stores. The oldest removals are left
-/// out.
+/// The most bytes of recently removed topic rules that a node sends to a peer or writes to its
+/// disk. If there are more, the rules that were removed first are left out.
 const MESSAGE_BYTES: usize = 64 << 10;
 
-/// The topic rules that applied before a `keep` rule was removed.
+/// The sets of merged topic rules that applied before recent removals of `keep` rules. They keep
+/// the last values stored for a while, in case a removal was a mistake.
 ///
-/// Invariant: after [`Former::apply`], each list has `keep` for some topic for which the current
+/// Invariant: after [`Former::apply`], each set has `keep` for some topic for which the current
 /// rules do not.
 #[derive(Debug, Default)]
 pub(super) struct Former {
-    /// Earlier merges of all topic rules, each with the time until which it counts.
+    /// The sets of merged topic rules that applied before a `keep` rule was removed, each with the
+    /// time at which it is forgotten.
     lists: BTreeMap<Vec<Topic>, Time>,
-    /// The prefixes that have `keep` only in former rules, and until when those rules count.
+    /// The topic prefixes that have lost their `keep` rule, each with the time at which its last
+    /// values are erased.
     removed: BTreeMap<String, Time>,
     warn_at: Time,
 }
 
 impl Former {
-    /// Remembers rules that stopped applying `rules.age_ms` ago.
+    /// Remembers a set of topic rules that was replaced `rules.age_ms` ago, so that the last values
+    /// of its `keep` rules stay stored for a while.
     pub(super) fn note(&mut self, mut rules: FormerRules, now: Time) {
         make_valid(&mut rules.topics);
         let until =
@@ -67,7 +71,8 @@ impl Former {
         all
     }
 
-    /// The current rules, plus the removed `keep` rules for the prefixes that have no `keep` now.
+    /// Returns the `current` topic rules, plus the recently removed `keep` rules for the prefixes
+    /// that have no `keep` now. Forgets the removed rules that have expired or were added again.
     pub(super) fn apply(&mut self, current: &[TopicRule], now: Time) -> Vec<TopicRule> {
         let topics = Vec::from_iter(current.iter().map(Topic::of));
         self.lists
@@ -102,7 +107,8 @@ impl Former {
         applied
     }
 
-    /// [`Former::removed`], if a warning is due.
+    /// The topic prefixes whose `keep` rule was removed, each with the time until its values are
+    /// erased. Empty unless the periodic log warning about them is due.
     pub(super) fn take_warnings(&mut self, now: Time) -> Vec<(String, Time)> {
         if self.removed.is_empty() || now < self.warn_at {
             return Vec::new();

@@ -1,9 +1,10 @@
-//! Topic rules in gossip records, for members that no link reaches. Without them, such a member
-//! would ack values as ordinary messages, and nobody would store them.
+//! Spreads topic rules in gossip records, for members that no link reaches. Without the `keep`
+//! rules, such a member would ack last values as ordinary messages, and nobody would store them.
 //!
-//! Gossip only adds to the known rules of a member. Its records arrive in any order, so they cannot
-//! tell that no other member has a rule. The result counts as the revision before the announced
-//! one, and so lasts until a link brings the exact rules.
+//! Gossip only adds to the known rules of a member, and never removes one. Gossip records arrive in
+//! any order, so a node could not tell whether another member still has the rule. The combined
+//! rules get a revision just below the gossiped one, so the exact rules replace them when they
+//! arrive over a link.
 
 use zmesh_gossip::Member;
 
@@ -13,11 +14,13 @@ use super::{Flags, Known, MeshRules, RELAYING};
 use crate::mesh::{Instance, Topology};
 use crate::wire::rules::{MemberRules, Positions, Settings, Topic, Version};
 
-/// The rules in a member's gossip record: their revision, the topic rules and their flags.
+/// The rules in a member's gossip record: their revision, the topic rules, and which of these set
+/// `when-full` or `notify-expiry`.
 type Field = (u64, Vec<Topic>, Positions);
 
 impl MeshRules {
-    /// Whether this node has a `keep` rule. No other rule is worth gossiping.
+    /// Whether this node's own configuration has a topic rule with `keep`. Only then does the node
+    /// need to spread its rules by gossip.
     pub(crate) fn keeps(&self) -> bool {
         self.own.settings.topics.iter().any(|it| it.keep > 0)
     }
@@ -44,8 +47,8 @@ impl MeshRules {
         })
     }
 
-    /// Reads the topic rules in the members' gossip records. Until the next call, a member whose
-    /// record has rules counts as present, so they do not expire.
+    /// Reads the topic rules in the peers' gossip records. Until the next call, a peer with rules
+    /// in its gossip record counts as present, so that its rules do not expire.
     pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Positions)> {
         let all = Vec::from_iter(topology.peers.iter().filter_map(|it| self.read(&it.record)));
         self.gossiping = all.iter().map(|it| it.0.version.instance).collect();
@@ -62,8 +65,9 @@ impl MeshRules {
         let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
         let topics = Vec::from_iter(merge(&[before, &topics]).iter().map(Topic::of));
         let positions = flags.positions(&topics);
-        // Gossip carries only topic rules. Fill in the member's other settings from its known ones,
-        // or from this node's, so that unknown settings are not reported as a difference.
+        // Gossip carries only topic rules, so keep the member's other settings as last known. If
+        // none are known, use this node's, so that they are not reported as differing between
+        // members.
         let others = known.map_or(&self.own, |it| &it.rules).settings.clone();
         let rules = MemberRules {
             id: member.id.0,

@@ -6,16 +6,17 @@ use std::time::Duration;
 use crate::settings::{TopicOrder, TopicRule};
 use crate::wire::rules::Topic;
 
-/// One rule for each prefix in the lists: the merge of each list's longest matching rule. So the
-/// longest matching prefix of the result counts, as it does in each list.
+/// Merges several lists of topic rules into one, with a rule for each prefix that occurs in any
+/// list. That rule combines, from each list, the rule with the longest matching prefix. So a
+/// topic's rule in the result is also found by the longest matching prefix.
 pub(super) fn merge(lists: &[&[Topic]]) -> Vec<TopicRule> {
     let mut merged = Vec::new();
     for_each_prefix(lists, |prefix, rules| merged.push(strongest(prefix, rules)));
     merged
 }
 
-/// Calls `visit` for each prefix in the lists, in order, with the longest matching rule of each
-/// list.
+/// Calls `visit` for each prefix that occurs in these lists of topic rules, in sorted order. From
+/// each list, `visit` gets the rule that applies to the prefix: the longest match, if any.
 pub(super) fn for_each_prefix<'a>(
     lists: &[&'a [Topic]],
     mut visit: impl FnMut(&'a str, &[Option<&'a Topic>]),
@@ -29,8 +30,9 @@ pub(super) fn for_each_prefix<'a>(
                 .push((list, rule));
         }
     }
-    // Keep a stack of the shorter prefixes that match the current one, to inherit their rules. In
-    // sorted order, a prefix directly precedes those that begin with it.
+    // Keep a stack of the shorter prefixes with which the current prefix begins, because it
+    // inherits their rules. A stack suffices: in sorted order, a prefix directly precedes all that
+    // begin with it.
     let mut wider: Vec<(&str, Vec<Option<&Topic>>)> = Vec::new();
     for (prefix, exact) in by_prefix {
         wider.retain(|(wide, _)| prefix.starts_with(wide));
@@ -44,12 +46,13 @@ pub(super) fn for_each_prefix<'a>(
     }
 }
 
-/// Merges rules into the strongest: the highest `keep`, the longest `keep-for`, and one order if
-/// any rule has it.
+/// Merges topic rules into the strongest: the highest `keep`, the longest `keep-for`, and `order =
+/// topic` if any rule has it.
 pub(super) fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
     let rules = rules.iter().flatten();
     let keeping = rules.clone().filter(|it| it.keep > 0);
-    // The result is `None` if any rule lacks `keep-for`, because that rule keeps values for ever.
+    // Find the longest `keep-for`. It is `None` if any rule with `keep` sets none, because that
+    // rule keeps values for ever.
     let times: Option<Vec<u64>> = keeping.map(|it| it.keep_for_ms).collect();
     let longest = times.and_then(|times| times.into_iter().max());
     TopicRule {

@@ -1,6 +1,8 @@
-//! The rules of other members on this node's disk. After a restart of the whole mesh, this node
-//! must not erase values that the rule of a missing member keeps. The merged rules are stored, too,
-//! so that a restart without one of them has the same effect as a reload.
+//! Stores the rules of other members on this node's disk. After a restart of the whole mesh, this
+//! node must not erase last values whose `keep` rule only a missing member has.
+//!
+//! The merged rules are stored, too. So if the node restarts with a `keep` rule removed, the values
+//! stay for a while, as they do after a reload of the configuration.
 
 use bincode::config::{Config, standard};
 
@@ -8,22 +10,25 @@ use super::{Known, MeshRules};
 use crate::mesh::{Instance, Time};
 use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Topic};
 
-/// The most bytes of rules on the disk. Further rules are left out, because every batch writes all
-/// of them.
+/// The most bytes of members' rules on the disk. Rules that do not fit are left out. The limit is
+/// low, because every disk batch writes all rules again.
 const MAX_BYTES: usize = 64 << 10;
 
-/// Merged rules are stored like those of a member with this instance, which no process has.
+/// The instance id under which the merged topic rules are stored on the disk, in the same format as
+/// a member's rules. No real process has this id.
 const MERGED: Instance = Instance(0);
 
-/// The encoding of stored and gossiped rules. Its limit counts decoded memory, which exceeds the
-/// encoded size.
+/// The bincode configuration for rules on the disk and in gossip records. Its size limit is far
+/// above [`MAX_BYTES`], because bincode counts the memory of the decoded rules, not their encoded
+/// size.
 pub(super) fn encoding() -> impl Config {
     standard().with_limit::<{ 64 * MAX_BYTES }>()
 }
 
 impl MeshRules {
-    /// Encodes the rules for the disk: those of members that have `keep` and differ from this node,
-    /// and the merged rules of the last hour.
+    /// Encodes rules for the disk: those of each member whose topic rules differ from this node's,
+    /// the current merged rules, and the merged rules from before each recent removal of a `keep`
+    /// rule. Sets of rules without any `keep` are left out.
     pub(crate) fn to_stored(&self, now: Time) -> Vec<u8> {
         let matters = |it: &&Known| it.differs_from(&self.own) || it.flags != self.own_flags;
         let members = self.others.values().filter(matters);
@@ -47,8 +52,9 @@ impl MeshRules {
         all
     }
 
-    /// Adds the rules from the disk, as those of absent members and as former rules. Returns
-    /// whether the applied rules have changed.
+    /// Loads the rules from the disk. Other members' rules count as those of absent members, and
+    /// the stored merged rules count as recently replaced. Returns whether the topic rules that
+    /// this node applies have changed.
     pub(crate) fn restore(&mut self, mut stored: &[u8], now: Time) -> bool {
         let (mut members, mut notes) = (Vec::new(), RuleNotes::default());
         while let Ok((member, length)) = bincode::decode_from_slice(stored, encoding()) {

@@ -45,7 +45,8 @@ use crate::stats::Times;
 use crate::wire::RequestSeq;
 use crate::wire::services::{Code, RequestId};
 
-/// How many deadlines of finished requests may remain, in addition to the number of open requests.
+/// How many entries the heap of deadlines may have beyond twice the number of open requests. Above
+/// that, the deadlines of finished requests are removed.
 const SPARE_DEADLINES: usize = 1000;
 
 /// The reply of a worker, or an error.
@@ -67,20 +68,20 @@ pub(super) struct Ask {
     patient: Option<Patient>,
     /// The request to send instead if the service has no worker.
     otherwise: Option<Box<Request>>,
-    /// The owner that this attempt was sent to. `None` while it waits at this node.
+    /// The node that picks this attempt's worker, usually the service's owner. `None` until sent.
     owner: Option<Instance>,
-    /// When this attempt was sent.
+    /// When the request's current attempt was sent.
     sent: Time,
     /// The node of the worker that has the request.
     worker: Option<Instance>,
     /// The worker's node, if the request went there directly and skipped the owner.
     host: Option<Instance>,
-    /// If the client is restricted: its rule, and the bytes that the request uses of the client's
-    /// share.
+    /// For a restricted client: its rule, and the size of the request's body, which counts towards
+    /// that client's quota of bytes in open requests.
     share: Option<(Arc<ClientRule>, usize)>,
     /// If this is one worker's part of a request to all workers: the number of the whole request.
     survey: Option<RequestSeq>,
-    /// Whether the requester is behind a proxy and exceeds its limit of open requests.
+    /// Whether the requester is a socket behind a proxy, and has too many open requests.
     is_over: bool,
     /// Whether the requester has chosen a shorter deadline than the service has. A timeout then
     /// says nothing about the workers.
@@ -92,10 +93,10 @@ pub(super) struct Ask {
 pub(super) struct Asks {
     /// The requests without a reply, by number.
     pub(super) open: HashMap<RequestSeq, Ask, FixedState>,
-    /// Deadlines, including some of finished requests.
+    /// The requests' deadlines, earliest first. Those of finished requests are removed lazily.
     deadlines: BinaryHeap<Reverse<(Time, RequestSeq)>>,
     last: RequestSeq,
-    /// The bytes of the bodies that are stored for retries and for requests to all workers.
+    /// The total size of the request bodies that are stored to be retried or sent to all workers.
     retry_bytes: usize,
     shares: Shares,
     pending: Pending,
@@ -106,12 +107,12 @@ pub(super) struct Asks {
     pub(super) retries: Retries,
     /// The node is disconnecting its clients, and refuses new requests.
     pub(super) is_withdrawn: bool,
-    /// The services for which a draining node already refuses requests, because its workers are
-    /// about to go.
+    /// The services for which this draining node already refuses its clients' new requests, because
+    /// their workers at this node are about to be disconnected.
     pub(super) closed: BTreeSet<Bytes>,
-    /// How long replies took.
+    /// A histogram of the time from a request to its reply.
     pub(super) times: Times,
-    /// Outcomes by service.
+    /// The counts of answered and failed requests, for each service.
     pub(super) by_service: Asked,
 }
 
@@ -127,7 +128,7 @@ impl Asks {
         all.into_iter().flatten().min()
     }
 
-    /// A client sends a request.
+    /// Accepts a client's request and sends it towards a worker, or refuses it with an error.
     pub(super) fn ask(&mut self, context: &mut Context, client: ClientId, request: Request) {
         let rule = context.rule(&request.service);
         if let Some(text) = request.deadline.and_then(|it| rule.refuses_deadline(it)) {
@@ -138,8 +139,8 @@ impl Asks {
         let (number, is_greedy) = self.add(context, client, request, may_retry);
         let ask = &self.open[&number];
         if ask.patient.is_some() && !self.is_withdrawn {
-            // This client cannot receive errors, so the limits delay its request instead of
-            // refusing it.
+            // A client without deadlines cannot receive errors, so never refuse its request. Let it
+            // wait here if the client exceeds its quota, or if earlier requests already wait.
             match is_greedy || self.pending.has(&ask.service) {
                 true => self.add_pending(context, number, is_greedy),
                 false => self.send_patient(context, number, body),
@@ -153,13 +154,14 @@ impl Asks {
     pub(super) fn ask_all(&mut self, context: &mut Context, client: ClientId, request: Request) {
         let body = request.body.clone();
         let (number, is_greedy) = self.add(context, client, request, false);
-        // The circuit breaker is skipped, because some workers may be healthy although it is open.
+        // Skip the service's circuit breaker: even while it is open, some workers may be healthy.
         if self.admit(context, number, is_greedy, false) {
             self.begin_survey(context, number, &body);
         }
     }
 
-    /// Adds an open request. Returns its number, and whether its client has exceeded its share.
+    /// Stores a new request. Returns its number, and whether it exceeds the quota of open requests
+    /// that a restricted client has.
     fn add(
         &mut self,
         context: &mut Context,
@@ -226,8 +228,8 @@ impl Asks {
         (number, is_greedy)
     }
 
-    /// Starts the deadline of a new request, and checks the limits. With `breaks`, it also checks
-    /// the circuit breaker. Returns `false` if it has refused the request.
+    /// Starts a new request's timer, and checks the limits on open requests. With `breaks`, also
+    /// checks the service's circuit breaker. Returns `false` if it has refused the request.
     fn admit(
         &mut self,
         context: &mut Context,
@@ -286,8 +288,8 @@ impl Asks {
             return;
         };
         ask.worker = node;
-        // The worker's node may have gone without the owner knowing, so retry the request or search
-        // for it. Do not fail it, because that node may just be too new to be known here.
+        // If the worker's node is not known to be alive, the request may be lost, so retry it or
+        // ask which node has it. Do not fail it: that node may just be too new to be known here.
         if node.is_some_and(|it| it != context.me && !context.mesh.live().contains(&it)) {
             self.retry(context, number);
             self.search(context, [number]);
@@ -300,7 +302,8 @@ impl Asks {
         ask.filter(|ask| ask.id.attempt == attempt)
     }
 
-    /// An attempt has failed. This is ignored if the request has a newer attempt, or is finished.
+    /// Retries a request whose attempt has failed, or ends it with an error. Does nothing if the
+    /// request has a newer attempt, or is finished.
     pub(super) fn fail_attempt(
         &mut self,
         context: &mut Context,
@@ -326,8 +329,8 @@ impl Asks {
         if (is_lost || attempt > 0) && self.retry(context, number) {
             return;
         }
-        // After a retry, the error is always `worker_lost`, because an earlier attempt may have
-        // run.
+        // If the request was retried, report `worker_lost` instead of the last error. That code
+        // tells the client that an earlier attempt may have run.
         let failure = match attempt {
             0 => (code, text),
             _ => (
@@ -420,7 +423,7 @@ impl Asks {
         }
     }
 
-    /// Writes a part of a reply. Only clients with MDP/0.2 support parts.
+    /// Writes a partial reply to the requester, if it speaks Majordomo 0.2. Others get no parts.
     pub(super) fn write_partial(
         &mut self,
         context: &mut Context,
@@ -431,15 +434,15 @@ impl Asks {
             && let Form::Majordomo(format) = &ask.reply.form
             && format.version == Version::V2
         {
-            // The request is no longer retried, because a retry would repeat the part that the
-            // client has got.
+            // Drop the stored body, so that the request is never retried. A retry would send the
+            // client this part of the reply again.
             self.retry_bytes -= ask.retry_body.take().map_or(0, |body| body.len());
             context.write(ask.client, &ask.reply.head(false), body);
         }
     }
 
-    /// A restricted worker has replied. The reply counts only if `scope` includes the request's
-    /// service.
+    /// Passes on the reply of a worker with restricted rights. Ignores the reply unless `scope`,
+    /// the services that the worker may serve, includes the request's service.
     pub(super) fn answer_within(
         &mut self,
         context: &mut Context,
@@ -464,7 +467,7 @@ impl Asks {
         self.drop_old_deadlines();
     }
 
-    /// Subtracts a finished request from all limits.
+    /// Removes a finished request from the routing state, the byte counts and its client's quota.
     fn release(&mut self, ask: &Ask) {
         self.routes.forget(ask);
         self.pending.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());
@@ -478,7 +481,8 @@ impl Asks {
         }
     }
 
-    /// Removes deadlines of finished requests if there are too many, and those at the front.
+    /// Pops the deadlines of finished requests from the top of the heap of deadlines. If the heap
+    /// has grown too large, removes all deadlines of finished requests.
     fn drop_old_deadlines(&mut self) {
         if self.deadlines.len() > 2 * self.open.len() + SPARE_DEADLINES {
             let open = &self.open;

@@ -14,7 +14,7 @@ use super::workers::{Offer, Socket};
 use crate::settings::{ClientRule, Scope};
 use crate::workers::{ReplyQueue, Siblings};
 
-/// State of one of this node's clients.
+/// The request/reply state of one client of this node, which may be a requester, a worker or both.
 #[derive(Debug, Default)]
 pub(super) struct Client {
     /// Number of the client's requests without a reply.
@@ -23,9 +23,9 @@ pub(super) struct Client {
     behind: HashMap<Address, usize>,
     /// The client's type of socket.
     pub(super) sender: Sender,
-    /// Set if the client is a requester at an endpoint.
+    /// If the client is a requester at an endpoint: the service that all its messages go to.
     pub(super) target: Option<Target>,
-    /// Set if the client is a REP or ROUTER socket.
+    /// If the client is a REP or ROUTER socket: the service that it works for, and its credit.
     pub(super) offer: Option<Offer>,
     /// The client's permissions; `None` if everything is allowed.
     pub(super) rule: Option<Arc<ClientRule>>,
@@ -33,14 +33,14 @@ pub(super) struct Client {
     pub(super) scope: Option<Arc<Scope>>,
     /// Whether the client has sent any message yet.
     has_spoken: bool,
-    /// Set if the client is a Majordomo worker that is ready.
+    /// Set if the client has registered as a worker with the Majordomo command READY.
     pub(super) majordomo: Option<ReadyWorker>,
     /// Whether the client is a former Majordomo, REP or ROUTER worker, which gets no more requests
     /// on this connection.
     pub(super) is_dismissed: bool,
     /// The connections of the client's socket to other nodes.
     pub(super) siblings: Siblings,
-    /// Messages that wait for the client.
+    /// The messages that wait to be written to the client's socket.
     pub(super) out: ReplyQueue,
 }
 
@@ -53,8 +53,9 @@ impl Client {
         }
     }
 
-    /// Counts a request of this client or of the socket behind it with this address. Returns how
-    /// many requests without a reply that socket has.
+    /// Counts a new open request. If the client is a proxy, `address` names the requesting socket
+    /// behind it. An empty address means the client itself. Returns how many open requests that
+    /// requester now has.
     pub(super) fn begin(&mut self, address: &Address) -> usize {
         let in_flight = match address.is_empty() {
             true => &mut self.in_flight,
@@ -64,7 +65,8 @@ impl Client {
         *in_flight
     }
 
-    /// Subtracts a finished request from the count of the socket with this address.
+    /// Subtracts a finished request from its requester's count of open requests. `address` names a
+    /// socket behind a proxy, or is empty for the client itself.
     pub(super) fn end(&mut self, address: &Address) {
         if address.is_empty() {
             self.in_flight -= 1;
@@ -87,8 +89,9 @@ impl Client {
         self.in_flight > 0 || !self.behind.is_empty()
     }
 
-    /// Whether this is the empty message that a socket with `ZMQ_PROBE_ROUTER` sends when it
-    /// connects. It needs no reply. A proxy forwards the probes of the sockets behind it.
+    /// Whether a message is the empty probe that a socket with `ZMQ_PROBE_ROUTER` sends when it
+    /// connects, and so needs no reply. Only a client's first message can be a probe, unless the
+    /// client is a proxy, which forwards the probes of the sockets behind it.
     pub(super) fn is_probe(&mut self, chunk: &Bytes, span: &Span) -> bool {
         let (address, content) = Address::take(chunk, span);
         let is_first = !std::mem::replace(&mut self.has_spoken, true);

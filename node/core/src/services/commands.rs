@@ -1,4 +1,4 @@
-//! Executes the messages of clients.
+//! Parses and executes what clients send for request/reply: requests, replies and commands.
 
 use bytes::Bytes;
 use zmesh_zmtp::excess::Excess;
@@ -65,8 +65,8 @@ impl Services {
             Some(Verb::Unserve { service }) => workers.unserve(context, client, &service),
             Some(Verb::Answer { id, body }) => match RequestId::parse(&id) {
                 Some(id) => workers.finish(context, client, id, Ok(body)),
-                // Ignore a worker that answers an error as if it were a request, because another
-                // error could cause a loop.
+                // The worker has replied to an error message as if that were a request. Ignore the
+                // reply, because answering it with another error could cause an endless loop.
                 None if id == "$zmesh.error" => {}
                 None => context.refuse(client, &Wrong::plain(NO_REQUEST.into())),
             },
@@ -78,8 +78,9 @@ impl Services {
         }
     }
 
-    /// A client's message was over the limits, and only its first frames are known. The sender gets
-    /// the error `text`. If the message was a reply, the requester gets an error, too.
+    /// Refuses a client's message that exceeds the size limits, of which only the first frames were
+    /// read. The client gets the error `text`. If the message was a worker's reply, the requester
+    /// gets an error, too.
     pub fn handle_excess(&mut self, client: ClientId, excess: &Excess, text: String, now: Time) {
         self.context.now = now;
         let sender = self.sender(client);

@@ -1,4 +1,5 @@
-//! State that the roles share: the other nodes, this node's clients, and the messages for both.
+//! The state that all parts of request/reply share: the other nodes, this node's clients, and the
+//! outgoing messages for both.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -27,14 +28,14 @@ const REMEMBERED: usize = 16_384;
 pub struct Limits {
     /// The most open requests of one client. The node stops reading from a client at this limit.
     pub client_in_flight: usize,
-    /// Requests without a reply of one socket behind a proxy. It gets the error `busy` if it has
-    /// more, because the proxy must still be read for the other sockets. This is half of a
-    /// service's default limit, so that no socket can use up that limit alone.
+    /// The most open requests of one socket behind a proxy. Requests beyond it get the error
+    /// `busy`, because the node must keep reading from the proxy for the other sockets. The default
+    /// is half of a service's default `in-flight`, so that one socket cannot fill a service alone.
     pub proxied_in_flight: usize,
     /// The most open requests of all clients of a node together.
     pub node_in_flight: usize,
-    /// The most bytes that may wait for workers. The same limit applies to each link and each
-    /// client.
+    /// The most bytes of requests that may wait at this node for workers. The same limit applies
+    /// separately to the outgoing messages for each peer, and for each client.
     pub bytes: usize,
 }
 
@@ -49,7 +50,8 @@ impl Default for Limits {
     }
 }
 
-/// Facts that every role reads, and outgoing messages. It makes no decisions about requests.
+/// The state that all parts of request/reply share: the time, the mesh, the clients and the
+/// outgoing messages. It makes no decisions about requests.
 #[derive(Debug)]
 pub(super) struct Context {
     /// This node.
@@ -59,8 +61,8 @@ pub(super) struct Context {
     pub(super) limits: Limits,
     rules: RuleSet<ServiceRule>,
     pub(super) mesh: Mesh,
-    /// The last service that was looked up, and its owner. Many requests in a row are for one
-    /// service.
+    /// Caches the last service whose owner was looked up, and that owner, because consecutive
+    /// requests are often for the same service.
     last_owner: Option<(Bytes, Instance)>,
     /// When owners of services last changed.
     pub(super) owners_since: Time,
@@ -72,7 +74,8 @@ pub(super) struct Context {
     /// Messages from this node to itself.
     pub(super) inbox: VecDeque<Message>,
     pub(super) outputs: VecDeque<Output>,
-    /// Recent steps of requests, to trace a request by its id.
+    /// The recent events in the life of requests, so that an operator can trace a request by its
+    /// id.
     pub(super) steps: VecDeque<(Time, RequestId, Step)>,
     /// Number of errors sent to clients, by [`Code`].
     pub(super) failed: [u64; Code::ALL.len()],
@@ -108,8 +111,8 @@ impl Context {
         self.rules.get(service)
     }
 
-    /// Replaces the mesh. Returns the nodes that have gone, or `None` if the live nodes and the
-    /// ring are the same.
+    /// Updates this copy of the mesh's state. Returns the nodes that have gone since the last
+    /// update, or `None` if neither the live nodes nor the ring have changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> Option<BTreeSet<Instance>> {
         let before = std::mem::replace(&mut self.mesh, mesh.clone());
         let is_same_ring = Arc::ptr_eq(before.ring(), mesh.ring());
@@ -149,13 +152,14 @@ impl Context {
         is_heard && mesh.is_linked(node) && mesh.is_reachable(node)
     }
 
-    /// Whether a service sets `in-flight`, which only its owner can count.
+    /// Whether all requests to a service must go through its owner. That is so if the service's
+    /// rule limits its open requests (`in-flight`), because only the owner can count them all.
     pub(super) fn needs_owner(&self, service: &[u8]) -> bool {
         self.rule(service).has_limit()
     }
 
-    /// Sends a message to a node, which may be this one. Messages to dead nodes are dropped: each
-    /// request has a deadline.
+    /// Sends a message to a node, which may be this one. A message to a dead node is dropped,
+    /// because the requester's node times out or searches for a request that gets no reply.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if let Message::Ask {
             id,
@@ -177,7 +181,8 @@ impl Context {
         }
     }
 
-    /// Sends a message about requests that have no deadline or remain unanswered.
+    /// Sends a node a [`Waiting`] message. Nodes use these to find lost requests that have no
+    /// deadline, and requests whose requester no longer waits.
     pub(super) fn tell(&mut self, to: Instance, waiting: Waiting) {
         self.send(to, Message::Waiting(waiting));
     }
@@ -187,14 +192,16 @@ impl Context {
         self.links.push(to, message, self.now);
     }
 
-    /// Notifies the driver that messages wait for a link, unless some already do.
+    /// Tells the driver that there is something to send to node `to`. Does nothing if messages are
+    /// already queued for that node, because the driver then knows.
     pub(super) fn wake_link(&mut self, to: Instance) {
         if self.links.is_empty(to) {
             self.outputs.push_back(Output::Link(to));
         }
     }
 
-    /// Whether too many bytes wait for a node, because it is alive but does not read.
+    /// Whether the messages that are queued for peer `node` have reached the byte limit, as happens
+    /// if it is alive but does not read.
     pub(super) fn is_full(&self, node: Instance) -> bool {
         self.links.bytes(node) >= self.limits.bytes
     }
@@ -207,10 +214,11 @@ impl Context {
             | Message::Direct(Direct { id, .. })
             | Message::Declined { id, .. } => self.fail_busy(id),
             Message::Registration(_) => self.links.schedule_registrations(to),
-            // These messages may exceed the limit, because at most one of each kind waits.
+            // Queue these messages although the link is full. They cannot pile up, because at most
+            // one of each kind waits.
             Message::Registrations(_) | Message::TellRegistrations => self.enqueue(to, message),
-            // These small messages may fill the link to twice its limit, so that requesters learn
-            // of failures.
+            // Queue these small messages until the link has twice its byte limit, so that
+            // requesters still learn of failures.
             Message::Placed { .. }
             | Message::Fail { .. }
             | Message::Failed { .. }
@@ -235,7 +243,7 @@ impl Context {
         self.steps.push_back((self.now, id, step));
     }
 
-    /// Notifies the requester's node that an attempt has failed.
+    /// Tells the requester's node that the attempt `id` of a request has failed.
     pub(super) fn fail(&mut self, id: RequestId, code: Code, text: String) {
         let message = Message::Fail {
             number: id.number,
@@ -246,13 +254,16 @@ impl Context {
         self.send(Instance(id.requester), message);
     }
 
-    /// Fails an attempt with `busy`, because too many bytes wait for the next node.
+    /// Fails an attempt of a request with `busy`, because the link over which this node would
+    /// forward it is full.
     pub(super) fn fail_busy(&mut self, id: RequestId) {
         let text = "too many bytes wait for the next node: ask later".into();
         self.fail(id, Code::Busy, text);
     }
 
-    /// A client, or the socket behind it with this address, has one open request less.
+    /// Subtracts a finished request from a client's open requests, and lets the driver read from
+    /// the client again if it was at its limit. If the client is a proxy, `address` names the
+    /// requesting socket behind it.
     pub(super) fn end_request(&mut self, id: ClientId, address: &Address) {
         let Some(client) = self.clients.get_mut(&id) else {
             return;
@@ -264,7 +275,7 @@ impl Context {
         }
     }
 
-    /// Whether too many bytes wait for a client.
+    /// Whether the messages that wait to be written to a client have reached the byte limit.
     pub(super) fn is_slow(&self, client: ClientId) -> bool {
         let client = self.clients.get(&client);
         client.is_some_and(|it| it.out.bytes() >= self.limits.bytes)
@@ -279,14 +290,14 @@ impl Context {
         }
     }
 
-    /// The other connections of a client's socket.
+    /// The known other connections of a client's socket, which may connect to several nodes.
     pub(super) fn siblings(&self, client: ClientId) -> Vec<WorkerId> {
         let client = self.clients.get(&client);
         client.map(|it| it.siblings.all()).unwrap_or_default()
     }
 
-    /// Sends a message to the nodes where a client's socket has other connections. Returns whether
-    /// there are any.
+    /// Sends a message to each node where a client's socket has another connection. `message`
+    /// builds it from that connection's id. Returns whether the socket has other connections.
     pub(super) fn notify_siblings(
         &mut self,
         client: ClientId,

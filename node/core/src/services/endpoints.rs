@@ -1,4 +1,5 @@
-//! Requesters and workers at an endpoint, which send neither a service nor a command.
+//! Plain ZeroMQ requesters and workers at an endpoint. Their messages contain no service name and
+//! no command, because the endpoint's settings name the service.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, frames};
@@ -12,8 +13,8 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::services::Waiting;
 use crate::workers::ReplyQueue;
 
-/// The most frames in the envelope of a request. Each is an address, of the size that ZeroMQ
-/// allows.
+/// The most frames in the routing envelope of a request at an endpoint. Each frame may have
+/// [`MAX_ADDRESS_BYTES`], which is ZeroMQ's limit for an address.
 const MOST_ADDRESSES: usize = 16;
 const MAX_ADDRESS_BYTES: usize = 255;
 
@@ -26,7 +27,8 @@ pub(super) struct Target {
 }
 
 impl Services {
-    /// A REQ or DEALER socket has connected, whose messages are all requests to this service.
+    /// Adds a REQ or DEALER socket at an endpoint, whose messages are all requests to `service`.
+    /// Without `errors`, the socket gets no error messages, and its requests have no deadline.
     pub(crate) fn open_requester(
         &mut self,
         client: ClientId,
@@ -66,14 +68,15 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// A REP or ROUTER socket gets no more requests.
+    /// Stops giving requests to a worker with a REP or ROUTER socket.
     pub(crate) fn handle_retired(&mut self, client: ClientId, now: Time) {
         self.context.now = now;
         self.workers.retire(&mut self.context, client);
         self.dispatch_local();
     }
 
-    /// A REP or ROUTER socket has stopped answering PINGs, or answers again.
+    /// Stops giving requests to a REP or ROUTER socket that no longer answers PINGs, or resumes
+    /// when it answers again. Other workers may retry the idempotent requests of a stalled socket.
     pub(crate) fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
         self.context.now = now;
         self.workers
@@ -84,16 +87,16 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Recovers after messages to or from `peer` may have been lost. Requests without a deadline
-    /// would otherwise wait for ever.
+    /// Searches for lost requests and closes all shortcuts, after messages to or from `peer` may
+    /// have been lost. Without the search, a lost request that has no deadline would wait for ever.
     pub(super) fn recover_waiting(&mut self, peer: Instance) {
         self.workers.reset_gates(&mut self.context, peer);
         self.asks.close_shortcuts(&mut self.context);
         self.asks.search_after(&mut self.context, &[peer].into());
     }
 
-    /// Tells other nodes that their requests may have been lost between this node and `peer`. They
-    /// cannot notice that themselves.
+    /// Tells the requesters' nodes that the requests without a deadline which this node has
+    /// forwarded to `peer` may be lost. Those nodes cannot notice that themselves.
     pub(super) fn report_interruption(&mut self, peer: Instance) {
         for node in self.context.links.take_requesters(peer) {
             if node != peer && node != self.context.me {
@@ -154,8 +157,9 @@ impl Client {
         self.target.as_ref().is_some_and(|it| !it.errors)
     }
 
-    /// Reads a message, if the client is a requester at an endpoint. As a REP socket does, this
-    /// takes the frames up to the first empty one for the envelope of the reply.
+    /// Parses a message as a request, if the client is a requester at an endpoint. As in a REP
+    /// socket, the frames up to the first empty one are the envelope, which is sent back with the
+    /// reply.
     pub(super) fn request(&self, chunk: &Bytes, span: &Span) -> Option<Request> {
         let Target { service, errors } = self.target.as_ref()?;
         let (range, mut envelope) = (span.range(), Vec::new());

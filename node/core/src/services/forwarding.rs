@@ -1,4 +1,4 @@
-//! Requests and gets that cross an uplink.
+//! Requests to services, and `$zmesh.get` commands, that pass between an edge and its hub.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,18 +32,20 @@ impl Forwarding {
         }
     }
 
-    /// Whether a request could go to the hub if the uplink were not down.
+    /// Whether the uplink is down, and `service` is one whose requests this edge may forward to the
+    /// hub.
     pub(super) fn misses_hub(&self, service: &[u8]) -> bool {
         !self.is_online && !self.local.covers(service)
     }
 
-    /// Whether a request goes to the hub.
+    /// Whether this edge forwards requests for `service` to the hub. It does if the uplink is up,
+    /// and the service is neither configured as local nor served in the edge.
     pub(super) fn takes(&self, service: &[u8]) -> bool {
         self.is_online && !self.local.covers(service) && !self.served.contains(service)
     }
 }
 
-/// A request for the hub.
+/// A request that this edge forwards to its hub.
 #[derive(Debug)]
 pub(crate) struct Forwarded {
     pub(crate) id: RequestId,
@@ -72,7 +74,7 @@ impl Context {
 }
 
 impl Services {
-    /// The services of this node's workers, each with the sum of their credits.
+    /// The services that this node's workers offer, each with the total credit of those workers.
     pub(crate) fn offers(&self) -> BTreeMap<Bytes, u32> {
         self.workers.offers()
     }
@@ -81,23 +83,26 @@ impl Services {
         self.context.forwarding = Some(forwarding);
     }
 
-    /// The next request for the hub. An output for [`ClientId::INTERNAL`] announces each such
-    /// request.
+    /// Takes the next request that this edge must forward to its hub. Whenever one is queued, an
+    /// [`Output::Client`] for [`ClientId::INTERNAL`] tells the caller to call this.
     pub(crate) fn take_forwarded(&mut self) -> Option<Forwarded> {
         self.context.forwarded.pop_front()
     }
 
-    /// The deadline of a service, and the longest that a requester may choose.
+    /// The default time that a request to `service` may take, and the longest time that a requester
+    /// may choose instead.
     pub(crate) fn deadlines(&self, service: &[u8]) -> (Time, Time) {
         let rule = self.context.rule(service);
         (rule.deadline, rule.max_deadline.unwrap_or(rule.deadline))
     }
 
-    /// The deadline of a request that a worker was given, unless it comes from an endpoint.
+    /// The deadline of the request `id` that `worker` was given. `None` if the request has no
+    /// deadline, as is usual for one from an endpoint.
     pub(crate) fn deadline_at(&self, worker: ClientId, id: &[u8]) -> Option<Time> {
         let until = RequestId::parse(id).and_then(|id| self.workers.until(worker, id));
         // Return time zero for a request that the worker no longer has, so that it counts as
-        // expired. A deadline far in the future stands for none.
+        // expired. Return `None` for a time far in the future, which is how "no deadline" is
+        // stored.
         Some(until.unwrap_or_default()).filter(|it| *it <= self.context.now + 2 * MAX_DEADLINE)
     }
 
@@ -119,7 +124,8 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// At a hub: fails a request that got no reply at the edge for which `worker` stands.
+    /// At a hub: fails a request that was passed to an edge, and got no reply there. `worker` is
+    /// the internal client that represents the edge's workers.
     pub(crate) fn handle_lost_at_edge(
         &mut self,
         worker: ClientId,
@@ -135,7 +141,8 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// The prefix, if a message is a get that its client may send.
+    /// If the message is a `$zmesh.get` that the client has the right to send, returns the topic
+    /// prefix that it asks for.
     pub(crate) fn permitted_get(
         &self,
         client: ClientId,
@@ -151,7 +158,7 @@ impl Services {
             .then_some(prefix)
     }
 
-    /// Answers the get in `message` with the error `timeout`.
+    /// Answers the `$zmesh.get` command in `message` with the error `timeout`.
     pub(crate) fn fail_get(&mut self, client: ClientId, message: &Bytes, text: &str) {
         if let Ok(Item::Message(span)) = item_at(message, 0, WIDEST)
             && let Some(get) = self.parse_get(client, message, &span)

@@ -1,7 +1,8 @@
-//! The replies to `$zmesh.get`, and its limits.
+//! Answers `$zmesh.get`, with which a client reads last values, and limits how many gets are open.
 //!
 //! A DEALER socket gets one message for each value, as fast as it reads, and then an end marker. A
-//! REQ socket gets a single reply, so this is a page, from which it can continue.
+//! REQ socket can only receive one reply. So it gets one page of values, and asks for the next page
+//! with another get.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame, message};
@@ -20,57 +21,64 @@ use crate::wire::services::Code;
 use crate::wire::values::{FetchKind, Page};
 use crate::wire::{PartitionId, PartitionSet};
 
-/// The error text of a get that has made no progress in time.
+/// The error text for a `$zmesh.get` that has timed out while waiting for last values from other
+/// nodes.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
 const MISSING: &str = "some values may be missing, because their nodes are down or cut off: bring \
                        them back, run `zmesh accept-loss`, or wait for up to ten minutes";
 
-/// How many gets of all clients can be open. This limits memory, because each get can await a page
-/// of values from every node.
+/// How many `$zmesh.get` commands can be unfinished at this node. This limits memory, because each
+/// can await a page of values from every node.
 const MOST_OPEN: usize = 1000;
 
-/// The most open gets of one client, so that a client that does not read cannot block the gets of
-/// others.
+/// The most unfinished `$zmesh.get` commands of one client. So a client that does not read its
+/// answers cannot use up the node's limit, and block the gets of others.
 const MOST_OF_CLIENT: usize = 100;
 
-/// A get fetches more values only while fewer bytes than this wait for its client.
+/// A `$zmesh.get` fetches more last values only while fewer bytes than this wait to be written to
+/// its client.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A client's request for last values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Get {
     pub(super) reply: Reply,
-    /// The prefix of the topics.
+    /// The prefix of the topics whose last values are requested.
     pub(super) prefix: Bytes,
-    /// The partitions to read: all, or those that earlier pages did not contain.
+    /// The partitions to read. A new get reads all. A get that continues an earlier page reads
+    /// those that the client has not received yet.
     pub(super) partitions: PartitionSet,
-    /// Whether an earlier page may have lacked values.
+    /// If this get continues earlier pages: whether values may have been missing from them, because
+    /// nodes were down or cut off.
     is_partial: bool,
-    /// Whether the prefix is a whole topic.
+    /// Whether only the topic that equals `prefix` is requested, not all topics that begin with it.
     is_exact: bool,
 }
 
-/// A get that is not finished.
+/// A client's request for last values (`$zmesh.get`) that is not fully answered yet.
 #[derive(Debug)]
 struct Open {
     client: ClientId,
     reply: Reply,
     reading: Reading,
-    /// When the get fails unless it makes progress.
+    /// When the get times out. This is postponed whenever values arrive, and while the get waits
+    /// for its client to read.
     until: Time,
     /// The number of values that the get has found.
     count: u64,
-    /// The messages for a REQ socket, and their bytes.
+    /// The last values that are collected for the single reply to a REQ socket. `page_bytes` is
+    /// their total size.
     page: Vec<Bytes>,
     page_bytes: usize,
 }
 
-/// All gets of this node's clients.
+/// The unfinished requests for last values (`$zmesh.get`) of this node's clients.
 #[derive(Debug, Default)]
 pub(super) struct Gets {
     open: Vec<Open>,
-    /// How many requests for pages were sent.
+    /// How many requests for pages of last values this node has sent. The id of the next request is
+    /// derived from it.
     asked: u64,
     next_tick: Option<Time>,
     owners: Owners,
@@ -81,18 +89,20 @@ pub(super) struct Gets {
 }
 
 impl Open {
-    /// Whether the client gets all values in one reply, as a REQ socket needs.
+    /// Whether the last values are collected into a single reply, as a REQ socket needs, instead of
+    /// being sent as one message each.
     fn is_paged(&self) -> bool {
         self.reply.delimiter
     }
 
-    /// Whether the page for a REQ socket has enough messages.
+    /// Whether the last values that are collected for the reply to a REQ socket have reached the
+    /// size limit of a page.
     fn is_full(&self) -> bool {
         self.page_bytes >= READ_AHEAD_BYTES
     }
 
-    /// Passes the values of a page to the client, except in `doubted` partitions, which the sender
-    /// may no longer own.
+    /// Passes the last values in a page from a node to the client. Skips the `doubted` partitions,
+    /// whose values are outdated or which that node may no longer own.
     fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
         let (mut found, now) = (Vec::new(), context.now);
         if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
@@ -149,7 +159,7 @@ impl Gets {
         self.next_tick
     }
 
-    /// A client asks for last values.
+    /// Starts fetching the last values that a client has asked for, or refuses with an error.
     pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, get: Get) {
         if let Some((code, text)) = self.refusal(client, &get) {
             return context.write_error(client, &get.reply, code, text, "");
@@ -195,7 +205,8 @@ impl Gets {
         }
     }
 
-    /// Fetches the next values for the get at index `at`, if its client has room for them.
+    /// Asks the nodes for the next pages of last values for the get `self.open[at]`, unless too
+    /// many bytes already wait for its client.
     fn advance(&mut self, context: &mut Context, at: usize) {
         let open = &mut self.open[at];
         let client = context.clients.get(&open.client);
@@ -215,8 +226,8 @@ impl Gets {
         context.outputs.extend(asked);
     }
 
-    /// A node has sent a page of values. In the `stale` partitions, the page is older than messages
-    /// that have already arrived here.
+    /// Passes a page of last values from node `from` to the get that has asked for it. Its values
+    /// in the `stale` partitions are ignored, because newer messages have already arrived here.
     pub(super) fn handle_page(
         &mut self,
         context: &mut Context,
@@ -254,7 +265,8 @@ impl Gets {
         open
     }
 
-    /// A client has read some of its messages.
+    /// Fetches more last values for a client's gets, because the client has read some of the
+    /// messages that were queued for it.
     pub(super) fn handle_read(&mut self, context: &mut Context, client: ClientId) {
         for at in 0..self.open.len() {
             if self.open[at].client == client {
@@ -263,8 +275,8 @@ impl Gets {
         }
     }
 
-    /// The members or the ring have changed. Asks the new owners at once for the partitions that
-    /// the former owners did not send.
+    /// After a change of the members or the ring, asks the new owners at once for the last values
+    /// that open gets still lack.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
         self.owners = Owners::default();
         let live = context
@@ -280,7 +292,8 @@ impl Gets {
         }
     }
 
-    /// Asks again for the partitions that had no owner, and ends gets without progress.
+    /// Asks again for the last values of partitions that no node has answered for as their owner.
+    /// Ends the gets that have received nothing for too long.
     pub(super) fn handle_timeout(&mut self, context: &mut Context) {
         if self.next_tick.is_none_or(|at| at > context.now) {
             return;
@@ -290,8 +303,9 @@ impl Gets {
             let open = &self.open[at];
             let is_late = open.until <= context.now;
             if open.is_full() || is_late && !open.page.is_empty() {
-                // Reply with the values so far, even after a timeout. The client's next get reads
-                // the rest, or fails.
+                // Send the REQ socket the values that are collected so far, even after a timeout.
+                // It loses nothing: its next get asks for the remaining partitions, and fails if
+                // they still do not arrive.
                 self.end(context, at).finish(context);
                 continue;
             }
@@ -303,14 +317,15 @@ impl Gets {
         self.next_tick = is_open.then_some(context.now + READ_TICK);
     }
 
-    /// A client has disconnected.
+    /// Drops the unfinished gets of a client that has disconnected.
     pub(super) fn forget(&mut self, client: ClientId) {
         self.open.retain(|open| open.client != client);
     }
 }
 
 impl Get {
-    /// Creates a get. Errors name the prefix, because a DEALER socket can have several gets.
+    /// Creates a request for the last values under `prefix`. Error replies to a DEALER socket will
+    /// include the prefix, so that the client can tell which of its gets has failed.
     pub(super) fn new(
         mut reply: Reply,
         prefix: Bytes,
@@ -329,7 +344,7 @@ impl Get {
         }
     }
 
-    /// A get of one topic.
+    /// Creates a request for the last values of exactly one topic.
     pub(super) fn of_topic(reply: Reply, topic: Bytes) -> Self {
         let partitions = PartitionSet::from_iter([PartitionId::of_topic(&topic)]);
         Self {

@@ -6,7 +6,8 @@ use super::{Pause, Services};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::services::Message;
 
-/// In [`Message::Placed`]: no node has the request any more.
+/// The node id in a [`Message::Placed`] which tells the requester's node that its request is no
+/// longer at any worker's node.
 const NOWHERE: u64 = 0;
 
 impl Services {
@@ -24,7 +25,9 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Takes workers out of service. The drain repeats this, because requests come and go.
+    /// During a drain, stops giving requests to the local workers that `pause` selects. The drain
+    /// calls this repeatedly, because the choice depends on the requests that are open at the
+    /// moment.
     pub(crate) fn pause_workers(&mut self, pause: Pause, now: Time) {
         self.context.now = now;
         let needed = self.asks.awaited_services(&self.context);
@@ -35,7 +38,8 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Whether a worker of this node has a request, or a local program waits for such a worker.
+    /// Whether a drain still needs this node's workers: one of them has a request, or a client of
+    /// this node awaits a reply from a service that they offer.
     pub(crate) fn needs_workers(&self) -> bool {
         self.is_serving_since(Time::MAX) || self.has_local_calls()
     }
@@ -62,8 +66,9 @@ impl Services {
         self.gets.is_withdrawn = true;
     }
 
-    /// Whether this node has finished everything for other nodes. Its own clients may continue to
-    /// send requests: [`Services::is_idle`] returns whether a client is waiting.
+    /// Whether this node has no request/reply work left for other nodes: no request is at its
+    /// workers or waits for a worker, and no message waits for a link. The requests of its own
+    /// clients do not count: see [`Services::is_idle`].
     pub fn is_drained(&self) -> bool {
         let is_idle = self.workers.in_flight() == 0 && self.pools.waiting() == 0;
         is_idle && self.context.links.are_empty()
@@ -74,16 +79,17 @@ impl Services {
         self.workers.begin_times().any(|it| it < time)
     }
 
-    /// Whether a requester or worker of this node still has a request that it already had at
-    /// `time`, or a worker that the drain has taken out of service has any request.
+    /// Whether a drain still has requests to wait for. These are the requests that a requester or
+    /// worker of this node already had at `time`, and all requests of the workers that the drain
+    /// has taken out of service.
     pub(crate) fn has_requests_from(&self, time: Time) -> bool {
         self.is_serving_since(time)
             || self.workers.is_any_paused_busy()
             || self.asks.running_since(time).next().is_some()
     }
 
-    /// Whether a REQ socket or a requester at an endpoint still waits for a request that it made by
-    /// `time`.
+    /// Whether a REQ socket or a requester at an endpoint still waits for the reply to a request
+    /// that it made at or before `time`.
     pub(crate) fn has_plain_calls_from(&self, time: Time) -> bool {
         let running = self.asks.running_since(time);
         let mut clients = running.filter_map(|it| self.context.clients.get(&it));
@@ -91,8 +97,9 @@ impl Services {
     }
 }
 
-/// If a draining node has returned a request, tells the requester's node. Otherwise, the request
-/// would fail when the draining node stops.
+/// If `message` is a request that the draining node `from` has given back, tells the requester's
+/// node that no worker has the request any more. Without this, the requester's node would fail the
+/// request when `from` stops.
 pub(super) fn revoke_placement(context: &mut Context, from: Instance, message: &Message) {
     if let Message::Ask {
         id,

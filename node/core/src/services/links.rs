@@ -6,36 +6,36 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::services::{Direct, Message};
 
-/// With this many waiting messages, a link is slow, and further messages are copied out of their
-/// buffers.
+/// Once this many messages wait for a link, new messages are copied out of the read buffers in
+/// which they arrived. So a slow link does not keep those large buffers in memory.
 const COPY_AFTER: usize = 64;
 
 #[derive(Debug, Default)]
 struct Link {
-    /// The messages, and since when they have waited.
+    /// The messages that wait to be sent to the peer, each with the time at which it was queued.
     waiting: VecDeque<(Time, Message)>,
     bytes: usize,
-    /// A registration was dropped, because the link was full. All registrations are sent when
-    /// nothing else waits.
+    /// Whether a worker's registration was dropped because the link was full. The registrations of
+    /// all workers are then resent, once no other message waits for the link.
     registrations_due: bool,
-    /// The nodes whose requests without a deadline have crossed this link. They must be told if the
-    /// session ends.
+    /// The requesters' nodes of the requests without a deadline that were sent over this link. If
+    /// the session ends, these nodes must be told that their requests may be lost.
     requesters: BTreeSet<Instance>,
 }
 
-/// A queue for each node.
+/// The outgoing request/reply messages, in one queue for each peer.
 #[derive(Debug, Default)]
 pub(super) struct Links {
     links: BTreeMap<Instance, Link>,
 }
 
 impl Links {
-    /// Bytes that wait for a node.
+    /// The total size of the messages that wait to be sent to `peer`.
     pub(super) fn bytes(&self, peer: Instance) -> usize {
         self.links.get(&peer).map_or(0, |link| link.bytes)
     }
 
-    /// Whether nothing waits for any node.
+    /// Whether no message waits to be sent to any peer.
     pub(super) fn are_empty(&self) -> bool {
         self.links.values().all(|link| link.waiting.is_empty())
     }
@@ -55,8 +55,9 @@ impl Links {
         link.waiting.push_back((now, message));
     }
 
-    /// The next message for a node. A request's wait here counts towards its deadline, so that no
-    /// worker runs a request whose client has already got a timeout.
+    /// Takes the next message to send to `peer`. The time that a request has waited here is
+    /// subtracted from its remaining time, so that no worker runs a request whose client has
+    /// already got a timeout.
     pub(super) fn pop(&mut self, peer: Instance, now: Time) -> Option<Message> {
         let link = self.links.get_mut(&peer)?;
         loop {
@@ -91,7 +92,8 @@ impl Links {
         }
     }
 
-    /// A node has gone. Returns the waiting messages, like [`Links::pop`].
+    /// Removes the queue for a peer that has gone, and returns its unsent messages. As in
+    /// [`Links::pop`], the wait of each request is subtracted from its remaining time.
     pub(super) fn forget(&mut self, peer: Instance, now: Time) -> Vec<Message> {
         let waiting = std::iter::from_fn(|| self.pop(peer, now)).collect();
         self.links.remove(&peer);
@@ -101,7 +103,8 @@ impl Links {
         waiting
     }
 
-    /// The nodes whose requests without a deadline were sent to a peer since the last call.
+    /// Takes the requesters' nodes of all requests without a deadline that this node has sent to
+    /// `peer` since the last call.
     pub(super) fn take_requesters(&mut self, peer: Instance) -> BTreeSet<Instance> {
         let link = self.links.get_mut(&peer);
         link.map(|it| std::mem::take(&mut it.requesters))
@@ -127,8 +130,8 @@ impl Links {
         }
     }
 
-    /// Whether all registrations must be sent to a node again. Clears the flag, so the caller must
-    /// send them.
+    /// Whether the registrations of this node's workers must be resent to `peer`, because one was
+    /// dropped while the link was full. Returns `true` only once, so the caller must send them.
     pub(super) fn take_due_registrations(&mut self, peer: Instance) -> bool {
         let link = self.links.get_mut(&peer);
         link.is_some_and(|link| std::mem::take(&mut link.registrations_due))

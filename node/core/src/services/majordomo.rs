@@ -1,6 +1,8 @@
-//! Majordomo workers, for MDP/0.1 and 0.2 (ZeroMQ RFC 7 and 18). For them, each node is the broker.
+//! Serves workers that speak the Majordomo protocol, MDP/0.1 or 0.2 (ZeroMQ RFC 7 and 18). Each
+//! node acts as their broker.
 //!
-//! Such a worker has a credit of 1. The id of a request takes the place of the client address.
+//! Such a worker gets one request at a time. In the frame where the protocol has the client's
+//! address, the node sends the request's id, which the worker returns with its reply.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,10 +19,10 @@ use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::wire::services::{Relayed, RequestId};
 
-/// The command that gives a worker a request.
+/// The code of the Majordomo command REQUEST, with which a broker gives a worker a request.
 const REQUEST: u8 = 2;
 
-/// A command of a worker.
+/// A command that a Majordomo worker has sent to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum WorkerCommand {
     /// The worker offers a service.
@@ -36,12 +38,13 @@ pub(super) enum WorkerCommand {
     Heartbeat,
     /// The worker disconnects.
     Disconnect,
-    /// A message that is invalid in the worker's version of the protocol.
+    /// A message that is invalid in the worker's version of the Majordomo protocol.
     Unknown,
 }
 
 impl WorkerCommand {
-    /// Replaces the body of a reply by an error, because it was over the limits.
+    /// If this command is a reply, replaces its body by the error `text`. This is for a reply that
+    /// the node has dropped, because it exceeded the limits for a message.
     pub(super) fn lost(self, text: String) -> Self {
         match self {
             Self::Answer { id, last, .. } => Self::Answer {
@@ -53,7 +56,8 @@ impl WorkerCommand {
         }
     }
 
-    /// Reads a message that begins with its header.
+    /// Parses a message of a Majordomo worker. Its first frame must be the protocol header, such as
+    /// `MDPW01`.
     pub(super) fn read(version: Version, message: &Parts<'_>) -> Self {
         let command = message.get(1).unwrap_or_default();
         let answer = |last| {
@@ -83,22 +87,25 @@ impl WorkerCommand {
     }
 }
 
-/// A worker after its READY command.
+/// The message format and heartbeat times of a Majordomo worker that has registered with READY.
 #[derive(Debug)]
 pub(super) struct ReadyWorker {
     format: WorkerFormat,
     /// When the worker last showed that it is alive.
     received_at: Time,
     sent_at: Time,
-    /// When the worker's heartbeats are checked next. This is its key in `Majordomo::timers`.
+    /// When this node next checks whether the worker needs a heartbeat or has timed out. The
+    /// worker's entry in `Majordomo::timers` has the same time.
     due: Time,
 }
 
 impl ReadyWorker {
-    /// The frames before the body of a request.
+    /// Returns the Majordomo frames that precede the body of a request to this worker. Also
+    /// postpones the next heartbeat to the worker, if the worker takes a request as a sign of life.
     pub(super) fn request<'a>(&mut self, id: &'a str, now: Time) -> Vec<Cow<'a, [u8]>> {
-        // Let the request count as a heartbeat, except for workers of the MDP/0.2 reference
-        // implementation, which accept only real heartbeats as signs of life.
+        // Postpone the next heartbeat to the worker, because the request shows that this node is
+        // alive. Workers of the MDP/0.2 reference implementation (`is_packed`) are the exception:
+        // they accept only real heartbeats.
         if !self.format.is_packed {
             self.sent_at = now;
         }
@@ -108,10 +115,12 @@ impl ReadyWorker {
     }
 }
 
-/// Translates between Majordomo workers and [`Workers`], and exchanges heartbeats with them.
+/// Acts as the broker for this node's Majordomo workers: passes their commands to [`Workers`], and
+/// exchanges heartbeats with each worker.
 #[derive(Debug, Default)]
 pub(super) struct Majordomo {
-    /// When each worker needs a heartbeat, or has sent none for too long.
+    /// For each Majordomo worker, when this node next checks whether to send it a heartbeat, or to
+    /// disconnect it for its silence.
     timers: BTreeSet<(Time, ClientId)>,
 }
 
@@ -120,7 +129,7 @@ impl Majordomo {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// A worker has sent a command.
+    /// Handles a command of a Majordomo worker. An invalid command is answered with DISCONNECT.
     pub(super) fn handle(
         &mut self,
         context: &mut Context,
@@ -137,17 +146,17 @@ impl Majordomo {
         match command {
             WorkerCommand::Answer { id, answer, last } => {
                 if is_ready && format.is_packed && last {
-                    // Send a heartbeat before the next request, because a worker of the MDP/0.2
-                    // reference implementation reads heartbeats only while it is idle.
+                    // Send the worker a heartbeat now, before it gets its next request. A worker of
+                    // the MDP/0.2 reference implementation reads heartbeats only while it is idle.
                     send_heartbeat(context, client, format);
                 }
                 let id = RequestId::parse(&id);
-                // Pass the reply on even if another node gave the worker the request, or the worker
-                // was disconnected in the meantime.
+                // Send the reply to the requester, who may still wait for it. Do so even if another
+                // node gave the worker the request, or this node has sent the worker DISCONNECT.
                 match (id, last) {
                     (Some(id), true) => workers.finish(context, client, id, answer),
-                    // Pass a partial reply on, but free the worker's credit only with the last
-                    // part.
+                    // Send a partial reply to the requester without freeing the worker's credit,
+                    // because the worker stays busy until its final reply.
                     (Some(id), false) => drop(workers.send(context, client, id, answer, false)),
                     (None, _) => {}
                 }
@@ -160,7 +169,8 @@ impl Majordomo {
                 }
             }
             _ if is_dismissed => {}
-            // READY is allowed once on a connection, and not for a service of the broker itself.
+            // Register the worker, unless this node is about to stop. Majordomo allows READY only
+            // once per connection, and not for a reserved name such as `mmi.service`.
             WorkerCommand::Ready { service }
                 if wrong_worker_name(&service).is_none()
                     && !workers.is_retiring
@@ -178,8 +188,8 @@ impl Majordomo {
                 self.timers.insert((due, client));
                 workers.serve(context, client, service, 1);
             }
-            // Relay the heartbeat to the other nodes that the worker's socket is connected to,
-            // because it counts for all its connections.
+            // Relay the worker's heartbeat to the other nodes that its socket is connected to. Only
+            // one node receives each heartbeat, so the others might time the worker out.
             WorkerCommand::Heartbeat
                 if context.notify_siblings(client, |worker| Relayed::Heartbeat { worker })
                     || is_ready => {}
@@ -188,7 +198,8 @@ impl Majordomo {
         }
     }
 
-    /// Sends a worker the DISCONNECT command. Its requests are lost, and it gets no more messages.
+    /// Sends a Majordomo worker the DISCONNECT command, and removes its registration. Its
+    /// unanswered requests fail with `worker_lost`.
     fn dismiss(
         &mut self,
         context: &mut Context,
@@ -208,7 +219,7 @@ impl Majordomo {
         workers.lose(context, client);
     }
 
-    /// Removes the timer of a worker that is no longer ready.
+    /// Removes the heartbeat timer of a Majordomo worker that has gone or was disconnected.
     pub(super) fn forget(&mut self, client: ClientId, worker: Option<ReadyWorker>) {
         if let Some(worker) = worker {
             self.timers.remove(&(worker.due, client));
@@ -273,7 +284,8 @@ fn ready_worker(context: &mut Context, client: ClientId) -> Option<&mut ReadyWor
     context.clients.get_mut(&client)?.majordomo.as_mut()
 }
 
-/// A worker has shown here or over another connection that it is alive.
+/// Restarts the heartbeat timeout of a Majordomo worker, because the worker has shown this node or
+/// another node that it is alive.
 pub(super) fn note_heartbeat(context: &mut Context, client: ClientId) {
     let now = context.now;
     if let Some(worker) = ready_worker(context, client) {

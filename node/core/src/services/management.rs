@@ -1,4 +1,5 @@
-//! Services of the mesh itself: the Majordomo management interface MMI (ZeroMQ RFC 8).
+//! Answers requests to the built-in `mmi.` services of the Majordomo management interface (ZeroMQ
+//! RFC 8). With `mmi.service`, a client asks whether a service has a worker.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame};
@@ -9,11 +10,12 @@ use super::timers::{OWNER_TICK, REGISTRATION_GRACE};
 use crate::mesh::Instance;
 use crate::wire::services::{Message, OVERHEAD_BYTES, Patience, RequestId};
 
-/// Asks whether a service has a worker.
+/// The name of the built-in service that tells a client whether another service has a worker.
 pub(super) const IS_SERVED: &[u8] = b"mmi.service";
 
-/// The service whose owner must get a request. For `mmi.service`, that is the service named in the
-/// body.
+/// The service name that decides which owner gets a request. This is usually `service` itself. A
+/// request to `mmi.service` asks about the service named in its body, so it goes to that service's
+/// owner.
 pub(super) fn subject<'a>(service: &'a [u8], body: &'a [u8]) -> &'a [u8] {
     if service != IS_SERVED {
         return service;
@@ -33,8 +35,9 @@ fn answer(context: &mut Context, id: RequestId, code: &str) {
 }
 
 impl Pools {
-    /// Answers a request to an `mmi.` service. A negative answer waits while workers may still
-    /// register.
+    /// Answers a request to a built-in Majordomo management service. Only `mmi.service` is
+    /// implemented, which asks whether a service has a worker. The answer "no" is delayed while
+    /// workers may still register here.
     pub(super) fn answer_management(
         &mut self,
         context: &mut Context,
@@ -45,8 +48,9 @@ impl Pools {
         let asked = subject(service, body);
         match service {
             IS_SERVED if self.is_served(asked) => answer(context, id, "200"),
-            // Answer "no worker" only as the service's owner, once all workers have had time to
-            // register. The question can arrive earlier, if the asking node has a newer ring.
+            // Answer "no worker" (404) at once only if this node owns the service, and all workers
+            // have had time to register here. A node that learns of a new ring first can ask before
+            // that, and would get a wrong answer.
             IS_SERVED
                 if context.owner_of(asked) == context.me
                     && !Self::may_miss_registrations(context) =>
@@ -64,7 +68,8 @@ impl Pools {
         }
     }
 
-    /// Answers the waiting `mmi.service` requests whose answers are known by now.
+    /// Answers the waiting `mmi.service` requests, which ask whether a service has a worker. A
+    /// request keeps waiting if its service has none, but workers may still register here.
     pub(super) fn answer_questions(&mut self, context: &mut Context) {
         for (id, service) in std::mem::take(&mut self.questions) {
             let is_served = self.is_served(&service);
@@ -77,7 +82,8 @@ impl Pools {
         }
     }
 
-    /// Forwards waiting `mmi.service` requests if their service has a new owner.
+    /// Forwards each waiting `mmi.service` request to the owner of the service that it asks about,
+    /// unless this node is that owner.
     pub(super) fn pass_on_questions(&mut self, context: &mut Context) {
         for (id, service) in std::mem::take(&mut self.questions) {
             let owner = context.owner_of(&service);

@@ -49,8 +49,8 @@ struct Pool {
 }
 
 impl Pool {
-    /// Whether the last worker went so recently that it may return, or may have registered at a new
-    /// owner that this node does not know yet.
+    /// Whether the service lost its last worker less than `REGISTRATION_GRACE` ago. That worker may
+    /// still return, or may have registered at a new owner that this node does not know yet.
     fn may_be_back(&self, now: Time) -> bool {
         self.deserted
             .is_some_and(|since| now < since + REGISTRATION_GRACE)
@@ -81,17 +81,20 @@ impl Pool {
     }
 }
 
-/// All services with workers or requests at this node.
+/// This node's state as the owner of services: the registered workers and the waiting requests of
+/// each service.
 #[derive(Debug, Default)]
 pub(super) struct Pools {
     pools: HashMap<Bytes, Pool>,
-    /// Number of requests in all queues.
+    /// The number of requests that wait here for a free worker, summed over all services.
     waiting: usize,
-    /// The bytes of all waiting requests, including `mmi.service` requests.
+    /// The total size of the requests that wait at this owner, including those in `questions`.
     pub(super) bytes: usize,
-    /// Requests that ask whether a service has a worker, while registrations may still arrive.
+    /// Unanswered `mmi.service` requests, each with the service that it asks about. They ask
+    /// whether that service has a worker, and wait because one may still register here.
     pub(super) questions: Vec<(RequestId, Bytes)>,
-    /// When waiting requests are checked next, if there are any.
+    /// When this owner next checks whether waiting requests must fail, or can move to a free
+    /// worker. `None` if there is nothing to check.
     pub(super) next_tick: Option<Time>,
 }
 
@@ -129,7 +132,7 @@ impl Pools {
         self.in_use().count()
     }
 
-    /// Every service with its workers, sorted by name, `most` at most.
+    /// The statistics of up to `most` services that this node owns, sorted by name.
     pub(super) fn list(&self, most: usize) -> Vec<ServiceStats> {
         let all: BTreeMap<&Bytes, &Pool> = self.in_use().collect();
         let first = all.into_iter().take(most);
@@ -144,8 +147,8 @@ impl Pools {
         first.map(|(name, pool)| pool.describe(name)).collect()
     }
 
-    /// A requester's node has sent a request, or another node that was not the owner has forwarded
-    /// it.
+    /// Handles a request that was sent to this node as the owner of its service. Assigns it to a
+    /// worker, queues it, fails it, or forwards it to the current owner.
     pub(super) fn handle_ask(&mut self, context: &mut Context, message: Message) {
         let (message, caller) = message.split_caller();
         let Message::Ask {
@@ -160,8 +163,9 @@ impl Pools {
         };
         let owner = context.cached_owner_of(management::subject(&service, &body));
         let pool = self.pools.get_mut(&service);
-        // Forward the request once if another node is the owner, unless a free worker is registered
-        // here. That can be so if this node is the owner in an older or newer ring.
+        // If another node owns the service, forward the request there, but never a second time.
+        // Skip that if a free worker is registered here anyway, which happens while the worker's
+        // node has another ring than this node.
         let has_room = pool.as_ref().is_some_and(|pool| pool.workers.has_room());
         if owner != context.me && !passed_on && !has_room {
             let message = Message::passed_on(id, patience, service, body);
@@ -192,8 +196,8 @@ impl Pools {
                 pool.grant(context, &service, Instance(id.requester), worker);
             }
             Some(_) => {}
-            // No worker is free, so stop other nodes from sending directly to the workers. They
-            // would take the credit for which this request waits.
+            // Revoke the service's shortcuts, because requests wait here or this one was forwarded.
+            // Requests that skip the owner would take the free workers away from waiting requests.
             None => pool.granted.revoke(context, &service),
         }
         match picked {
@@ -202,12 +206,14 @@ impl Pools {
         }
     }
 
-    /// Whether this node became the owner so recently that it may not know all workers.
+    /// Whether the ring has changed or a node has gone so recently that workers may not have
+    /// registered at their service's new owner yet.
     pub(super) fn may_miss_registrations(context: &Context) -> bool {
         context.now < context.owners_since + REGISTRATION_GRACE
     }
 
-    /// Whether another request may wait here. If not, this function has failed it.
+    /// Returns whether this owner's byte limit for waiting requests has room for one more. If not,
+    /// fails request `id` with the error `busy`.
     pub(super) fn admit(&self, context: &mut Context, id: RequestId) -> bool {
         let has_room = self.bytes < context.limits.bytes;
         if !has_room {
@@ -217,13 +223,14 @@ impl Pools {
         has_room
     }
 
-    /// Queues a request, because no worker is free. Fails it if there is no worker at all.
+    /// Queues a request until a worker is free. Fails the request instead if too many bytes wait
+    /// here, or if its service has no worker and none is expected to register.
     fn wait_for_worker(&mut self, context: &mut Context, service: Bytes, request: Queued) {
         let now = context.now;
         let known = self.pools.get(&service);
-        // Fail for lack of workers only if this node is the owner in its own ring. The previous
-        // owner can learn of a new ring first, and forward requests before the workers register
-        // here.
+        // Fail the request with `no_worker` only if this node knows that it owns the service. The
+        // previous owner can learn of a new ring first, and forward requests before the workers
+        // have registered here.
         let is_owner = context.cached_owner_of(&service) == context.me;
         if is_owner
             && !Self::may_miss_registrations(context)
@@ -263,8 +270,9 @@ impl Pools {
         };
         context.send(Instance(id.requester), placed);
         if context.is_full(node) {
-            // Free the credit and fail the request, because the `Placed` message above has just
-            // filled the link to the worker's node.
+            // Fail the request as `busy` and free the worker's credit, because the link to the
+            // worker's node is full. It had room when the worker was picked, but the `Placed`
+            // message above has filled it.
             if let Some(pool) = self.pools.get_mut(&service) {
                 pool.workers.free_credit(worker, 1);
             }
@@ -291,7 +299,7 @@ impl Pools {
         context.send(node, work);
     }
 
-    /// A node sends the registrations of all its workers, which replace the previous ones.
+    /// Replaces all registrations of the workers at `node` by the complete list that it has sent.
     pub(super) fn replace_registrations(
         &mut self,
         context: &mut Context,
@@ -304,7 +312,8 @@ impl Pools {
         }
     }
 
-    /// A worker was added, changed its credit or was removed.
+    /// Adds a worker of `node` to its service's pool, or updates its credit. A registration with a
+    /// credit of 0 removes the worker.
     pub(super) fn register(
         &mut self,
         context: &mut Context,
@@ -317,8 +326,8 @@ impl Pools {
             credit,
             room,
         } = registration;
-        // Add no worker of a node that counts as dead but still sends. That node registers its
-        // workers again when it returns.
+        // Add the worker only if its node does not count as dead, since such a node can still send
+        // messages. Nothing is lost: that node registers its workers again when it returns.
         if credit > 0 && context.mesh.is_awaited(node) {
             let pool = self.pools.entry(service.clone()).or_default();
             if pool.workers.insert((node, worker), credit, room) {
@@ -338,7 +347,7 @@ impl Pools {
         self.tidy(context, &service);
     }
 
-    /// A worker can take `count` more requests.
+    /// Records that a worker can take `count` more requests, and assigns waiting requests.
     pub(super) fn free_credit(
         &mut self,
         context: &mut Context,
@@ -352,8 +361,9 @@ impl Pools {
         }
     }
 
-    /// Requests wait at a worker's node, because local or direct requests have used the worker's
-    /// credit.
+    /// Handles the report that requests which this owner assigned to `worker` wait at the worker's
+    /// node, because requests that skipped the owner have used its credit. Revokes the service's
+    /// shortcuts, and schedules moving the waiting requests to a free worker.
     pub(super) fn handle_overbooked(
         &mut self,
         context: &mut Context,
@@ -367,9 +377,10 @@ impl Pools {
         }
     }
 
-    /// Asks for the requests back that wait at a worker's node beyond the worker's credit, if
-    /// another worker is free. This happens only at a tick: right after a reply, a local request
-    /// would probably take the free worker, and requests could move back and forth for ever.
+    /// If the service has a free worker, asks the nodes of its busy workers to return the requests
+    /// that wait there. Call it only on a tick. Right after a reply, a request from the free
+    /// worker's own node would probably get there first, and the returned requests could move back
+    /// and forth for ever.
     fn recall(&mut self, context: &mut Context, service: &Bytes) {
         let pool = self.pools.get_mut(service);
         for (node, worker) in pool.into_iter().flat_map(|it| it.workers.take_overbooked()) {
@@ -391,13 +402,14 @@ impl Pools {
         }
     }
 
-    /// Subtracts a request that no longer waits here from the counters.
+    /// Subtracts a request that has left its queue from the number and bytes of waiting requests.
     fn release(&mut self, request: &Queued) {
         self.waiting -= 1;
         self.bytes -= request.cost();
     }
 
-    /// Ends requests that have reached their deadline or have no worker left.
+    /// On a tick, ends the waiting requests that have expired or whose service has no worker. Also
+    /// asks for requests back that wait at a busy worker's node while another worker is free.
     pub(super) fn handle_timeout(&mut self, context: &mut Context) {
         if self.next_tick.is_none_or(|at| context.now < at) {
             return;

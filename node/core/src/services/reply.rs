@@ -15,10 +15,12 @@ use crate::mesh::ClientId;
 use crate::output::Output;
 use crate::wire::services::{Caller, Code};
 
-/// The frames before the body of a reply.
+/// Describes the frames that a requester expects before the body of its reply. They depend on how
+/// it has framed its request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
-    /// The addresses that proxies have put before the request. The reply begins with them.
+    /// The routing frames that ZeroMQ proxies have put before the request. The reply begins with
+    /// them, so that the proxies can route it back.
     pub(super) address: Address,
     /// The request's number, which a REQ socket with `ZMQ_REQ_CORRELATE` expects in the reply.
     pub(super) number: Option<Vec<u8>>,
@@ -32,11 +34,13 @@ pub(super) struct Reply {
 pub(super) enum Form {
     /// The body follows the envelope directly.
     Plain,
-    /// The id that the requester has chosen for the request.
+    /// The body follows `$zmesh.reply` and this id, which the requester has chosen for its request.
     Named(Bytes),
-    /// The header of a Majordomo message.
+    /// The body follows a Majordomo header in the format that the requester has used.
     Majordomo(ClientFormat),
-    /// The envelope that a program at an endpoint has sent, and whether it gets errors.
+    /// For a plain ZeroMQ program at an endpoint: the body follows the routing frames (`envelope`)
+    /// of its request. `errors` says whether the program gets an error message if the request
+    /// fails.
     Unchanged {
         envelope: Vec<Vec<u8>>,
         errors: bool,
@@ -71,7 +75,8 @@ impl Reply {
         frames
     }
 
-    /// The first frames of a message about a request to all workers.
+    /// The first frames of a message to a client that has sent a request to all workers of a
+    /// service: the envelope, `verb`, the client's own id for the request, and `third`.
     pub(super) fn named<'a>(&'a self, verb: &'a [u8], third: &'a [u8]) -> Vec<Cow<'a, [u8]>> {
         let name = match &self.form {
             Form::Named(name) => &name[..],
@@ -82,8 +87,8 @@ impl Reply {
         frames
     }
 
-    /// Identifies the socket that gets this reply: the client, or a socket behind it if it is a
-    /// proxy.
+    /// Identifies the socket that has sent the request and gets this reply. That is `client`
+    /// itself, or a socket behind `client` if `client` is a proxy.
     pub(super) fn caller(&self, client: ClientId) -> Caller {
         let envelope = match &self.form {
             Form::Unchanged { envelope, .. } => FixedState::default().hash_one(envelope),
@@ -93,7 +98,8 @@ impl Reply {
         Caller { client, envelope }
     }
 
-    /// Whether the requester gets no errors, and waits for as long as it takes.
+    /// Whether the requester is a program at an endpoint that is configured to get no error
+    /// messages. Its requests have no deadline.
     pub(super) fn is_patient(&self) -> bool {
         matches!(self.form, Form::Unchanged { errors: false, .. })
     }
@@ -113,8 +119,9 @@ impl Context {
         }
     }
 
-    /// Adds a message to a client's reply queue without checking the limit. Gets use this, because
-    /// they fetch only while there is room.
+    /// Adds a message to a client's reply queue, even if the queue is full. This is safe for the
+    /// answers to `$zmesh.get`, because further last values are fetched only while the queue has
+    /// room.
     pub(super) fn push(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], body: &Bytes) {
         let client = self.clients.get(&id);
         if client.is_some_and(|it| it.out.push(frames, body)) {
@@ -122,7 +129,8 @@ impl Context {
         }
     }
 
-    /// Writes an error: `[$zmesh.error, code, text, id]`.
+    /// Counts an error, and sends it to a client as `[$zmesh.error, code, text, id]`. Sends nothing
+    /// if the client's endpoint is configured without error messages.
     pub(super) fn write_error(
         &mut self,
         client: ClientId,
@@ -140,8 +148,8 @@ impl Context {
             _ => text.into(),
         };
         let (mut frames, id) = match &reply.form {
-            // The error carries the requester's own id instead of the id that the mesh has
-            // assigned.
+            // Put the id that the requester has chosen into the error, so that it can match the
+            // error to its request. It does not know the id that the mesh has assigned.
             Form::Named(name) => (reply.envelope(), &name[..]),
             Form::Plain | Form::Majordomo(_) | Form::Unchanged { .. } => {
                 (reply.head(true), id.as_bytes())

@@ -1,4 +1,5 @@
-//! Checks permissions. A client without the permission gets an error.
+//! Checks a restricted client's rights to send requests, serve a service or get last values. A
+//! client that lacks the right gets the error `denied`.
 
 use bytes::Bytes;
 
@@ -12,7 +13,9 @@ use crate::settings::{ClientRule, Right};
 use crate::wire::services::Code;
 
 impl Context {
-    /// Returns the permitted part of a command, if any.
+    /// Checks a client's message against the rights in its `rule`, and returns the message to
+    /// execute. If it is forbidden, sends the client `denied` and returns `None`. A forbidden
+    /// command of a Majordomo worker is returned as an invalid command instead.
     pub(super) fn permitted(
         &mut self,
         client: ClientId,
@@ -42,8 +45,8 @@ impl Context {
                 if !rule.allows(Right::Serve, &service) =>
             {
                 self.notify_denied(client, Right::Serve, &service);
-                // Majordomo has no errors for workers, so the worker is disconnected as for an
-                // invalid command.
+                // Replace the forbidden READY by an invalid command, which disconnects the worker.
+                // The Majordomo protocol has no error message for workers.
                 Some(Verb::Majordomo(format, WorkerCommand::Unknown))
             }
             Verb::Answer { id, .. } | Verb::Fail { id, .. } if !rule.allows_some(Right::Serve) => {
@@ -60,8 +63,9 @@ impl Context {
         }
     }
 
-    /// Checks the permission for a request. A message through a proxy can have two readings, and
-    /// only the permitted ones remain.
+    /// Returns the request if `rule` lets the client call its service, and otherwise sends the
+    /// client `denied`. A message through a proxy can be ambiguous, and parse as a request to
+    /// either of two services. Then only the permitted alternatives are returned.
     fn permitted_request(
         &mut self,
         client: ClientId,

@@ -1,4 +1,5 @@
-//! The open requests of restricted clients, which must leave room for those of others.
+//! Limits the number and size of each restricted client's unanswered requests, so that one client
+//! cannot use up the limits of a node or a service.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use crate::invariants::invariant;
 /// The service of a request, and the size of its body.
 type Request<'a> = (&'a Bytes, usize);
 
-/// The open requests of each restricted client, by its name.
+/// The number and size of each restricted client's unanswered requests, by the client's name.
 #[derive(Debug, Default)]
 pub(super) struct Shares(BTreeMap<String, Share>);
 
@@ -22,8 +23,9 @@ struct Share {
 }
 
 impl Shares {
-    /// Counts a request of a restricted client. Returns whether the client stays within its share
-    /// of the node's `limits` and of the service's limit `in_flight`.
+    /// Adds a request to a restricted client's count of unanswered requests, even if it does not
+    /// fit. Returns whether it fits into the fraction that one client may use of the node's
+    /// `limits` and of the service's limit `in_flight`.
     pub(super) fn add(
         &mut self,
         client: &str,
@@ -33,8 +35,9 @@ impl Shares {
     ) -> bool {
         let share = self.0.entry(client.into()).or_default();
         let open = share.by_service.entry(service.clone()).or_default();
-        // A client gets only a quarter of the bytes, because its requests from several nodes add up
-        // at the owner.
+        // Allow one client half of each limit on the number of requests, but only a quarter of the
+        // byte limit. The client can send through several nodes, and those bytes add up at the
+        // service's owner.
         let fits = *open < in_flight.div_ceil(2)
             && share.requests < limits.node_in_flight.div_ceil(2)
             && share.bytes <= limits.bytes / 4;

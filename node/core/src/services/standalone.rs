@@ -1,5 +1,6 @@
-//! The clients of a [`Services`] that is driven without a core, as in tests and by programs
-//! written for earlier releases. In a core, `clients` creates and empties the reply queues.
+//! Methods to connect clients and read their replies when [`Services`] is used on its own, outside
+//! a `Core`. Tests and programs written for earlier releases do that. Inside a `Core`, the module
+//! `clients` has this job.
 
 use bytes::Bytes;
 
@@ -18,7 +19,8 @@ impl Services {
         self.open_req(client, ReplyQueue::default());
     }
 
-    /// Removes the next bytes to write to a client.
+    /// Takes the next segment from a client's reply queue, for the caller to write to the client's
+    /// socket.
     pub fn take_segment(&mut self, client: ClientId) -> Option<Bytes> {
         self.context.clients.get(&client)?.out.pop()
     }

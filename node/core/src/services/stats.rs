@@ -1,4 +1,4 @@
-//! Statistics of services, and the steps of single requests.
+//! Statistics of services, and the trace of what has happened to each request at this node.
 
 use bytes::Bytes;
 
@@ -7,16 +7,16 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::stats::Times;
 use crate::wire::services::{Code, RequestId};
 
-/// The outcomes of requests at this node since its start.
+/// This node's statistics of request/reply: totals since its start, and current counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// How long replies took, for requests of this node's clients.
     pub answered: Times,
     /// Failed requests of this node's clients, by [`Code`].
     pub failed: [u64; Code::ALL.len()],
-    /// Requests without a reply.
+    /// The number of requests of this node's clients that still wait for their reply.
     pub in_flight: usize,
-    /// Retries of requests.
+    /// How many times this node has retried a request of its clients.
     pub retries: u64,
     /// Services with an open circuit breaker.
     pub breakers_open: usize,
@@ -52,11 +52,11 @@ pub struct WorkerStats {
     pub outstanding: u32,
 }
 
-/// Something that happened to a request at this node.
+/// An event in the life of a request, which a node records so that the request can be traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The requester's node has sent the request to the given owner, or names itself if it skips
-    /// the owner.
+    /// The requester's node has sent the request. The value is the service's owner, or the
+    /// requester's node itself if the request has skipped the owner.
     Asked(Instance),
     /// The owner has no free worker for the request.
     Waits,
@@ -71,29 +71,30 @@ pub enum Step {
 }
 
 impl Services {
-    /// The services that this node owns, sorted by name, `most` at most.
+    /// The statistics of up to `most` services that this node owns, sorted by name.
     pub fn list(&self, most: usize) -> Vec<ServiceStats> {
         self.pools.list(most)
     }
 
-    /// The services with the most requests in flight, `most` at most.
+    /// Of the services that this node owns, the `most` with the most requests in flight.
     pub fn busiest(&self, most: usize) -> Vec<ServiceStats> {
         self.pools.busiest(most)
     }
 
-    /// The outcomes of this node's requests, for the `most` services with the most requests.
+    /// Statistics of the requests that this node's clients have sent, by service. Lists only the
+    /// `most` services with the most requests.
     pub fn asked(&self, most: usize, now: Time) -> Vec<AskedStats> {
         self.asks.by_service.list(most, now)
     }
 
-    /// The services whose requests from this node fail, sorted by name.
+    /// The services for which the requests of this node's clients are failing, sorted by name.
     pub fn failing(&self, now: Time) -> Vec<Failing> {
         let has_rule = |name: &[u8]| self.context.rule(name).name.as_bytes() == name;
         let pending = self.asks.pending_since();
         self.asks.by_service.failing(has_rule, &pending, now)
     }
 
-    /// Counters and sizes.
+    /// This node's statistics of request/reply, summed over all services.
     pub fn stats(&self) -> Stats {
         Stats {
             answered: self.asks.times.clone(),
@@ -112,7 +113,8 @@ impl Services {
         self.workers.services_of(client).map(|it| &it[..])
     }
 
-    /// The steps of a request that this node remembers, of all attempts, oldest first.
+    /// The trace of a request: the events that this node still remembers of it and of its retries,
+    /// oldest first.
     pub fn steps_of(&self, id: RequestId) -> Vec<(Time, RequestId, Step)> {
         let same = |other: &RequestId| (other.requester, other.number) == (id.requester, id.number);
         let steps = self.context.steps.iter();

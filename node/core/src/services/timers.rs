@@ -16,10 +16,11 @@
 use crate::mesh::Time;
 use crate::peers::SESSION_TIMEOUT;
 
-// At the requester's node
+// Timers at the requester's node
 
-/// When an idempotent request has lost its worker, the first retry waits up to this long. The wait
-/// doubles with each retry. Half of it is random, to spread requests that have failed together.
+/// When an idempotent request has lost its worker, the first retry waits up to this long. This
+/// limit doubles with each retry. The actual wait is a random 50 to 100 % of the limit, to spread
+/// requests that have failed together.
 pub(super) const FIRST_RETRY_WAIT: Time = Time::from_millis(50);
 
 /// When a circuit breaker opens, it refuses requests for this long, and then lets a probe pass. The
@@ -29,82 +30,91 @@ pub(super) const BREAKER_FIRST_WAIT: Time = Time::from_secs(1);
 /// The longest time that an open circuit breaker waits before its next probe.
 pub(super) const BREAKER_MAX_WAIT: Time = Time::from_secs(30);
 
-/// For this long after a failure, a circuit breaker ignores failures of requests that were already
-/// sent. They probably belong to the same lost worker.
+/// For this long after a request has failed, a circuit breaker does not count failures of requests
+/// that were already in flight. The loss of a single worker has probably caused them all.
 pub(super) const SAME_LOSS_WITHIN: Time = Time::from_millis(100);
 
-/// Stands for the deadline of a request that has none: 49 days, the most that a link message can
-/// carry.
+/// The timeout that stands for "no deadline" in a request: 49 days, the highest value that a
+/// message between nodes can encode.
 pub(super) const ENDLESS: Time = Time::from_millis(u32::MAX as u64);
 
-/// While requests without a deadline are pending, their node asks the owner this often whether the
-/// service has a worker.
+/// While requests without a deadline wait at the requester's node for their service to get a
+/// worker, that node asks the service's owner this often whether there is one.
 pub(super) const ASK_FOR_WORKER_EVERY: Time = Time::from_millis(250);
 
-// Shortcuts
+// Timers of shortcuts, on which requests skip the owner of their service
 
-/// The owner grants a node a shortcut at most this often, so that few direct requests of a busy
-/// service are declined.
+/// A service's owner grants a requester's node a shortcut at most this often. If the service is
+/// busy, the workers' nodes return requests that come over a shortcut, so frequent grants would
+/// waste messages.
 pub(super) const GRANT_SHORTCUT_EVERY: Time = Time::from_millis(100);
 
-/// Before requests begin to skip the owner, they wait up to this long for proof that the earlier
-/// requests have arrived. Without it, they go to the owner instead.
+/// When a shortcut opens, new requests wait until the earlier ones, sent through the service's
+/// owner, are known to have reached the worker's node. This keeps their order. If that takes longer
+/// than this, the new requests go through the owner, too.
 pub(super) const SHORTCUT_OPENING_TIMEOUT: Time = Time::from_secs(1);
 
-/// When a shortcut closes, new requests wait up to this long for proof that the direct requests
-/// have arrived, and then go to the owner. By then, the session with an unresponsive worker's node
-/// has ended, so no earlier request can still arrive there.
+/// When a shortcut closes, new requests wait until those sent over the shortcut are known to have
+/// arrived, which keeps their order. After this long, they go to the service's owner anyway. By
+/// then, the session with an unresponsive worker's node has ended, so no earlier request can still
+/// arrive there.
 pub(super) const SHORTCUT_CLOSING_TIMEOUT: Time =
     SESSION_TIMEOUT.saturating_add(Time::from_secs(1));
 
-/// At most this long after a direct request arrives at the only node with workers, that node tells
-/// the owner about the used credit. A request that ends sooner costs the owner no message.
+/// If only one node has workers for a service, it waits up to this long before it tells the
+/// service's owner that a request over a shortcut uses a worker's credit. If the request ends
+/// sooner, the owner needs no message at all.
 pub(super) const REPORT_DIRECT_AFTER: Time = Time::from_millis(250);
 
-// At the owner of a service
+// Timers at the owner of a service
 
-/// While requests wait at the owner, it checks this often whether they are late, have no worker
-/// left, or can move to a free worker.
+/// While requests wait for a worker, their service's owner checks this often whether they have
+/// expired, have no worker left, or can move to a free worker.
 pub(super) const OWNER_TICK: Time = Time::from_millis(100);
 
 /// After a change of owners, or the loss of a service's last worker, requests wait this long for a
 /// worker to register. Then they fail with `no_worker`.
 pub(super) const REGISTRATION_GRACE: Time = Time::from_secs(2);
 
-/// A request for a service without workers fails this long before its deadline, because the error
-/// `no_worker` says more than `timeout`.
+/// A request that waits for a service without workers fails with `no_worker` this long before its
+/// deadline. At the deadline, the requester would get the less helpful error `timeout`.
 pub(super) const NO_WORKER_MARGIN: Time = Time::from_millis(250);
 
-// At the worker's node
+// Timers at the worker's node
 
 /// An idle Majordomo worker that has sent nothing for this long is disconnected. The RFCs' examples
 /// send three heartbeats in this time. `command/timers.rs` has the intervals of the node's
 /// heartbeats.
 pub(super) const MAJORDOMO_TIMEOUT: Time = Time::from_millis(7500);
 
-/// While a ROUTER socket has requests older than this, its node asks the requesters' nodes at this
-/// interval whether they still wait. Abandoned requests free their credit.
+/// If a worker with a ROUTER socket leaves requests unanswered for this long, its node asks the
+/// requesters' nodes whether they still wait, and repeats that at this interval. If nobody waits
+/// for a request, it stops using the worker's credit.
 pub(super) const ROUTER_CHECK_EVERY: Time = Time::from_millis(250);
 
-/// A request at a ROUTER socket is abandoned when its requester's node has been dead for this long.
-/// Until then, that node may only be paused.
+/// A node gives up a request that a worker with a ROUTER socket has not answered, once the
+/// requester's node has counted as dead for this long. Until then, the requester's node may only be
+/// paused.
 pub(super) const DEAD_REQUESTER_TIMEOUT: Time = Time::from_secs(20);
 
-/// After a reply, a connection to a dialed ROUTER socket waits this long for the same requester's
-/// next request. Then it closes, because each connection costs the program a file descriptor.
+/// A node that dials a worker's ROUTER socket uses separate connections for each requester. It
+/// closes a connection that has been idle for this long, because each one costs the worker a file
+/// descriptor.
 pub(super) const IDLE_CONNECTION_TIMEOUT: Time = Time::from_secs(10);
 
-/// In a drain, a request counts as slow when its worker has had it for this long. The node pauses
-/// slow workers first, and waits for them before it disconnects other programs.
+/// In a drain, a worker counts as slow when it has had a request for this long. The node first
+/// stops giving requests to slow workers, and waits for their replies before it disconnects other
+/// clients.
 pub(super) const SLOW_REQUEST_AFTER: Time = Time::from_millis(300);
 
-// Gets
+// Timers of `$zmesh.get`, which reads last values
 
-/// A get that makes no progress for this long fails with `timeout`. Until then, it asks for missing
-/// partitions again at each `READ_TICK` (250 ms).
+/// A client's read of last values (`$zmesh.get`) fails with `timeout` if it makes no progress for
+/// this long. Until then, the node asks the owners again for the unanswered partitions at each
+/// `READ_TICK` (250 ms).
 pub(super) const GET_TIMEOUT: Time = Time::from_secs(5);
 
-// Statistics and findings
+// Periods for the statistics of services, and for the findings about failing services
 
 /// Rates of requests and failures are measured over a sliding window of this length.
 pub(super) const RATE_WINDOW: Time = Time::from_secs(5);
@@ -112,22 +122,24 @@ pub(super) const RATE_WINDOW: Time = Time::from_secs(5);
 /// The statistics list a service for this long after its last request.
 pub(super) const SERVICE_LISTED_FOR: Time = Time::from_secs(600);
 
-/// A service counts as down when its requests have got no reply for this long. A deployment or the
-/// death of a node interrupts a service for a shorter time.
+/// A service is reported as down when its requests have got no reply for this long. This is longer
+/// than the interruption from a deployment or a node's death, so those raise no alarm.
 pub(super) const DOWN_WITHOUT_REPLY_AFTER: Time = Time::from_secs(5);
 
 /// A service counts as down when its workers have failed all requests for this long.
 pub(super) const DOWN_WITHOUT_SUCCESS_AFTER: Time = Time::from_secs(30);
 
-/// After its last failure, a service still counts as failing for twice the longest gap between its
-/// failures, but at least for this long. Without requests, nothing would show a recovery.
+/// The shortest time for which a service is still reported as failing after its last failed
+/// request. The actual time is twice the longest gap between its failures. A timer must end the
+/// report, because a service that gets no more requests cannot show a recovery.
 pub(super) const MIN_FINDING_HOLD: Time = Time::from_secs(20);
 
 /// A service counts as failing for at most this long after its last failure.
 pub(super) const MAX_FINDING_HOLD: Time = Time::from_secs(600);
 
-/// The share of failed requests is computed over at least this period.
+/// A service's failure rate is computed from the requests of at least this period.
 pub(super) const MIN_SAMPLE_PERIOD: Time = Time::from_secs(15);
 
-/// Requests older than this do not count towards the share of failures, even if few others exist.
+/// A service's failure rate ignores requests older than this, even if that leaves only a small
+/// sample.
 pub(super) const MAX_SAMPLE_PERIOD: Time = Time::from_secs(3600);

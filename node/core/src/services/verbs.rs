@@ -23,19 +23,20 @@ pub(super) struct Request {
     pub(super) body: Bytes,
     /// The requester's deadline, if it has chosen one.
     pub(super) deadline: Option<Time>,
-    /// The other reading of an ambiguous message from a proxy. It is tried if `service` has no
-    /// worker.
+    /// A second way to parse the same message, as a request to another service. A message through a
+    /// proxy can be ambiguous, because its sender's socket type is unknown. This alternative is
+    /// tried if `service` has no worker.
     pub(super) otherwise: Option<Box<Request>>,
 }
 
-/// A client's message.
+/// A parsed message of a requester, a worker of a service, or a reader of last values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verb {
     /// A request to a service.
     Request(Request),
     /// A request to all workers of a service.
     RequestAll(Request),
-    /// A worker fails a request.
+    /// A worker reports that it could not process request `id`.
     Fail { id: Bytes, reason: Bytes },
     /// The client reads last values.
     Get(Get),
@@ -49,27 +50,31 @@ pub(super) enum Verb {
     Majordomo(WorkerFormat, WorkerCommand),
 }
 
-/// An invalid message.
+/// The error with which the node answers a client's invalid message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wrong {
     pub(super) reply: Reply,
-    /// The error, and the correct format.
+    /// The error text for the client: what is wrong with its message, and the correct format.
     pub(super) text: String,
 }
 
 impl Wrong {
-    /// An error for a client that does not wait for a reply.
+    /// Creates an error that is sent without an envelope or a request id, because the client's
+    /// invalid message was not a request.
     pub(super) fn plain(text: String) -> Self {
         let reply = Reply::PLAIN;
         Self { reply, text }
     }
 }
 
-/// The error for workers behind a proxy.
+/// The error text for a worker or group member that connects through a ZeroMQ proxy, which is not
+/// supported.
 pub(crate) const NO_PROXY: &str = "workers and members of groups connect to a node themselves, \
      not through a proxy: their node has to see when they go";
 
-/// Removes the envelope from a message, and returns it for the reply.
+/// Strips the envelope from the front of a message: a REQ socket's request number if `is_numbered`,
+/// and the empty delimiter frame. Returns them together with `address`, because the reply must
+/// repeat them.
 fn take_envelope(message: &mut Parts<'_>, address: Address, is_numbered: bool) -> Reply {
     let mut reply = Reply {
         address,
@@ -99,7 +104,8 @@ pub(super) fn behind_envelope(chunk: &Bytes, span: &Span) -> Bytes {
 /// The kind of client that has sent a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Sender {
-    /// A REQ socket. Its messages begin with an empty frame, which may follow a number.
+    /// A REQ socket. Its messages begin with an empty frame, or, with `ZMQ_REQ_CORRELATE`, with a
+    /// request number and an empty frame.
     Req,
     /// A REP socket. It only sends replies.
     Rep,
@@ -110,11 +116,11 @@ pub(super) enum Sender {
     Requester,
     /// A DEALER socket that is a worker. Its messages are replies, not requests.
     Worker,
-    /// A proxy, for a REQ or DEALER socket behind it.
+    /// A ZeroMQ proxy, which forwards the message of a REQ or DEALER socket.
     Proxy,
 }
 
-/// Reads a message of a client.
+/// Parses a client's message, which lies at `span` in the read buffer `chunk`.
 pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, Wrong> {
     let (address, content) = Address::take(chunk, span);
     let mut all = frames(chunk, content.range()).map(|(_, body)| &chunk[body]);
@@ -124,9 +130,9 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
         let is_numbered = sender == Sender::Req && may_be_numbered;
         return read(chunk, &content, address, is_numbered, sender);
     }
-    // Try both readings if the first frame is four printable bytes, because the type of a socket
-    // behind a proxy is unknown. In `["time", "", "x"]`, `time` can be a REQ socket's request
-    // number, or the service that a DEALER socket calls.
+    // If the first frame is four printable bytes, parse the message both as a REQ socket's and as a
+    // DEALER socket's, because the proxy hides the socket's type. In `["time", "", "x"]`, `time`
+    // can be a REQ socket's request number, or the service that a DEALER socket calls.
     let is_numbered = may_be_numbered && first.len() == 4;
     let is_text = first.iter().all(u8::is_ascii_graphic);
     let read = |is_numbered| read(chunk, &content, address.clone(), is_numbered, Sender::Proxy);
@@ -143,7 +149,8 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
     }
 }
 
-/// Reads the frames after the addresses. They may begin with the number of a request.
+/// Parses a client's message whose routing frames from proxies (`address`) are already removed.
+/// With `is_numbered`, the first frame is taken as a REQ socket's request number.
 fn read(
     chunk: &Bytes,
     span: &Span,
@@ -184,15 +191,17 @@ fn is_for_req_sockets(first: &[u8]) -> bool {
     )
 }
 
-/// Reads a message that does not belong to the Majordomo protocol.
+/// Parses a client's message in zmesh's own format, rather than Majordomo's: a request, a reply or
+/// a `$zmesh.…` command.
 fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wrong> {
     let first = message.get(0).unwrap_or_default();
     let is_command = first.starts_with(b"$zmesh.");
-    // Treat a worker's answer to an error as a reply, which is ignored later. Refusing it with
-    // another error would cause a loop.
+    // A worker can mistake an error from the node for a request, and answer with `$zmesh.error` as
+    // the id. Parse that as a reply, which is ignored later. Sending another error would cause a
+    // loop.
     let is_error = first == "$zmesh.error";
-    // A message that begins with a request id is a reply even if its worker has reconnected and not
-    // yet registered.
+    // Treat a message that begins with a request id as a reply, even if its sender is not a
+    // registered worker. A worker that has just reconnected can reply before it registers again.
     let answers = !is_command && (sender == Sender::Worker || id::is_like(&first));
     if !reply.delimiter && (is_error || answers) {
         let body = message.from(1);
@@ -276,7 +285,8 @@ fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<V
             WorkerCommand::read(version, message),
         ));
     }
-    // MDP/0.2 has a command frame before the service.
+    // Find the frame with the service's name. In MDP/0.2 it comes one frame later, behind a command
+    // frame.
     let at = match version {
         Version::V1 => 1,
         Version::V2 => 2,

@@ -38,12 +38,12 @@ use crate::wire::Body;
 use crate::wire::services::{Caller, Code, Message, Patience, Registration, Relayed, RequestId};
 use crate::workers::relay::Recent;
 
-/// How many services a client may offer. Further ones are refused.
+/// How many services one worker may offer. Registering for more is refused with an error.
 const MAX_SERVICES: usize = 1000;
 
 const WORKER_GONE: &str = "its worker has gone: it may have been executed";
 
-/// A worker's reply, or why it was dropped.
+/// The body of a worker's reply, or an error text if this node had to drop the reply.
 pub(super) type Answer = Result<Bytes, String>;
 
 /// A request that waits for its worker.
@@ -68,17 +68,17 @@ struct Work {
     request: Queued,
 }
 
-/// A service that a worker offers.
+/// The credit and load of one local worker for one service that it offers.
 #[derive(Debug)]
 struct Service {
     credit: u32,
     in_flight: u32,
-    /// Requests beyond the worker's credit, which an owner with outdated information may send.
+    /// Requests that wait for this worker's credit, such as those of an owner that thought it free.
     queue: VecDeque<Queued>,
-    /// Number of requests that failed because too many bytes wait for the worker. Their credit is
-    /// free again when the worker has read those bytes.
+    /// The number of requests that this node has failed because the worker had too many unread
+    /// bytes. Each still uses one credit until the worker catches up with reading.
     refused: u32,
-    /// The owner that has the registration.
+    /// The owner of the service, at which this worker is registered.
     owner: Instance,
     /// Whether [`LocalPools`] lists the worker as idle.
     is_listed: bool,
@@ -95,8 +95,8 @@ struct InFlight {
     since: Time,
     /// When the requester's node was last known to be alive.
     requester_seen: Time,
-    /// Whether a ROUTER socket has had the request for so long that its credit was freed. A reply
-    /// still counts.
+    /// Whether the worker, a ROUTER socket, has had the request for so long that it no longer
+    /// counts against the worker's credit. A late reply still reaches the requester.
     is_overdue: bool,
 }
 
@@ -114,12 +114,12 @@ pub(super) struct Workers {
     free: FreeCredit,
     gates: Gates,
     dialed: BTreeMap<ClientId, Dialed>,
-    /// When the requests of ROUTER sockets are checked next.
+    /// When this node next checks for requests that workers with ROUTER sockets leave unanswered.
     next_check: Option<Time>,
-    /// When this node next tells the owners about running requests that have skipped them.
+    /// When this node next tells services' owners about running requests that came over shortcuts.
     next_report: Option<Time>,
-    /// The last requests that workers got from other nodes but answered here. They are reported
-    /// again in each new session, so that those nodes free the credit.
+    /// Recent requests that a worker got from another node but answered through this one. They are
+    /// reported again in each new session with a peer, so that the peer frees the worker's credit.
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
     pub(super) is_retiring: bool,
@@ -153,7 +153,8 @@ impl Service {
         self.credit.saturating_sub(self.load())
     }
 
-    /// The registration that is sent to the owner now.
+    /// Builds the message that tells the service's owner this worker's total and free credit. The
+    /// caller must send it, because the worker's load now counts as known to the owner.
     fn registration(&mut self, worker: ClientId, service: &Bytes) -> Registration {
         self.direct.note_reported();
         registration(worker, service, self.credit, self.free_credit())
@@ -169,7 +170,7 @@ fn registration(worker: ClientId, service: &Bytes, credit: u32, free: u32) -> Re
     }
 }
 
-/// The message that a worker takes no more requests of a service.
+/// Builds the message that tells a service's owner to remove a worker from its pool.
 fn deregistration(worker: ClientId, service: &Bytes) -> Message {
     Message::Registration(registration(worker, service, 0, 0))
 }
@@ -188,35 +189,36 @@ impl Workers {
         worker.flat_map(|it| it.services.keys())
     }
 
-    /// Whether a client has a request whose deadline has not passed.
+    /// Whether the worker `client` has an unanswered request whose deadline has not passed.
     pub(super) fn is_working(&self, client: ClientId, now: Time) -> bool {
         let worker = self.workers.get(&client);
         worker.is_some_and(|it| it.in_flight.values().any(|request| request.until > now))
     }
 
-    /// The deadline of a request that a client has.
+    /// The deadline of request `id`, if the worker `client` is working on it.
     pub(super) fn until(&self, client: ClientId, id: RequestId) -> Option<Time> {
         Some(self.workers.get(&client)?.in_flight.get(&id)?.until)
     }
 
-    /// Number of requests that a client has not answered.
+    /// The number of requests that the worker `client` has received and not answered yet.
     pub(super) fn in_flight_of(&self, client: ClientId) -> usize {
         self.workers.get(&client).map_or(0, |it| it.in_flight.len())
     }
 
-    /// Whether requests wait for the credit of a client.
+    /// Whether requests are queued at this node until the worker `client` has free credit.
     pub(super) fn has_queued(&self, client: ClientId) -> bool {
         let worker = self.workers.get(&client);
         worker.is_some_and(|it| it.services.values().any(|it| !it.queue.is_empty()))
     }
 
-    /// Number of requests that the clients of this node have not answered.
+    /// The number of requests that this node's workers are working on, plus those that wait here
+    /// for the requester's node to let them run.
     pub(super) fn in_flight(&self) -> usize {
         let given: usize = self.workers.values().map(|it| it.in_flight.len()).sum();
         given + self.held_at_gates()
     }
 
-    /// The client that has this request.
+    /// The worker of this node that has received request `id` and not answered it yet.
     pub(super) fn holder(&self, id: RequestId) -> Option<ClientId> {
         let mut workers = self.workers.iter();
         let holder = workers.find(|(_, worker)| worker.in_flight.contains_key(&id));
@@ -227,7 +229,7 @@ impl Workers {
         self.workers.get_mut(&client)?.services.get_mut(service)
     }
 
-    /// A client offers a service, or changes its credit.
+    /// Registers `client` as a worker of a service or changes its credit, and tells the owner.
     pub(super) fn serve(
         &mut self,
         context: &mut Context,
@@ -248,7 +250,7 @@ impl Workers {
         let entry = worker.services.entry(service.clone());
         let served = entry.or_insert_with(|| {
             self.pools.insert(&service, client);
-            // Count the requests that the worker still has from an earlier registration.
+            // Count unanswered requests from an earlier registration, as they still use credit.
             let in_flight = worker.in_flight.values().filter(|it| it.service == service);
             Service {
                 credit,
@@ -263,16 +265,16 @@ impl Workers {
         served.credit = credit;
         if before != Some(credit) && !self.is_retiring {
             let registration = served.registration(client, &service);
-            // The registration includes the free credit, so a separate report would count that
-            // credit twice.
+            // Drop the unsent report of this worker's freed credit. The registration includes that
+            // credit, so the service's owner would count it twice.
             self.free.remove(&(served.owner, service.clone(), client));
             context.send(served.owner, Message::Registration(registration));
         }
         self.hand_over(context, client, &service);
     }
 
-    /// A client no longer offers a service, over any of its connections. It may still answer the
-    /// requests that it has.
+    /// Deregisters a worker from a service, here and at the other nodes that its socket is
+    /// connected to. The worker may still answer the requests that it has.
     pub(super) fn unserve(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
         let is_known = context.notify_siblings(client, |worker| Relayed::Unserve {
             worker,
@@ -283,8 +285,8 @@ impl Workers {
         }
     }
 
-    /// A client gets no more requests of a service over this connection. Returns whether it offered
-    /// the service.
+    /// Deregisters the connection `client` from a service, and returns its queued requests to the
+    /// service's owner. Returns whether it was registered.
     pub(super) fn stop_serving(
         &mut self,
         context: &mut Context,
@@ -303,7 +305,7 @@ impl Workers {
         true
     }
 
-    /// The owner of a service has picked a worker of this node.
+    /// Handles a request that the service's owner `from` has assigned to a worker of this node.
     pub(super) fn handle_work(&mut self, context: &mut Context, from: Instance, message: Message) {
         let (message, caller) = message.split_caller();
         let Message::Work {
@@ -341,7 +343,7 @@ impl Workers {
                 }
             }
             // Return the request to the owner, because the worker has gone or this node is about to
-            // stop. The owner learns of that first, so it picks another worker.
+            // stop. The worker's deregistration arrives first, so the owner picks another worker.
             None => work.request.send_back(context, work.owner, &service),
         }
     }
@@ -365,7 +367,8 @@ impl Workers {
                 continue;
             }
             if context.is_slow(client) {
-                // Fail the request, because more unread bytes would disconnect the worker.
+                // Fail the request instead of writing it, because the worker is far behind with
+                // reading. This node would disconnect the worker if its queue overflowed.
                 served.refused += 1;
                 let text = "its worker has too many unread bytes: ask later".into();
                 context.fail(id, Code::Busy, text);
@@ -399,7 +402,8 @@ impl Workers {
         self.pools.note_load(service, client, served);
     }
 
-    /// A client has read some of its waiting messages.
+    /// Handles that a worker has read from its queue. If it has caught up, frees the credit of the
+    /// requests that this node failed while the worker was too far behind.
     pub(super) fn handle_read(&mut self, context: &mut Context, client: ClientId) {
         if context.is_slow(client) {
             return;
@@ -413,7 +417,8 @@ impl Workers {
         }
     }
 
-    /// A client no longer has a request, and may get another. Returns whether it had the request.
+    /// Removes request `id` from the worker `client`, and frees the credit that it used. Returns
+    /// whether the worker had the request.
     pub(super) fn release(
         &mut self,
         context: &mut Context,
@@ -433,13 +438,14 @@ impl Workers {
         true
     }
 
-    /// A request no longer uses the credit of a client.
+    /// Frees one credit of a worker. A queued request takes it, or the service's owner is told.
     fn free_credit(&mut self, context: &mut Context, client: ClientId, service: Bytes) {
         if let Some(served) = self.service(client, &service) {
             served.in_flight = served.in_flight.saturating_sub(1);
         }
         self.hand_over(context, client, &service);
-        // If the worker's credit was reduced, it may still have too many requests.
+        // Report free credit to the service's owner only if the worker has any now. It may have
+        // none, for example because it has lowered its total credit.
         let worker = self.workers.get_mut(&client);
         if let Some(served) = worker.and_then(|it| it.services.get_mut(&service))
             && served.free_credit() > 0
@@ -474,8 +480,8 @@ impl Workers {
     }
 }
 
-/// Removes a worker's registration, and sends its waiting requests back to the owner for other
-/// workers.
+/// Deregisters a worker at the service's owner, and returns the requests that were queued for the
+/// worker, so that the owner reassigns them. Requests addressed to all workers fail instead.
 fn give_up(context: &mut Context, client: ClientId, service: &Bytes, served: Service) {
     context.send(served.owner, deregistration(client, service));
     for queued in served.queue {

@@ -5,18 +5,19 @@ use crate::names::{
     is_name, is_reserved,
 };
 
-/// How many bytes of a refused name are shown.
+/// When a client is denied a topic, service or queue, errors and reports show at most this many
+/// bytes of its name.
 pub const SHOWN_BYTES: usize = 100;
 
 /// The name of the rule for all clients without a rule of their own.
 pub const ANY_CLIENT: &str = "*";
 
-/// The permissions of one client. Each list contains prefixes of names. If a list is unset, all
-/// names are allowed.
+/// The permissions of one client. Each list has the prefixes of the topics, services or queues that
+/// the client may use. An unset list allows all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientRule {
-    /// The client's name, which is that of its file in the folder of clients. `*` stands for all
-    /// others.
+    /// The client's name: `NAME` if its public key is in the file `NAME.key` of the `clients`
+    /// folder. `*` stands for all clients without a rule of their own.
     pub name: String,
     /// The topics that the client may publish on.
     pub publish: Option<Vec<String>>,
@@ -30,7 +31,8 @@ pub struct ClientRule {
     pub push: Option<Vec<String>>,
     /// The work queues that the client may be a worker for.
     pub work: Option<Vec<String>>,
-    /// Clients with the same scope share their idempotency keys. Otherwise, each has its own.
+    /// A namespace for idempotency keys. Clients with the same value share their keys, so their
+    /// messages are deduplicated against each other. If unset, each client has its own namespace.
     pub idempotency_scope: Option<String>,
 }
 
@@ -62,7 +64,7 @@ impl Right {
         Self::Work,
     ];
 
-    /// The key of this permission in the settings.
+    /// The name of this permission in a `[[client]]` rule, such as `publish`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Publish => "publish",
@@ -74,7 +76,8 @@ impl Right {
         }
     }
 
-    /// The error text for a client without this permission.
+    /// The error text for a client that lacks this permission for the topic, service or queue
+    /// `name`.
     pub fn denial(self, name: &[u8]) -> String {
         let name = crate::text::of(&name[..name.len().min(SHOWN_BYTES)]);
         let right = self.name();
@@ -110,7 +113,8 @@ impl ClientRule {
         }
     }
 
-    /// The allowed prefixes of a right; `None` if all names are allowed.
+    /// The prefixes of the topics, services or queues for which the client has `right`; `None` if
+    /// it has the right for all of them.
     pub fn prefixes(&self, right: Right) -> Option<&[String]> {
         let prefixes = match right {
             Right::Publish => &self.publish,
@@ -123,20 +127,20 @@ impl ClientRule {
         prefixes.as_deref()
     }
 
-    /// Whether this permission includes a name.
+    /// Whether the client has `right` for the topic, service or queue `name`.
     pub fn allows(&self, right: Right, name: &[u8]) -> bool {
         let prefixes = self.prefixes(right);
         prefixes.is_none_or(|all| all.iter().any(|it| name.starts_with(it.as_bytes())))
     }
 
-    /// Whether this permission includes any name.
+    /// Whether the client has `right` for at least one topic, service or queue.
     pub(crate) fn allows_some(&self, right: Right) -> bool {
         self.prefixes(right).is_none_or(|all| !all.is_empty())
     }
 
-    /// The permitted part of a subscription, as prefixes. A subscription to everything does not
-    /// include system topics. Every client may subscribe to the system topics that concern only its
-    /// own subscriptions, such as the reports of its denials and drops.
+    /// Narrows a subscription to the prefix `asked` down to the prefixes that this rule permits. An
+    /// empty `asked` does not include the system topics (`$zmesh.…`). Every client may subscribe to
+    /// the system topics about its own subscriptions, such as `$zmesh.dropped`.
     pub fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
         if self.allows(Right::Subscribe, asked)
             || [TERM_TOPIC, CURRENT_TOPIC, CASUAL_TOPIC, DROPPED_TOPIC].contains(&asked)
@@ -146,8 +150,8 @@ impl ClientRule {
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
         let narrower = narrower.filter(|it| !is_reserved(it) || !asked.is_empty());
-        // Leave out permitted prefixes like `$zmesh.client.NAME`, because subscribing to one would
-        // give the client that name.
+        // Leave out permitted prefixes like `$zmesh.client.NAME`. Subscribing to one would make the
+        // subscriber the named client `NAME`, which it has not asked for.
         let narrower = narrower.filter(|it| !is_name(it));
         let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
         if asks_for(DENIED_TOPIC, asked) {
@@ -159,8 +163,9 @@ impl ClientRule {
         narrower
     }
 
-    /// Whether a subscriber still gets messages, although the rule restricts this subscription.
-    /// `zmesh sub` asks for `$zmesh.ready` by itself, and works without it.
+    /// Whether a subscriber still works although this rule denies all or part of its subscription
+    /// to the prefix `asked`. That is so if some topics with the prefix are permitted. It is also
+    /// so for `$zmesh.ready`, which `zmesh sub` subscribes to automatically but does not need.
     pub fn serves_subscriber(&self, asked: &[u8]) -> bool {
         asked == READY_TOPIC || self.narrowed(asked).iter().any(|it| it != DENIED_TOPIC)
     }

@@ -1,4 +1,5 @@
-//! The names that a restricted client may affect, for nodes that do not know the client.
+//! The topics, services and queues that a restricted client may use, in a form for nodes to which
+//! the client is not connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +8,21 @@ use bincode::{Decode, Encode};
 use super::rights::{ClientRule, Right};
 use crate::names::groups::parts;
 
-/// Prefixes of permitted names. An unset list allows every name.
+/// The topics, services, queues or groups that a restricted client may use, as prefixes. It is sent
+/// along with the client's operation, so that another node can check the right. An unset list
+/// allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Scope {
     /// The permitted prefixes of services, work queues or topics.
     pub names: Option<Vec<String>>,
-    /// The permitted prefixes of the topics of groups.
+    /// The prefixes of the topics that the client may consume as a member of a group.
     pub groups: Option<Vec<String>>,
 }
 
 impl Scope {
-    /// The names that a rule permits for a right, or `None` if it permits all. For `work`, they
-    /// include the groups that the client may join.
+    /// The topics, services or queues for which `rule` grants `right`, or `None` if it grants it
+    /// for all. For `Right::Work`, the result also has the topics that the client may consume in a
+    /// group.
     pub(crate) fn of(rule: &ClientRule, right: Right) -> Option<Self> {
         let of = |right| rule.prefixes(right).map(<[String]>::to_vec);
         let groups = (right == Right::Work).then(|| of(Right::Subscribe));
@@ -36,8 +40,9 @@ impl Scope {
     }
 }
 
-/// Attributes names to the restricted clients that may create them. An owner does not know who has
-/// created a queue or a value, but must keep one client from taking all its room.
+/// Attributes each queue or topic to a restricted client, by the prefixes in the clients' rules. An
+/// owner needs this to keep one client from using all its memory for tasks or values, because it
+/// does not know who has really created them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shares {
     names: SharesByPrefix,
@@ -45,8 +50,9 @@ pub(crate) struct Shares {
     len: usize,
 }
 
-/// Maps each prefix to the first restricted client's share that lists it. Look-ups must be fast,
-/// because a hub can have a share for each of its edges.
+/// Maps each prefix of queues or topics to the index of the restricted client whose quota they
+/// count against: the first whose rule lists the prefix. Look-ups must be fast, because a hub can
+/// have a rule for each of its edges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SharesByPrefix {
     shares: BTreeMap<Vec<u8>, usize>,
@@ -54,9 +60,10 @@ struct SharesByPrefix {
 }
 
 impl Shares {
-    /// Creates one share of an owner's room for each client rule. The share covers the prefixes
-    /// that the rule lists for `rights`. A right without a list allows all names, and adds none to
-    /// the share.
+    /// Creates a *share* for each client rule: the queues or topics that count against that
+    /// client's memory quota at an owner. A share covers the prefixes that the rule lists for
+    /// `rights`, unless an earlier rule lists them. An unrestricted right adds nothing, and a rule
+    /// that is left without prefixes gets no share.
     pub(crate) fn of(rules: &[ClientRule], rights: &[Right]) -> Self {
         let mut all = Self::default();
         for rule in rules {
@@ -82,7 +89,8 @@ impl Shares {
         self.len
     }
 
-    /// The index of the first share with a prefix that matches a name.
+    /// The index of the restricted client's quota that the queue or topic `name` counts against. If
+    /// the prefixes of several clients match, the first rule wins.
     pub(crate) fn find(&self, name: &[u8]) -> Option<usize> {
         let (listed, name) = match parts(name) {
             Some((_, topics)) => (&self.groups, topics),

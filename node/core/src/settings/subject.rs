@@ -1,11 +1,13 @@
-//! What a rule for services or work queues applies to, and the search for the rule of a name.
+//! Describes what a rule for services or work queues applies to: one name, a prefix or a group.
+//! Also finds the rule for a given service or queue.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use crate::names::{MAX_QUEUE_BYTES, RESERVED_RULE, groups, is_reserved};
 
-/// The name of a rule for a prefix begins with this. No service or queue can have such a name.
+/// A rule that applies to a prefix stores this marker and then the prefix in its `name`. No real
+/// service or queue can have such a name.
 const PREFIX: &str = "$zmesh.prefix ";
 const GROUP: &str = "$group.";
 
@@ -18,23 +20,23 @@ pub(crate) const MAX_RULE_NAME_BYTES: usize = PREFIX.len() + MAX_QUEUE_BYTES;
 pub enum RuleSubject<'a> {
     /// The service or queue with this name.
     Name(&'a str),
-    /// The services or queues with this prefix, unless they have a rule of their own or for a
-    /// longer prefix. For work queues, `$group.PREFIX` stands for the groups whose names begin like
-    /// this.
+    /// The services or queues whose names have this prefix, unless a rule for their exact name or
+    /// for a longer prefix exists. For work queues, `$group.PREFIX` selects the groups whose names
+    /// begin with `PREFIX`.
     Prefix(&'a str),
-    /// The queues of this group.
+    /// The work queues that store the messages of the consumer group with this name.
     Group(&'a str),
 }
 
 impl<'a> RuleSubject<'a> {
-    /// The subject of the rule with this `name`.
+    /// Decodes what a rule applies to from the rule's `name` field.
     pub fn of(rule_name: &'a str) -> Self {
         let prefix = rule_name.strip_prefix(PREFIX).map(Self::Prefix);
         let group = rule_name.strip_prefix(GROUP).map(Self::Group);
         prefix.or(group).unwrap_or(Self::Name(rule_name))
     }
 
-    /// The `name` of a rule with this subject.
+    /// Encodes this name, prefix or group as the `name` field of a rule.
     pub fn rule_name(self) -> String {
         match self {
             Self::Name(name) => name.into(),
@@ -43,7 +45,8 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    /// The key and the value that select this subject in the configuration file.
+    /// How a rule in the configuration file states this name, prefix or group, as a key and a
+    /// value. An example is `("prefix", "jobs.")`.
     pub fn setting(self) -> (&'static str, &'a str) {
         match self {
             Self::Name(name) => ("name", name),
@@ -55,7 +58,7 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    /// Why the subject is not valid, if it is not.
+    /// An error text if this name, prefix or group is not valid in a rule.
     pub fn problem(self) -> Option<&'static str> {
         let (Self::Name(text) | Self::Prefix(text) | Self::Group(text)) = self;
         let fits = (1..=MAX_QUEUE_BYTES).contains(&text.len());
@@ -70,7 +73,8 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    /// Why the subject is not valid for work queues, whose rules can also cover groups by a prefix.
+    /// An error text if this name, prefix or group is not valid in a rule for work queues. Unlike
+    /// `problem`, this accepts a prefix of group names.
     pub(super) fn problem_for_queues(self) -> Option<&'static str> {
         match self {
             Self::Prefix(text) if self.is_for_groups() => {
@@ -99,7 +103,7 @@ impl fmt::Display for RuleSubject<'_> {
     }
 }
 
-/// Rules by their subject.
+/// Rules for services or work queues, indexed by the name, prefix or group that each applies to.
 #[derive(Debug)]
 pub(crate) struct RuleSet<R> {
     names: HashMap<Box<[u8]>, R>,
@@ -131,14 +135,16 @@ impl<R> RuleSet<R> {
         set
     }
 
-    /// The rule of a service or queue.
+    /// The rule for a service or queue: the one for its exact name or group, or else for its
+    /// longest matching prefix, or else the default.
     pub(crate) fn get(&self, name: &[u8]) -> &R {
         let by_prefix = |shortest: usize| {
             let mut lengths = self.lengths.range(shortest..=name.len()).rev();
             lengths.find_map(|length| self.prefixes.get(&name[..*length]))
         };
         let rule = match groups::parts(name) {
-            // Use the default for the group without a name, which an edge uses internally.
+            // Use the default rule if the group's name is empty. That group is internal to an edge,
+            // so the user's rules for groups must not apply to it.
             Some(([], _)) => None,
             Some((group, _)) => self.groups.get(group).or_else(|| by_prefix(GROUP.len())),
             None => self.names.get(name).or_else(|| by_prefix(0)),

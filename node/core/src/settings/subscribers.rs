@@ -1,10 +1,10 @@
-//! The limits and policies of subscribers' queues.
+//! The size limits of subscribers' queues, and what happens when such a queue is full.
 
 use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 
-/// The maximum number of queue rules. A subscriber's queue has a part for each rule, and checks all
-/// parts for each message.
+/// The maximum number of rules for subscribers' queues. Each rule adds a lane to a subscriber's
+/// queue, and all lanes are checked for each message.
 pub const MAX_RULES: usize = 256;
 
 /// The limit and the policy of a subscriber's queue.
@@ -18,8 +18,9 @@ pub struct QueueConfig {
 }
 
 impl QueueConfig {
-    /// The settings for one client. An uplink drops its oldest messages instead of blocking or
-    /// disconnecting, because no publisher may wait for it, and its other traffic must go on.
+    /// Adapts these queue settings to one subscriber. For the internal client of an uplink, the
+    /// policies `Block` and `Disconnect` become `DropOldest`. No publisher may wait for an uplink,
+    /// and a disconnect would stop the uplink's other traffic.
     pub(crate) fn of(self, client: ClientId) -> Self {
         match self.policy {
             QueuePolicy::Block | QueuePolicy::Disconnect if client.is_internal() => Self {
@@ -34,29 +35,31 @@ impl QueueConfig {
 impl Default for QueueConfig {
     fn default() -> Self {
         Self {
-            // The default is large, because at full speed a publisher can be this far ahead of a
-            // subscriber that keeps reading.
+            // Allow 256 MiB per subscriber. A publisher at full speed can get this far ahead even
+            // of a subscriber that keeps reading, so a smaller queue would drop messages.
             bytes: 256 << 20,
             policy: QueuePolicy::DropNewest,
         }
     }
 }
 
-/// A queue rule. A message falls under the rule with the longest prefix that matches its topic, or
-/// under the node's [`QueueConfig`] if there is none.
+/// Gives the topics with a prefix their own size limit and overflow policy in each subscriber's
+/// queue. The rule with the longest matching prefix applies, or the node's [`QueueConfig`] if none
+/// matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueRule {
-    /// The prefix of the topics.
+    /// The rule applies to the topics that begin with this prefix.
     pub prefix: String,
     /// What happens to messages when the queue is full.
     pub policy: QueuePolicy,
-    /// How many bytes of matching messages may wait for one subscriber, in addition to other
-    /// messages. The default is the size in the node's [`QueueConfig`].
+    /// How many bytes of this rule's topics may wait for one subscriber. Messages of other topics
+    /// do not count towards this limit. The default is the size in the node's [`QueueConfig`].
     pub bytes: Option<usize>,
 }
 
 impl QueueRule {
-    /// The limit and the policy for the topics of this rule.
+    /// The size limit and overflow policy for this rule's topics in a subscriber's queue. If the
+    /// rule sets no size, that of `default` applies.
     pub(crate) fn config(&self, default: QueueConfig) -> QueueConfig {
         QueueConfig {
             bytes: self.bytes.unwrap_or(default.bytes),
@@ -85,10 +88,12 @@ impl QueueRule {
 /// What happens to a message for a subscriber whose queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
 pub enum QueuePolicy {
-    /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
-    /// their budget, the oldest messages are dropped, too.
+    /// The new message is dropped, as in ZeroMQ itself, and the drop is counted. If the queues of
+    /// all subscribers together exceed the node's memory budget for them, the oldest messages are
+    /// dropped, too.
     DropNewest,
-    /// The oldest waiting messages are dropped and counted. This suits readers of live values.
+    /// The oldest waiting messages are dropped, and the drops are counted. This suits subscribers
+    /// that need only the latest data.
     DropOldest,
     /// The subscriber is disconnected; ZeroMQ reconnects it by itself.
     Disconnect,

@@ -1,4 +1,4 @@
-//! Rules for single topics.
+//! Topic rules, which set the message order and the last values of the topics with a prefix.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 /// The maximum of [`TopicRule::keep`].
 pub const MAX_KEEP: u32 = 10_000;
 
-/// The scope in which messages stay in order.
+/// Whether messages stay in order per publisher or per topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TopicOrder {
     /// Messages of each publisher stay in order, across its topics.
@@ -19,7 +19,7 @@ pub enum TopicOrder {
 }
 
 impl TopicOrder {
-    /// Every order with its name.
+    /// Every variant with its name in configuration files.
     pub const ALL: [(&'static str, Self); 2] =
         [("publisher", Self::Publisher), ("topic", Self::Topic)];
 
@@ -29,31 +29,33 @@ impl TopicOrder {
     }
 }
 
-/// A rule for the topics with a prefix. The longest matching prefix counts.
+/// Sets the message order and the last values of the topics with a prefix. If several rules match a
+/// topic, the one with the longest prefix applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicRule {
-    /// The prefix; every topic if it is empty.
+    /// The rule applies to the topics that begin with this prefix. An empty prefix matches every
+    /// topic.
     pub prefix: String,
-    /// The scope in which the messages of these topics stay in order.
+    /// Whether the messages of these topics stay in order per publisher or per topic.
     pub order: TopicOrder,
-    /// How many last values of each topic are stored for new subscribers. A topic with `keep` has
-    /// one order.
+    /// How many last values of each topic are stored for new subscribers. If this is above 0, all
+    /// subscribers get the topic's messages in the same order, as with [`TopicOrder::Topic`].
     pub keep: u32,
     /// Last values are removed when their topic has been silent for this long.
     pub keep_for: Option<Duration>,
-    /// `when-full = refuse`: values are never evicted, and new ones are refused while a node is
-    /// full.
+    /// Whether the rule has `when-full = refuse`. A node without room for more last values then
+    /// refuses new values of these topics, and never evicts the stored ones.
     pub is_protected: bool,
     /// `notify-expiry`: subscribers get a deletion when a value expires.
     pub notifies_expiry: bool,
-    /// No member has this rule any longer, so its values are stored but cannot be read. Only the
-    /// core sets this.
+    /// Whether the rule was removed from the settings of all members. The last values of its topics
+    /// are still stored for a while, but clients cannot read them. Only the core sets this field.
     #[doc(hidden)]
     pub is_removed: bool,
 }
 
 impl TopicRule {
-    /// A rule that changes nothing.
+    /// A rule for `prefix` with the defaults: order per publisher, and no last values.
     pub fn new(prefix: &str) -> Self {
         Self {
             prefix: prefix.into(),
@@ -66,7 +68,7 @@ impl TopicRule {
         }
     }
 
-    /// Whether the rule can match a topic with this prefix.
+    /// Whether a topic can begin both with `prefix` and with the rule's own prefix.
     pub(crate) fn overlaps(&self, prefix: &[u8]) -> bool {
         let own = self.prefix.as_bytes();
         own.starts_with(prefix) || prefix.starts_with(own)
@@ -77,7 +79,8 @@ impl TopicRule {
         self.keep > 0 && !self.is_removed
     }
 
-    /// The rule's `keep-for`, if subscribers get a deletion when a value expires.
+    /// The time after which a last value expires (`keep-for`). `None` unless the rule also has
+    /// `notify-expiry`, which tells subscribers of the expiry.
     pub(crate) fn notifies_after(&self) -> Option<Duration> {
         self.keep_for.filter(|_| self.notifies_expiry)
     }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Suffixes of sizes with their factors; the first that fits exactly is used for printing.
+/// The suffixes of sizes, each with its number of bytes. A size is printed with the first of `GiB`,
+/// `MiB` and `KiB` that divides it exactly.
 const SIZE_UNITS: [(&str, u64); 15] = [
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
@@ -21,8 +22,8 @@ const SIZE_UNITS: [(&str, u64); 15] = [
     ("", 1),
 ];
 
-/// Suffixes of durations in milliseconds, longest first. Days are not printed, because earlier
-/// versions could not read them.
+/// The suffixes of durations, each with its number of milliseconds, largest unit first. Days are
+/// parsed but never printed, because earlier releases cannot parse them.
 const DURATION_UNITS: [(&str, u64); 5] = [
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -31,13 +32,14 @@ const DURATION_UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-/// Bytes of a size such as `1.5GiB`, `64k` (both powers of 1024), `10MB` (of 1000) or `4096`.
+/// Parses a size such as `1.5GiB`, `64k`, `10MB` or `4096` into bytes. Units like `GiB` and `k` are
+/// powers of 1024, and units like `MB` are powers of 1000.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     scaled(text, &SIZE_UNITS)
         .ok_or_else(|| "must be a size such as 4MiB, 64k or a number of bytes".into())
 }
 
-/// A duration such as `250ms`, `1.5s`, `1m30s` or `7d`. A number needs its unit.
+/// Parses a duration such as `250ms`, `1.5s`, `1m30s` or `7d`. A number without a unit is an error.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let (mut rest, mut sum) = (text.trim(), Some(0));
     loop {
@@ -64,7 +66,8 @@ pub fn show_size(bytes: u64) -> String {
         )
 }
 
-/// The shortest exact form of a duration in whole milliseconds, such as `5s`.
+/// Formats a duration in the largest unit up to hours that divides it exactly, such as `5s`.
+/// Fractions of a millisecond are dropped.
 pub fn show_duration(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     DURATION_UNITS[1..]
@@ -76,8 +79,8 @@ pub fn show_duration(duration: Duration) -> String {
         )
 }
 
-/// A number times the factor of its unit, whatever the case of the unit. The result is rounded
-/// down, so the smallest unit has no fractions.
+/// Parses a number with a unit, such as `1.5k`, and multiplies it by that unit's factor in `units`,
+/// rounding down. Units are case-insensitive. A fraction is refused if the factor is 1.
 fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let text = text.trim();
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');

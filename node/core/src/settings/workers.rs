@@ -9,13 +9,15 @@ use super::timers::{
 };
 use crate::names::groups::ABSENCE;
 
-/// The default of `attempts`.
+/// The default of a work queue's setting `attempts`: a task becomes a dead letter after this many
+/// failures.
 const ATTEMPTS: u8 = 5;
 
 /// A rule for the requests of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceRule {
-    /// The name of the service, or [`RuleSubject::rule_name`] for a rule that applies to several.
+    /// The name of the service. A rule for all services with a prefix encodes the prefix here, with
+    /// [`RuleSubject::rule_name`].
     pub name: String,
     /// A requester gets a reply or an error within this time.
     pub deadline: Duration,
@@ -23,15 +25,16 @@ pub struct ServiceRule {
     pub max_deadline: Option<Duration>,
     /// How many requests may wait for a worker or be in flight, in the whole mesh.
     pub in_flight: u32,
-    /// Whether `in_flight` was set, even if to its default.
+    /// Whether the configuration sets the limit `in_flight` explicitly, even if to its default
+    /// value.
     pub sets_in_flight: bool,
     /// Whether a request may be done twice. If so, it is retried when a worker is lost.
     pub idempotent: bool,
     /// After this many failures in a row, the circuit breaker opens and requests are refused for a
     /// while; 0 for never.
     pub breaker: u32,
-    /// A port of the node for REP sockets, which become workers for this service. 0 takes a free
-    /// one.
+    /// A port on which the node listens for REP sockets, which become workers for this service.
+    /// With 0, the system chooses a free port.
     pub rep_port: Option<u16>,
 }
 
@@ -50,12 +53,13 @@ impl ServiceRule {
         }
     }
 
-    /// Whether the rule sets `in_flight`, rather than using the default.
+    /// Whether the rule explicitly limits the service's requests in flight, rather than using the
+    /// default of `in_flight`.
     pub fn has_limit(&self) -> bool {
         self.sets_in_flight || self.in_flight != Self::named("").in_flight
     }
 
-    /// Why a requester may not choose this deadline, if it may not.
+    /// An error text if the `deadline` that a requester has chosen exceeds the service's maximum.
     pub(crate) fn refuses_deadline(&self, deadline: Duration) -> Option<String> {
         let most = self.max_deadline.unwrap_or(self.deadline);
         (deadline > most).then(|| {
@@ -94,7 +98,8 @@ impl ServiceRule {
 /// A rule for the tasks of one work queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkQueueRule {
-    /// The name of the queue, or [`RuleSubject::rule_name`] for a rule that applies to several.
+    /// The name of the queue. A rule for a prefix or a group encodes that prefix or group here,
+    /// with [`RuleSubject::rule_name`].
     pub name: String,
     /// Another worker gets a task that is not done within this time.
     pub time: Duration,
@@ -103,40 +108,47 @@ pub struct WorkQueueRule {
     /// How many tasks the queue can have, without dead letters; a million if unset. Beyond this,
     /// pushers have to wait.
     pub tasks: Option<usize>,
-    /// How many bytes the queue's tasks can take, counting 128 more for each; 512 MiB if unset.
+    /// The limit for the total size of the queue's tasks, including 128 bytes of overhead per task;
+    /// 512 MiB if unset.
     pub bytes: Option<usize>,
-    /// A port of the node for PULL sockets, which become workers for this queue. 0 takes a free
-    /// one.
+    /// A port on which the node listens for PULL sockets, which become workers for this queue. With
+    /// 0, the system chooses a free port.
     pub pull_port: Option<u16>,
-    /// For how long a group gets new messages after its last member has gone; 30 s if unset.
+    /// For how long a consumer group's queue still collects new messages after the group's last
+    /// client has gone; 30 s if unset.
     pub absence: Option<Duration>,
-    /// How the queue's jobs are limited and retried.
+    /// The time limits and retry delays of the queue's tasks.
     pub jobs: JobRule,
 }
 
-/// How the jobs of a queue are limited and retried.
+/// The time limits and retry delays of a work queue's tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobRule {
-    /// An attempt fails after this time, whatever progress its worker reports.
+    /// An attempt at a task fails after this time, even if the worker keeps reporting that it is
+    /// still running.
     pub time_limit: Option<Duration>,
-    /// How long a task waits after its first failure. The delay doubles with each further one.
+    /// How long a task waits for its retry after its first failure. The delay doubles with each
+    /// further failure.
     pub retry_delay: Option<Duration>,
     /// The longest delay between two attempts of a task.
     pub max_retry_delay: Option<Duration>,
-    /// If all tasks of the queue fail, an outage is assumed. For up to this long, such failures do
-    /// not count towards `attempts`.
+    /// While all tasks of the queue fail, failures do not count towards a task's `attempts`, for up
+    /// to this long. The cause is then probably an outage, and not the tasks themselves.
     pub outage: Option<Duration>,
-    /// A finding is reported if tasks have waited this long for a worker, or have only failed for
-    /// this long.
+    /// The node reports a finding if tasks have waited this long for a worker, or if all attempts
+    /// in the queue have failed for this long.
     pub warn_after: Option<Duration>,
-    /// A waiting task is dropped this long after it was first due.
+    /// A task that still waits is dropped at this age. The age counts from when the task could
+    /// first be delivered.
     pub max_age: Option<Duration>,
-    /// Whether the rule sets `attempts`, if only to the default.
+    /// Whether the configuration sets the queue's `attempts` explicitly, even if to the default
+    /// value.
     pub has_attempts: bool,
 }
 
 impl JobRule {
-    /// Whether the rule has `outage = "0s"`, which says that workers routinely postpone tasks.
+    /// Whether the rule has `outage = "0s"`. Users set that if their workers routinely postpone
+    /// tasks with `$zmesh.retry`, so a postponed task is then no sign of a failing queue.
     pub(crate) fn expects_postponing(&self) -> bool {
         self.outage == Some(Duration::ZERO)
     }
@@ -146,8 +158,8 @@ impl JobRule {
         self.retry_delay.or(self.max_retry_delay).is_some()
     }
 
-    /// How long a task waits after this number of failures. `random` adds up to a quarter as
-    /// jitter. The result stays within `retry-delay` and `max-retry-delay`.
+    /// How long a task waits for its retry after this number of failures. `random` lengthens the
+    /// wait by up to 25 %, as jitter. The result lies between `retry-delay` and `max-retry-delay`.
     pub(crate) fn delay_after(&self, failures: u8, random: u16) -> Duration {
         let (first, max) = match self.retry_delay {
             Some(first) => (first, MAX_TASK_TIME),
@@ -198,22 +210,25 @@ impl WorkQueueRule {
         }
     }
 
-    /// The number of `attempts`, if the rule sets it explicitly.
+    /// After how many failures a task becomes a dead letter, or `None` if the rule leaves
+    /// `attempts` unset.
     pub fn own_attempts(&self) -> Option<u8> {
         (self.jobs.has_attempts || self.attempts != ATTEMPTS).then_some(self.attempts)
     }
 
-    /// For how long failures do not count towards `attempts` while all tasks of the queue fail. If
-    /// the rule sets `attempts`, the default is zero, because its author may rely on that exact
-    /// number.
+    /// For how long failures do not use up a task's `attempts` while all tasks of the queue fail
+    /// (the setting `outage`). It defaults to zero if the rule sets `attempts`, because the user
+    /// may rely on that exact number of attempts.
     pub(crate) fn max_outage(&self) -> Duration {
         let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
         self.jobs.outage.unwrap_or(default)
     }
 
-    /// For how long a group without members still gets messages, if this rule decides that. A rule
-    /// for a prefix does not apply to groups that were joined without a credit. Such groups do not
-    /// mind missing messages, and would fill up unnoticed.
+    /// For how long a consumer group still collects messages after its last client has gone, if
+    /// this rule sets that. `has_credit` says whether the clients joined with a credit, and so ack
+    /// their messages. If they did not, only a rule for the group's exact name applies. Such a
+    /// group tolerates missed messages, and a rule for a prefix would let its queue fill up
+    /// unnoticed.
     pub(crate) fn absence_for(&self, has_credit: bool) -> Option<Duration> {
         let is_own = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
         self.absence.filter(|_| has_credit || is_own)

@@ -2,7 +2,8 @@
 
 use crate::mesh::Time;
 
-/// A histogram of durations. The bounds reach from a hop on one machine to the loss of a host.
+/// A histogram of durations. Its buckets range from 100 µs, for a hop within one machine, to 10 s,
+/// for a delay from the loss of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Times {
     counts: [u64; Times::BOUNDS.len() + 1],
@@ -10,7 +11,7 @@ pub struct Times {
 }
 
 impl Times {
-    /// Upper bounds of the buckets; a last bucket has none.
+    /// The upper bounds of the histogram's buckets. One more bucket counts all longer durations.
     pub const BOUNDS: [Time; 16] = [
         Time::from_micros(100),
         Time::from_micros(250),
@@ -35,7 +36,8 @@ impl Times {
         let bucket = Self::BOUNDS.partition_point(|bound| *bound < time);
         self.counts[bucket] += times;
         self.sum = self.sum.saturating_add(time.saturating_mul(
-            // The cap is never reached, because a link message carries fewer than 2^32 messages.
+            // Convert the count to the `u32` that the multiplication needs. It always fits, because
+            // it counts the messages within one message between nodes.
             u32::try_from(times).unwrap_or(u32::MAX),
         ));
     }

@@ -1,4 +1,5 @@
-//! Reads this node's part of a backup page by page, and adds the parts of a backup.
+//! Backs up the tasks and last values that this node owns, page by page, and restores them from a
+//! backup.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,18 +10,20 @@ use crate::queues::{self, Queues};
 use crate::values::LastValues;
 use crate::wire::PartitionSet;
 
-/// A page has about this many bytes, so that it delays messages only for a moment.
+/// The approximate size of one page of a backup. It is small, because the node handles no messages
+/// while it builds a page.
 const PAGE_BYTES: usize = 2 << 20;
 
-/// Where a page begins.
+/// The position in a node's tasks or last values at which the next page of a backup begins.
 #[derive(Debug, Serialize, Deserialize)]
 enum Cursor {
     Tasks(queues::Cursor),
-    /// At the topic after this name, or at the first topic.
+    /// The page begins with the last values of the topic after this one, or of the first topic if
+    /// this is `None`.
     Topics(Option<Bytes>),
 }
 
-/// Some of the tasks and values that a node owns.
+/// One page of a backup: a portion of the tasks and last values that a node owns.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct BackupPage {
@@ -33,9 +36,11 @@ pub struct BackupPage {
 /// The result of restoring a part of a backup at one node.
 #[derive(Clone, Debug, Default)]
 pub struct Added {
-    /// The outcomes of the tasks and topics that this node owns.
+    /// How many of the backup's tasks and topics this node has added, skipped or refused. Only
+    /// those that it owns are counted.
     pub restored: Restored,
-    /// The queues that this node owns, as indices into the queues of the backup's part.
+    /// Which queues in the restored part of the backup this node owns, as positions in that part's
+    /// list of queues.
     pub queues: Vec<usize>,
     changes: Vec<(Bytes, u64)>,
     partitions: PartitionSet,
@@ -71,7 +76,8 @@ impl BackupPage {
 }
 
 impl Added {
-    /// Adds the tasks and topics that this node owns from one part of a backup.
+    /// Restores those tasks and topics in one part of a backup that this node owns. With `again`,
+    /// also restores those that the mesh has already finished, under new ids.
     pub(crate) fn restore(
         queues: &mut Queues,
         values: &mut LastValues,

@@ -1,32 +1,37 @@
-//! A batch for the disk, and the parts of it that a full disk can still write.
+//! A batch of changes for the disk. If the disk is full, the batch's erasures can be split off and
+//! written first, to free space.
 
 use crate::disk::{Header, PartitionRows, Rows};
 use crate::queues::Replaced;
 use crate::values::LastValues;
 
-/// On a full disk, one write erases rows at no more than this many places. The database copies each
-/// page that it changes, so erasing needs space, too.
+/// On a full disk, one transaction erases at most this many ranges of adjacent rows. The database
+/// copies each page that it changes, so erasing needs free space, too.
 const PLACES: usize = 32;
-/// Erasing up to this many consecutive tasks counts as one of the [`PLACES`].
+/// On a full disk, one transaction erases only [`PLACES`] ranges of adjacent rows. Up to this many
+/// consecutive tasks count as one such range.
 const RUN: u64 = 256;
 
-/// Changes that the driver must write and sync together.
+/// Changes that the driver must write to the disk and sync together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Batch {
     /// The rows to write or erase.
     pub rows: Rows,
-    /// Stored rows that are too old to be merged. The driver must save them in another file, and
-    /// then call [`Batch::erase_stale`].
+    /// Rows found on the disk at the start that are too old to merge, because they could bring back
+    /// finished tasks or deleted values. The driver must save them in a separate file, and then
+    /// call [`Batch::erase_stale`].
     pub stale: Option<Rows>,
-    /// Whether other members' disks may have replicas of all data on this disk. `None` leaves the
-    /// previous answer in force.
+    /// Whether other members' disks may have replicas of all data on this disk. The driver stores
+    /// this flag, to decide at a later start whether it may replace a damaged database. `None`
+    /// leaves the stored flag unchanged.
     pub is_replicated: Option<bool>,
     pub(super) replaced: Replaced,
 }
 
 impl Batch {
-    /// Turns the stale rows into erasures. They can be many, so the core leaves this to the driver.
+    /// Makes the batch erase the rows in `stale`, which were too old to merge, from the disk. The
+    /// driver calls this rather than the core, because the rows can be many.
     pub fn erase_stale(&mut self) {
         if let Some(stale) = self.stale.take() {
             let changes = std::mem::replace(&mut self.rows, stale.erasure());
@@ -34,20 +39,23 @@ impl Batch {
         }
     }
 
-    /// Adds the changes from [`Core::handle_full`](crate::core::Core::handle_full).
+    /// Merges newer changes into this batch, which did not fit on the disk. `later` comes from
+    /// [`Core::handle_full`](crate::core::Core::handle_full).
     pub fn absorb(&mut self, later: Self) {
         self.rows.absorb(later.rows);
         self.replaced.absorb(later.replaced);
         self.is_replicated = later.is_replicated.or(self.is_replicated);
     }
 
-    /// Whether the batch adds tasks or values, so that it must not use the reserve of a full disk.
+    /// Whether the batch adds tasks or values. If so, it must not use the disk space that is
+    /// reserved for erasing rows on a full disk.
     pub fn needs_room(&self) -> bool {
         self.rows.tasks() > 0 || self.rows.partitions.values().any(needs_room)
     }
 
-    /// Takes out the changes that free space. They must be written in order, and before the rest.
-    /// The disk is a valid copy after each part.
+    /// Removes the changes that free disk space from this batch, and returns them in small parts.
+    /// The driver must write the parts in order, and before the rest of the batch. After each part,
+    /// the disk holds a valid copy.
     pub fn take_erasures(&mut self) -> Vec<Rows> {
         let waiting = self.replaced.waiting_for(&self.rows);
         let mut parts = Parts {
@@ -80,8 +88,9 @@ impl Batch {
             }
         }
         self.rows.queues.retain(|_, it| !it.tasks.is_empty());
-        // Move a partition's changes only as a whole. Otherwise, its stored sequence numbers could
-        // cover messages that the disk lacks.
+        // Put a partition's changes among the erasures only if none of them needs space, and never
+        // split them. They include the highest sequence number of each origin, so writing only some
+        // could record messages as stored that the disk lacks.
         for (partition, rows) in std::mem::take(&mut self.rows.partitions) {
             match needs_room(&rows) {
                 true => self.rows.partitions.insert(partition, rows),

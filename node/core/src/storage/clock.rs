@@ -1,7 +1,9 @@
-//! The clocks of a disk, and how long its node was down.
+//! The clock readings that a node stores on its disk, and the estimate of how long the node was
+//! down.
 //!
-//! In doubt, the shorter downtime is assumed: a late task does less harm than an early one, and an
-//! expired value is gone for good.
+//! The downtime counts towards the delays of tasks and the expiry of values. In doubt, the shorter
+//! estimate is used: a late task does less harm than an early one, and an expired value is gone for
+//! good.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +11,15 @@ use super::timers::{EARLIEST_WALL_MS, WALL_JUMP_MS, WALL_TOLERANCE_MS};
 use crate::disk::{Clocks, Header, millis};
 use crate::mesh::{Instance, Mesh, PAUSE, Time};
 
-/// How many running peers a disk's header names. They can later tell how long this node was down.
+/// The maximum number of live peers that a disk's header lists. If one of them still runs when this
+/// node restarts, its clock shows how long this node was down.
 const MAX_WITNESSES: usize = 16;
 
 /// A reading of the mesh's running time: a shared clock that advances while any member runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MeshTime {
     pub(super) ms: u64,
-    /// The part of the running time in which no member is known to have run.
+    /// How much of `ms` has passed during pauses, in which no member is known to have run.
     pub(super) paused_ms: u64,
 }
 
@@ -33,20 +36,25 @@ impl MeshTime {
     }
 }
 
-/// The source of the times that this node writes to its disk.
+/// The source of the clock readings that this node writes to its disk.
 ///
-/// Invariant: elapsed time jumps only once, forwards, before the disk is merged. The stored wall
-/// clock goes back only if a running member confirms it.
+/// Invariant: `Clocks::elapsed` jumps only once, when the node's downtime is added before the
+/// stored data is merged. The wall-clock time on the disk goes back only if a running peer's clock
+/// confirms the earlier time.
 #[derive(Debug)]
 pub(super) struct Clock {
-    /// The clocks at the time `opened_at`.
+    /// The clock readings at the moment when this process opened its disk (`opened_at`). Later
+    /// readings add the time since then.
     opened: Clocks,
     opened_at: Time,
-    /// The wall clock of the disk's last write.
+    /// The wall-clock time of the disk's last write before this process started, in milliseconds
+    /// since 1970.
     stored_wall: u64,
-    /// For how long the node has seemed paused since `opened_at`.
+    /// The total length of the pauses that this process has detected since it opened its disk. Some
+    /// may really be jumps of the monotonic clock.
     paused: Time,
-    /// The wall clock of each member, calculated back to the time `opened_at`.
+    /// What each peer's wall clock showed when this process opened its disk, in milliseconds. It is
+    /// calculated from the peer's latest report.
     walls: BTreeMap<Instance, u64>,
 }
 
@@ -78,11 +86,12 @@ impl Clock {
         self.paused += length;
     }
 
-    /// Whether this node's wall clock is earlier than the time stored on its disk. Such a clock is
-    /// not sent to peers.
+    /// Whether this node's wall clock is clearly earlier than the time stored on its disk. The
+    /// clock is then probably wrong, so the node does not report it to peers.
     pub(super) fn is_behind(&self, wall: Time, now: Time) -> bool {
-        // Add the node's pauses before comparing. A seeming pause can be a jump of the monotonic
-        // clock, which would make a correct wall clock look late.
+        // Add this node's pauses to `wall` before calculating back to when the disk was opened.
+        // What seemed a pause can be a jump of the monotonic clock. Too much would then be
+        // subtracted, and a correct wall clock would seem to be behind.
         let wall = self.at_opening(millis(wall + self.paused), now);
         wall.saturating_add(WALL_TOLERANCE_MS) < self.stored_wall.min(self.opened.wall)
     }
@@ -92,8 +101,8 @@ impl Clock {
         self.walls.insert(peer, self.at_opening(wall_ms, now));
     }
 
-    /// Replaces the stored wall clock by this node's, if the clock of a running peer agrees with
-    /// it.
+    /// Trusts this node's wall clock `wall` if the clock of `peer` agrees with it. The times
+    /// written to the disk then follow `wall`, even if the disk had a later time.
     pub(super) fn confirm(&mut self, peer: Instance, wall: Time, now: Time) {
         let (own, other) = (self.at_opening(millis(wall), now), self.walls.get(&peer));
         if other.is_some_and(|it| it.abs_diff(own) < WALL_TOLERANCE_MS) {
@@ -101,8 +110,9 @@ impl Clock {
         }
     }
 
-    /// Adds the node's downtime to the elapsed time. `mesh` is the running time of the mesh, and
-    /// `heard` has the members that have reported it.
+    /// Estimates how long this node was down since it wrote the header `stored`, and adds that to
+    /// the clock for delays and expiry. `mesh` is the current reading of the shared clock that
+    /// advances while any member runs. `heard` has the peers that have reported that clock.
     pub(super) fn resume(
         &mut self,
         stored: &Header,
@@ -121,8 +131,9 @@ impl Clock {
             _ => since(own.min(others)),
         };
         let ran = self.counted(MeshTime::of(stored), mesh, agreed_ms, now);
-        // Cap the downtime by what the wall clocks show, because the mesh's running time jumps when
-        // it meets an older mesh.
+        // Limit the estimated downtime to what the wall clocks show. The estimate comes from the
+        // members' shared uptime clock, which jumps forward when they meet a mesh that has run for
+        // longer.
         let ran = ran.min(since(own.max(others)));
         let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
         let down = match heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
@@ -130,21 +141,25 @@ impl Clock {
             false => ran.max(agreed_ms),
         };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
-        // If no peer has confirmed this node's wall clock, add the downtime to the stored wall
-        // clock. Otherwise, the next start would count the same downtime again.
+        // Advance the wall-clock time for the disk by the downtime, so that the next start does not
+        // count the same downtime again. This is needless if a peer has confirmed this node's wall
+        // clock, because that has already updated the time.
         if self.opened.wall == self.stored_wall {
             self.opened.wall = self.stored_wall.saturating_add(down);
         }
     }
 
-    /// How many milliseconds the mesh has run between this disk's last write and its opening. A
-    /// member cannot tell a pause from a jump of its clocks. So pauses count only within
-    /// `agreed_ms`, the downtime that the wall clocks show.
+    /// For how many milliseconds other members have run while this node was down. `stored` and
+    /// `mesh` are the readings of their shared uptime clock at the disk's last write and now.
+    ///
+    /// A member cannot tell a pause from a jump of its clock. So the members' pauses raise the
+    /// result at most to `agreed_ms`, the downtime that the wall clocks show.
     fn counted(&self, stored: MeshTime, mesh: MeshTime, agreed_ms: u64, now: Time) -> u64 {
         let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
         let awake = self.at_opening(mesh.awake_ms(), now);
         let awake = awake.saturating_sub(stored.awake_ms());
-        // Subtract `PAUSE`, because members may have had a shorter pause without noticing it.
+        // Subtract `PAUSE`, the shortest pause that a node detects, to get the time for which the
+        // members have certainly run. They may have had a shorter pause without noticing it.
         let certain = awake.saturating_sub(millis(PAUSE));
         ran.min(certain.max(agreed_ms))
     }
@@ -154,14 +169,15 @@ impl Clock {
     }
 }
 
-/// Whether the wall clock was set forward between two readings. Unless the disk learns that, the
-/// next start counts the step as downtime.
+/// Whether the wall clock was set forward between two readings. If so, the new time must be written
+/// to the disk, or the node's next start would mistake the jump for downtime.
 pub(super) fn was_set(before: Clocks, after: Clocks) -> bool {
     let ran_ms = after.running.saturating_sub(before.running);
     after.wall.saturating_sub(before.wall) >= ran_ms.saturating_add(WALL_JUMP_MS)
 }
 
-/// The live peers that a disk's header names. They can later tell how long this node was down.
+/// The instance ids of the live peers to list in the disk's header. If one of them still runs when
+/// this node restarts, its clock shows how long this node was down.
 pub(super) fn witnesses(mesh: &Mesh) -> Vec<u64> {
     let mut all = Vec::from_iter(mesh.live().iter().map(|it| it.0));
     all.sort_unstable();

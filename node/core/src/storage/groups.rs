@@ -1,5 +1,6 @@
-//! The names of the groups on the disk, so that they get messages again after a restart.
-//! A hub stores its edges in the same row, because the previous release cannot read a new kind.
+//! Stores the names of the consumer groups in one row of the disk, so that the groups collect
+//! messages again after a restart. A hub lists its edges in the same row, because the previous
+//! release could not read a new kind of row.
 
 use std::collections::BTreeSet;
 
@@ -7,30 +8,34 @@ use crate::mesh::Time;
 use crate::names::Prefixes;
 use crate::pubsub::Router;
 
-/// Begins an entry that describes an edge, in the disk's list of group names. No topic or group
-/// begins with these bytes.
+/// The disk's list of group names also has entries for the edges of a hub. Those begin with this
+/// marker, with which no topic or group name begins.
 const EDGE: &[u8] = b"$zmesh.announced edge ";
 
-/// Begins an entry with a topic prefix, in the disk's list of group names. The node has acked
-/// messages with that prefix while it was cut off.
+/// In the disk's list of group names, this marker begins an entry that is a topic prefix instead.
+/// This node has acked messages with that prefix while it was cut off from its peers, so groups at
+/// those peers may have missed them.
 const CUT_OFF: &[u8] = b"$zmesh.announced cut-off ";
 
-/// This entry of the row says that a group has begun at this node while the node was cut off.
+/// A special entry in the disk's list of group names. It says that a group was created at this node
+/// while the node was cut off from its peers, so the group may have missed their messages.
 const HIDDEN_GROUP: &[u8] = b"$zmesh.announced hidden-group";
 
-/// The groups and edges that the disk remembers.
+/// The consumer groups and edges that this node stores on its disk, to know them after a restart.
 ///
-/// Invariant: the names are those of the last batch, unless they are marked as changed.
+/// Invariant: unless `is_changed` is set, the lists equal those that the disk was last given.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     names: Vec<Vec<u8>>,
     edges: Vec<Vec<u8>>,
     acked_while_cut_off: Prefixes,
     has_hidden_group: bool,
-    /// The whole mesh has restarted, and the hub has not read the stored edges yet.
+    /// Whether the edges loaded from the disk must still be passed to the `edges` module. This is
+    /// set only after a restart of the whole mesh.
     has_unread_edges: bool,
     is_changed: bool,
-    /// The version of the subscriptions that the names are from.
+    /// The router's counter of subscription changes when `names` was last updated. The group names
+    /// are read again only if that counter has changed.
     version: u64,
 }
 
@@ -52,14 +57,17 @@ impl Groups {
         }
     }
 
-    /// Gives the stored groups to the router, and lets the hub read the stored edges. Call it after
-    /// the whole mesh has restarted, when only the disks know them.
+    /// Gives the consumer groups from the disk to the pub/sub router, and makes the stored edges
+    /// available to `take_unread_edges`. Call it after the whole mesh has restarted, when only the
+    /// disks know these groups and edges.
     pub(super) fn restore(&mut self, router: &mut Router, now: Time) {
         router.keep_groups(self.names.clone(), now);
         self.has_unread_edges = true;
     }
 
-    /// Tells the router which messages the earlier process has acked while it was cut off.
+    /// Tells the pub/sub router on which topics this node, before its restart, has acked messages
+    /// while it was cut off from its peers. The router needs this to count the messages that groups
+    /// have missed.
     pub(super) fn restore_unheard(&self, router: &mut Router) {
         router.unheard().restore(
             self.acked_while_cut_off.clone(),
@@ -81,7 +89,9 @@ impl Groups {
         self.is_changed
     }
 
-    /// Updates the names to the groups that exist in the mesh now.
+    /// Copies from the pub/sub router what the disk must store: the names of the mesh's consumer
+    /// groups, and the notes on what groups may have missed while this node was cut off. Any
+    /// difference is written with the next batch.
     pub(super) fn update(&mut self, router: &mut Router, is_leaving: bool) {
         let acked = router.unheard().stored();
         self.is_changed |= acked != self.acked_while_cut_off;
@@ -93,8 +103,8 @@ impl Groups {
             return;
         };
         if is_leaving {
-            // A draining node forgets no group, because the group's members may return with the
-            // node.
+            // While this node drains, add new groups to the stored list, but remove none. A group
+            // whose clients have disconnected may get them back when this node restarts.
             let all = BTreeSet::from_iter(names.into_iter().chain(self.names.clone()));
             names = Vec::from_iter(all);
         }
@@ -102,8 +112,9 @@ impl Groups {
         self.names = names;
     }
 
-    /// The list of groups, edges and prefixes to write to the disk, if it has changed since the
-    /// last batch.
+    /// The new content of the disk's row of group names, or `None` if it has not changed since the
+    /// last batch. The row also lists a hub's edges, and the topic prefixes on which this node has
+    /// acked messages while it was cut off.
     pub(super) fn take_changed(&mut self) -> Option<Vec<Vec<u8>>> {
         let edges = self.edges.iter().map(|it| [EDGE, it].concat());
         let acked = self

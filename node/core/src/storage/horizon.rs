@@ -1,9 +1,9 @@
-//! How far the members have forgotten finished ids, so that a node can tell which queues and
-//! partitions on its disk are stale.
+//! Tracks up to which time the members have forgotten the ids of finished tasks and values. That
+//! time is the *horizon* of a queue or partition. A starting node must not merge data from a disk
+//! that was last written before it, because finished tasks or deleted values could return.
 //!
-//! The time up to which ids are forgotten is a *horizon*. It is measured in the running time of the
-//! mesh: a clock that advances while any member runs, and of which each node adopts the highest
-//! reading. The wall clock has no part in it.
+//! Horizons do not use the wall clock, but the mesh's *running time*: a shared uptime clock that
+//! advances while any member runs. Each node adopts the highest reading that it hears of.
 
 use std::collections::BTreeMap;
 
@@ -12,32 +12,40 @@ use super::timers::{DISK_NEWS_EVERY, NEVER_STALE_WITHIN};
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Pause, Time};
 
-/// For how many queues and partitions the time of forgotten ids is tracked separately. This
-/// suffices for all partitions, and three times as many queues.
+/// For how many queues and partitions a node records separately up to which time their finished ids
+/// are forgotten. This suffices for all partitions, and three times as many queues.
 const MAX_SCOPES: usize = 1 << 16;
 
-/// The running time of the mesh, and for each queue or partition (*scope*) the time up to which its
-/// finished ids may be forgotten (*horizon*). Nodes without a disk track these, too.
+/// For each queue or partition, the time up to which members may have forgotten its finished ids
+/// (its *horizon*). A disk that was last written before then could bring finished tasks back. The
+/// times are on a shared clock that advances while any member runs. Nodes without a disk track
+/// them, too.
 ///
-/// Invariant: no time goes back. The horizon of a scope is its own or the floor, whichever is
-/// later, and never later than `latest_ms`.
+/// Invariant: neither that clock nor a horizon goes back. A horizon is the later of its entry in
+/// `scopes` and `floor_ms`, and never later than `latest_ms`.
 #[derive(Debug, Default)]
 pub(super) struct Horizon {
-    /// A reading of the mesh's running time, and when it was taken; `None` until a disk is known.
+    /// A reading in milliseconds of the shared clock that advances while any member runs, and the
+    /// local time of that reading. `None` until this node has got one from its disk or a peer.
     clock: Option<(u64, Time)>,
-    /// The part of the running time in which no member is known to have run, or a clock has jumped.
+    /// How much of the time on the members' shared uptime clock comes from jumps of a clock, or
+    /// from pauses in which no member is known to have run.
     paused_ms: u64,
     scopes: BTreeMap<Scope, Forgotten>,
     floor_ms: u64,
     latest_ms: u64,
-    /// The changed entries of `scopes` that the disk lacks; `None` if this node has no disk.
+    /// The changes of `scopes` that are not yet written to the disk, where an inner `None` erases
+    /// an entry. The field is `None` if this node has no disk.
     unwritten: Option<BTreeMap<Scope, Option<u64>>>,
-    /// Rises whenever this node itself forgets further finished ids. Peers get only the changes
-    /// since the version that they know.
+    /// A counter that rises whenever this node itself forgets more ids of finished tasks or values.
+    /// A peer is sent only the entries of `scopes` that have changed since the version that it last
+    /// got.
     version: u64,
-    /// The value of `version` at the last announcement to the members.
+    /// The value of `version` when this node last told all peers up to which times it has forgotten
+    /// finished ids.
     announced: u64,
-    /// The earliest time at which the members are told about further forgotten ids.
+    /// The earliest time at which this node may again tell its peers that it has forgotten more
+    /// finished ids. This limits the rate of those messages.
     announce_at: Time,
     clock_told_at: Time,
 }
@@ -45,13 +53,14 @@ pub(super) struct Horizon {
 #[derive(Clone, Copy, Debug, Default)]
 struct Forgotten {
     ms: u64,
-    /// The `Horizon::version` at which this node itself last raised `ms`.
+    /// The value of `Horizon::version` when this node itself last forgot finished ids of this queue
+    /// or partition. It is 0 if the entry came only from peers or the disk.
     version: u64,
 }
 
 impl Horizon {
-    /// Loads from this node's disk the mesh's running time, and the times up to which finished ids
-    /// are forgotten.
+    /// Loads from the disk's rows the reading of the members' shared uptime clock, and for each
+    /// queue and partition the time up to which its finished ids are forgotten.
     pub(super) fn open(&mut self, rows: &mut Rows, now: Time) {
         let (header, stored) = (&rows.header, std::mem::take(&mut rows.horizons));
         let floor = header.extension.as_ref().map(|it| it.floor_ms);
@@ -61,8 +70,9 @@ impl Horizon {
         self.unwritten = Some(BTreeMap::new());
     }
 
-    /// The mesh's running time, and the latest time up to which any queue or partition has
-    /// forgotten finished ids. Both are in milliseconds.
+    /// Returns two times in milliseconds, on the shared clock that advances while any member runs:
+    /// the current time, and the latest time up to which any queue or partition has forgotten its
+    /// finished ids.
     pub(super) fn times(&self, now: Time) -> (u64, u64) {
         let (reading, at) = self.clock.unwrap_or((0, now));
         let clock = reading.saturating_add(millis(now.saturating_sub(at)));
@@ -80,8 +90,8 @@ impl Horizon {
         }
     }
 
-    /// Advances the mesh's running time to a peer's or a disk's reading, if that is higher. The
-    /// running time without pauses is raised in the same way.
+    /// Advances this node's reading of the members' shared uptime clock to `other`, from a peer or
+    /// the disk, if that is higher. The uptime without pauses also becomes the higher of the two.
     pub(super) fn adopt_clock(&mut self, other: MeshTime, now: Time) {
         let own = self.clock(now);
         if self.clock.is_none() || other.ms > own.ms {
@@ -94,8 +104,9 @@ impl Horizon {
         self.paused_ms = self.paused_ms.saturating_add(millis(length));
     }
 
-    /// Adopts a peer's or a disk's times up to which finished ids are forgotten, where they are
-    /// later. `floor_ms` applies to all queues and partitions, and each entry of `scopes` to one.
+    /// Merges what a peer or the disk says about the times up to which finished ids are forgotten.
+    /// The later time wins. `floor_ms` applies to all queues and partitions. Each entry of `scopes`
+    /// has the id of one queue or partition, and its time.
     pub(super) fn adopt(&mut self, floor_ms: u64, scopes: impl IntoIterator<Item = (u64, u64)>) {
         self.floor_ms = self.floor_ms.max(floor_ms);
         self.latest_ms = self.latest_ms.max(floor_ms);
@@ -104,7 +115,8 @@ impl Horizon {
         }
     }
 
-    /// Notes that this node has forgotten ids of a queue or partition that were finished `age` ago.
+    /// Records that this node has forgotten finished ids of the queue or partition `scope`. The
+    /// newest of them was finished `age` ago.
     pub(super) fn note_forgotten(&mut self, scope: Scope, age: Time, now: Time) {
         let finished_at = self.times(now).0.saturating_sub(millis(age));
         self.advance(scope, finished_at, self.version + 1);
@@ -125,8 +137,9 @@ impl Horizon {
         }
     }
 
-    /// Saves memory by dropping the oldest quarter of `scopes`. Raises `floor_ms`, which applies to
-    /// all queues and partitions, to cover the dropped times.
+    /// Saves memory by dropping the quarter of `scopes` with the oldest times. Raises `floor_ms`,
+    /// the time up to which all queues and partitions count as having forgotten their finished ids,
+    /// to the latest dropped time.
     fn raise_floor(&mut self) {
         let mut times = Vec::from_iter(self.scopes.values().map(|it| it.ms));
         self.floor_ms = self
@@ -151,7 +164,8 @@ impl Horizon {
             .unwrap_or_default()
     }
 
-    /// Whether it is time to tell the members that this node has forgotten further finished ids.
+    /// Whether it is time to tell the peers that this node has forgotten more ids of finished tasks
+    /// or values. If so, the peers count as told.
     pub(super) fn take_news(&mut self, now: Time) -> bool {
         let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
@@ -160,8 +174,9 @@ impl Horizon {
         is_due
     }
 
-    /// Whether the members must get the running time now. It drifts, and can jump in a pause. A
-    /// member that restarts without the latest reading could mistake the difference for downtime.
+    /// Whether it is time to send the peers this node's reading of the shared uptime clock:
+    /// periodically, because readings drift apart, and after a pause, in which it can jump. A peer
+    /// that restarts with an outdated reading could mistake the difference for its own downtime.
     pub(super) fn take_clock_due(&mut self, pause: Option<Pause>, now: Time) -> bool {
         let may_have_jumped = pause.is_some_and(|it| it.resumed_at > self.clock_told_at);
         let is_due = may_have_jumped || now >= self.clock_told_at + DISK_NEWS_EVERY;
@@ -171,16 +186,18 @@ impl Horizon {
         is_due
     }
 
-    /// The queues and partitions that have forgotten ids since the version `known` to a peer, each
-    /// with the time up to which they are forgotten. Updates `known`.
+    /// Lists queues and partitions for a peer, each with the time up to which its finished ids are
+    /// forgotten. `known` is the version of this list that the peer last got, and only this node's
+    /// later changes are included. Sets `known` to the current version.
     pub(super) fn tell(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
         let known = known.replace(self.version);
         let new = self.scopes.iter().filter(|it| Some(it.1.version) > known);
         new.map(|(scope, it)| (scope.0, it.ms)).collect()
     }
 
-    /// Takes the stale queues and partitions out of a disk's rows: those in which the mesh has
-    /// forgotten ids that were finished after the disk's last write.
+    /// Removes and returns the stored tasks and values that are too old to merge. A queue or
+    /// partition is too old if the mesh has forgotten ids in it that were finished after the disk's
+    /// last write. Merging it could bring back finished tasks or deleted values.
     pub(super) fn take_stale(&self, rows: &mut Rows, now: Time) -> Option<Rows> {
         let (written_ms, mut stale) = (rows.header.mesh_ms, Rows::default());
         if self.times(now).0.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {

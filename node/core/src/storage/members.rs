@@ -8,7 +8,8 @@ use super::timers::MEMBER_REMEMBERED_FOR;
 use crate::disk::{Clocks, Header, millis};
 use crate::mesh::{Absences, Evidence, Instance, Mesh, Topology};
 
-/// The maximum number of members that a disk remembers.
+/// The maximum number of other nodes whose names a node stores on its disk, to wait for them at its
+/// next start.
 const MAX_MEMBERS: usize = 1024;
 
 /// The other members that the disk remembers, by name, so that the next start can wait for them.
@@ -17,19 +18,23 @@ const MAX_MEMBERS: usize = 1024;
 /// [`MAX_MEMBERS`].
 #[derive(Debug)]
 pub(super) struct Members {
-    /// The name of each member, with the running time at which it was last alive.
+    /// The name of each member stored on the disk, with the time when it was last seen alive. The
+    /// time is in milliseconds of `Clocks::running`, which stops while this node is down.
     remembered: BTreeMap<String, u64>,
     live: BTreeMap<String, Instance>,
     with_disks: BTreeSet<String>,
-    /// The last process of each remembered member that this process has seen alive.
+    /// For each member's name, the latest instance that this node has seen alive since its own
+    /// start.
     met: BTreeMap<String, Instance>,
     evidence: Evidence,
-    /// The members of which the last batch has stated that other disks have all their acked data.
+    /// The members whose acked data is all on other nodes' disks, too, according to the last batch
+    /// for this node's disk.
     vouched: BTreeSet<String>,
     erasure: Erasure,
 }
 
-/// How far the removal of a forgotten member from the disk has come.
+/// The progress of erasing a member's name from the list on this node's disk, after
+/// `Members::forget`.
 #[derive(Debug, PartialEq, Eq)]
 enum Erasure {
     Due,
@@ -41,8 +46,9 @@ impl Members {
     pub(super) fn new(stored: &Header, clocks: Clocks) -> Self {
         let mut remembered = stored.members.clone();
         if stored.clocks == Clocks::default() {
-            // After the loss of a disk, only the members' names are known, so they count as just
-            // seen.
+            // Treat all listed members as seen just now, so that they do not expire at once. A
+            // header without clocks means that the database was lost, and only the members' names
+            // have survived.
             remembered.values_mut().for_each(|at| *at = clocks.running);
         }
         let disks = stored.extension.iter().flat_map(|it| &it.disks);
@@ -65,7 +71,8 @@ impl Members {
         self.remembered.contains_key(name)
     }
 
-    /// Forgets a member that has gone. Returns whether it was remembered.
+    /// Removes a member from the list on the disk, so that the next start does not wait for it.
+    /// Returns `false` and does nothing if the member is live or not listed.
     pub(super) fn forget(&mut self, name: &str) -> bool {
         let is_forgotten = !self.is_live(name) && self.remembered.remove(name).is_some();
         if is_forgotten {
@@ -90,7 +97,7 @@ impl Members {
         }
     }
 
-    /// Returns whether the live members have changed.
+    /// Updates the set of live peers from `topology`. Returns whether it has changed.
     pub(super) fn set_live(&mut self, topology: &Topology, clocks: Clocks) -> bool {
         let peers = topology.peers.iter();
         let names =
@@ -105,8 +112,9 @@ impl Members {
         true
     }
 
-    /// Takes over what `absences` knows about the members' data, and forgets the members that the
-    /// next start need not wait for. Returns whether the disk's header must be rewritten.
+    /// Copies from `absences` the facts to store on the disk, such as which members have drained,
+    /// and whose acked data is also on other disks. Forgets the members that this node need not
+    /// wait for at its next start. Returns whether the disk's header must be rewritten.
     pub(super) fn note_evidence(&mut self, absences: &mut Absences) -> bool {
         absences.retain_vouched(|it| self.contains(it) || self.is_live(it));
         let (count, is_new) = (self.remembered.len(), self.evidence != *absences.evidence());
@@ -128,9 +136,10 @@ impl Members {
         }
     }
 
-    /// The facts about the members' data to store in a batch. A further member is stated to have
-    /// all its acked data on other disks only if the batch has all pending changes (`is_whole`).
-    /// Until then, this disk may lack that member's replicas.
+    /// Returns the facts about other members for the next batch's header, including the list of
+    /// members whose acked data is all on other disks, too. That list may grow only if the batch
+    /// has all unwritten changes (`is_whole`). Until then, this disk may lack the replicas of a
+    /// newly listed member's data.
     pub(super) fn take_evidence(&mut self, is_whole: bool) -> Evidence {
         let mut evidence = self.evidence.clone();
         evidence
@@ -140,7 +149,8 @@ impl Members {
         evidence
     }
 
-    /// Notes which live members have disks. Returns whether there is a new one.
+    /// Records which live members have disks. Returns whether any of them was not known to have one
+    /// before.
     pub(super) fn note_disks(&mut self, mesh: &Mesh) -> bool {
         let mut has_new = false;
         for (name, node) in &self.live {
@@ -153,12 +163,14 @@ impl Members {
         has_new
     }
 
-    /// The remembered members that have disks.
+    /// The names of the other members that are known to have a disk, to store in this disk's
+    /// header.
     pub(super) fn disks(&self) -> BTreeSet<String> {
         self.with_disks.clone()
     }
 
-    /// The remembered members for the disk's header, each with the time when it was last alive.
+    /// Updates and returns the members to list in the disk's header, each with the time when it was
+    /// last seen alive. This node waits for them at its next start.
     pub(super) fn for_header(&mut self, clocks: Clocks) -> BTreeMap<String, u64> {
         self.remember(clocks);
         self.remembered.clone()

@@ -1,4 +1,5 @@
-//! The rows with ids for deduplication. Each batch adds one, and erases those that are too old.
+//! Stores recent idempotency keys on the disk, so that deduplication survives a restart. Each batch
+//! adds one row with its new keys, and erases the rows whose keys have expired.
 
 use std::collections::VecDeque;
 
@@ -6,12 +7,13 @@ use crate::copies::KEY_LIFETIME;
 use crate::disk::{RecentIds, Rows, millis};
 use crate::invariants::invariant;
 
-/// How many ids for deduplication the disk keeps: as many as queues and topics keep in memory.
+/// How many idempotency keys the disk stores at most. This equals the number that queues and topics
+/// keep in memory.
 const MAX_RECENT_IDS: usize = 2_000_000;
 
-/// The rows of idempotency keys on the disk.
+/// An index of the disk's rows of idempotency keys, used to erase each row when its keys expire.
 ///
-/// Invariant: `rows` lists them oldest first, and `ids` is the sum of their sizes.
+/// Invariant: `rows` is sorted oldest first, and `ids` is the number of keys in all rows.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     /// For each row: its number, when it was written (`Clocks::elapsed`), and how many idempotency
@@ -28,8 +30,9 @@ impl Recent {
         Self { rows, ids }
     }
 
-    /// Adds a row with new idempotency keys to a batch, and erases the rows of expired keys. With
-    /// `are_held`, expired keys stay as far as [`MAX_RECENT_IDS`] allows.
+    /// Adds a row with the new idempotency keys `ids` to a batch, and makes the batch erase the
+    /// rows of expired keys. `are_held` suspends the expiry, because nodes are or were recently cut
+    /// off from each other. The oldest keys beyond [`MAX_RECENT_IDS`] are always erased.
     pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, are_held: bool) {
         ids.written_at = batch.header.clocks.elapsed;
         let is_old = |at: u64| at.saturating_add(millis(KEY_LIFETIME)) < ids.written_at;

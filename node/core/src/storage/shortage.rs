@@ -1,30 +1,33 @@
 //! Decides when a node whose disk was full can own data again.
 //!
-//! The node's hand-off frees the disk, but the same data would fill it again. So the disk must have
-//! grown, or the data of the mesh must have shrunk.
+//! Such a node hands its data off to other nodes, which frees its disk. But the same data would
+//! fill the disk again if the node took it back. So the disk must first have grown, or the mesh's
+//! data must have shrunk.
 
 use std::collections::BTreeMap;
 
 use super::timers::SHORTAGE_CONFIRMED_AFTER;
 use crate::mesh::{Instance, Mesh, Time};
 
-/// A full disk must gain at least this much space to count as grown. A single pusher would fill a
-/// smaller gain at once.
+/// A full disk must gain at least this much space before that lets its node own data again. A
+/// single client that pushes tasks would fill a smaller gain at once.
 const MIN_GROWTH_BYTES: u64 = 4 << 20;
 
 /// The state of a node from when its disk is full until it can own data again.
 ///
-/// Invariant: `peak_bytes` is the highest sum of `held` so far.
+/// Invariant: `peak_bytes` is the highest total size of tasks and values that the peers have
+/// reported in this period.
 #[derive(Debug)]
 pub(super) struct Shortage {
     since: Time,
-    /// When the disk first and last reported that the batch does not fit.
+    /// When the driver first and last reported that a batch does not fit on the disk.
     refusals: (Time, Time),
-    /// The space that the node had when its disk was full.
+    /// The total disk space, used and free, that was available to this node when the disk became
+    /// full.
     full_at_bytes: u64,
-    /// The space that the node has on its disk now.
+    /// The total disk space, used and free, that is available to this node now.
     room_bytes: u64,
-    /// The bytes of tasks and values at the other members.
+    /// For each peer, how many bytes of tasks and values it has last reported to have.
     held: BTreeMap<Instance, u64>,
     peak_bytes: u64,
 }
@@ -49,8 +52,9 @@ impl Shortage {
         self.refusals.1 = now;
     }
 
-    /// Whether the disk has refused its batch for long enough to count as staying full. An early
-    /// retry may still succeed by compacting the database.
+    /// Whether writes have failed for lack of space for so long that the disk counts as staying
+    /// full. The first failure does not prove that, because a retry may succeed after the database
+    /// is compacted.
     pub(super) fn is_confirmed(&self) -> bool {
         self.refusals.1 >= self.refusals.0 + SHORTAGE_CONFIRMED_AFTER
     }
@@ -70,8 +74,9 @@ impl Shortage {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        // Less data in the mesh helps only if that data has filled the disk, rather than other
-        // files.
+        // Check whether the mesh's data was large enough to be what filled this disk. Only then may
+        // a drop in that data end the shortage: it does not help if other files have filled the
+        // disk.
         let was_backlog = self.peak_bytes >= self.full_at_bytes / 4;
         has_grown(self.full_at_bytes, self.room_bytes)
             || was_backlog && self.held_bytes() < self.peak_bytes / 3

@@ -1,5 +1,6 @@
-//! The start of a node with a disk: it waits for the members, sets aside what is stale, and
-//! merges the rest. Only then does it join.
+//! The start of a node with a disk. The node waits for the members that it knew before, sets aside
+//! the stored data that is too old to merge, and merges the rest into memory. Only then does it
+//! join the mesh.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,34 +15,43 @@ use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 use crate::wire::PartitionId;
 
-/// Opening a queue takes about as long as merging this many rows.
+/// When a starting node loads its disk in steps, each queue counts as this many extra rows of a
+/// step. Opening a queue takes about as long as loading them.
 const ROWS_PER_QUEUE: usize = 8;
 
-/// One step merges about this many tasks or topics. In between, the node
-/// answers its peers.
+/// A starting node merges about this many tasks or values from its disk in one step. Between the
+/// steps, it answers its peers.
 const STEP: usize = 1000;
 
-/// Merging this many bytes of a value takes about as long as merging one more row.
+/// When a starting node loads its disk in steps, this many bytes of a value count as one extra row
+/// of a step, because they take about as long.
 const BYTES_PER_ROW: usize = 2048;
-/// Sorting this many idempotency keys takes about as long as merging one row.
+/// When a starting node loads its disk in steps, sorting this many idempotency keys counts as one
+/// row of a step, because it takes about as long.
 const IDS_PER_ROW: usize = 8;
 
-/// A starting node's wait for the members, and the merge of its disk.
+/// The state of a starting node that first waits to hear from the other members, and then merges
+/// its disk's data into memory.
 ///
-/// Invariant: nothing is merged during the wait, because a member may know that the disk is stale.
+/// Invariant: nothing is merged during the wait, because a member may report that the stored data
+/// is too old to merge.
 #[derive(Debug)]
 pub(super) struct Start {
-    /// The rows of the disk that are not merged yet.
+    /// The rows read from the disk that are not yet merged into the queues and last values in
+    /// memory.
     rows: Rows,
     message_ids: BTreeMap<Bytes, VecDeque<MessageIdRow>>,
     keys: BTreeMap<PartitionId, Vec<KeyRow>>,
-    /// When the wait for the members ends at the latest; `None` once it is over.
+    /// When this starting node gives up waiting to hear from the other members; `None` once the
+    /// wait is over.
     waits_until: Option<Awake>,
-    /// The members that have sent their status, each with whether it is starting, too.
+    /// The peers that have sent their `DiskStatus`, each with whether it has yet to merge its own
+    /// disk.
     heard: BTreeMap<Instance, bool>,
-    /// Whether gossip has named the members.
+    /// Whether this node has got its first list of the mesh's members from gossip.
     knows_members: bool,
-    /// When the start takes its next step, if a step is due.
+    /// When this starting node next checks whether its wait for the members is over, or merges more
+    /// rows from its disk. `None` if neither is due.
     check_at: Option<Time>,
 }
 
@@ -49,7 +59,8 @@ pub(super) struct Start {
 pub(super) struct Meeting {
     /// The whole mesh has restarted since this node was in it.
     pub(super) is_reboot: bool,
-    /// The remembered members that have not returned, and that no running one knows.
+    /// The names of the members that this node's disk lists, but that have not returned after a
+    /// restart of the whole mesh. Members that an already running peer knows about are left out.
     pub(super) missing: Vec<String>,
 }
 
@@ -88,14 +99,17 @@ impl Start {
         self.check_at = Some(now);
     }
 
-    /// The live members that have reported that they are not merging a disk.
+    /// The live peers that are past their own start: they have reported that they have no stored
+    /// data left to merge.
     fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
         let live = mesh.live().iter().copied();
         live.filter(|it| self.heard.get(it) == Some(&false))
     }
 
-    /// Whether the whole mesh has restarted since this node was in it. A running member alone does
-    /// not disprove that: it may be new, or have an empty or older disk.
+    /// Whether the whole mesh has restarted since this node was last a member. A peer that is
+    /// already running disproves that only if the mesh still knows this node's previous process, or
+    /// this disk lists the peer's process. Any other peer may be new, or have restarted with an
+    /// empty or older disk.
     fn is_reboot(&self, mesh: &Mesh, absences: &Absences) -> bool {
         let is_new = self.rows.header == Header::default() && self.rows.loss.is_none();
         let is_known = is_new || absences.knows_predecessor(mesh);
@@ -106,7 +120,9 @@ impl Start {
         !running.any(|it| is_known || is_witness(it))
     }
 
-    /// Ends the wait, if the node has met the members or the time is over.
+    /// Ends a starting node's wait for the other members, if all expected members have sent their
+    /// `DiskStatus` or `START_WAIT` has passed. Returns the outcome if this call has ended the
+    /// wait.
     pub(super) fn end_wait(
         &mut self,
         mesh: &Mesh,
@@ -132,7 +148,8 @@ impl Start {
         Some(Meeting { is_reboot, missing })
     }
 
-    /// The rows of the disk that are not merged yet.
+    /// The rows read from the disk that are not yet merged into the queues and last values in
+    /// memory.
     pub(super) fn rows(&self) -> &Rows {
         &self.rows
     }
@@ -151,8 +168,9 @@ impl Start {
         horizon.take_stale(&mut self.rows, now)
     }
 
-    /// Sorts some stored idempotency keys by queue and partition. Returns the work done, which is
-    /// at least [`STEP`] if unsorted keys remain.
+    /// Groups the next portion of the disk's idempotency keys by queue and partition. Returns the
+    /// effort spent, as the number of rows that could be merged in the same time. That is at least
+    /// [`STEP`] if ungrouped keys remain.
     fn sort_some_ids(&mut self) -> usize {
         let mut work = 0;
         while work < STEP
@@ -169,7 +187,9 @@ impl Start {
         work
     }
 
-    /// Merges the next rows, if the wait is over. Returns whether the start is complete.
+    /// Merges the next portion of the disk's rows into the queues and last values in memory. Does
+    /// nothing while this node still waits for the other members. Returns whether all rows are
+    /// merged.
     pub(super) fn merge_some(
         &mut self,
         patterns: &mut Patterns,

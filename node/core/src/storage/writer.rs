@@ -1,4 +1,4 @@
-//! Decides when the disk gets a batch, and builds it.
+//! Decides when the next batch of changes is written to the disk, and builds that batch.
 
 use zmesh_gossip::Standby;
 
@@ -20,31 +20,37 @@ use crate::patterns::context::Context;
 use crate::rules::MeshRules;
 use crate::wire::mesh::DiskNews;
 
-/// The state of a node with a disk.
+/// Merges a node's stored data at its start, and then builds the batches of changes for its disk.
 ///
-/// Invariant: the driver has at most one batch at a time, and none until the stored rows are merged
-/// or set aside.
+/// Invariant: the driver has at most one batch at a time. It gets none until all stored rows are
+/// merged, or set aside as too old.
 #[derive(Debug)]
 pub(super) struct Storage {
     clock: Clock,
-    /// The clocks of the last batch.
+    /// The clock readings in the header of the last batch for the disk.
     written: Clocks,
-    /// The last number that a row has used: see [`Header::sequence`].
+    /// The last value of the counter that numbers new rows on the disk. It is stored as
+    /// [`Header::sequence`].
     sequence: u64,
     phase: Phase,
     members: Members,
     pub(super) groups: Groups,
     recent: Recent,
-    /// The encoded rules of other members, for [`Extension::rules`].
+    /// The topic rules of the other members, encoded for the disk's header ([`Extension::rules`]).
     rules: Vec<u8>,
-    /// The value of [`MeshRules::changes`] when `rules` was encoded.
+    /// The change counter of the mesh's topic rules ([`MeshRules::changes`]) when they were last
+    /// encoded into `rules`.
     rules_version: u64,
-    /// When `rules` is encoded again, to update for how long each member has been absent.
+    /// When the other members' topic rules are next encoded for the disk, even if they are
+    /// unchanged. The encoding includes for how long each member has been absent, so it gets
+    /// outdated.
     rules_at: Time,
-    /// The stale rows, which the first batch moves from the disk to a separate file.
+    /// The stored rows that were too old to merge at this node's start. The first batch moves them
+    /// from the database to a separate file.
     stale: Option<Rows>,
     shortage: Option<Shortage>,
-    /// The space at which an earlier process found the disk full, if that shortage has not ended.
+    /// The total disk space that was available to this node when its disk became full before the
+    /// last restart. `None` if the disk was not full, or has recovered since.
     was_full_at_bytes: Option<u64>,
     is_leaving: bool,
     lazy_at: Time,
@@ -53,12 +59,13 @@ pub(super) struct Storage {
 
 #[derive(Debug)]
 enum Phase {
-    /// The stored rows are not merged yet.
+    /// The node is starting, and has not yet merged all rows from its disk into memory.
     Starting(Box<Start>),
     Idle,
-    /// The driver knows that a batch is due.
+    /// The driver was told that a batch for the disk is due, but has not taken it yet.
     Notified,
-    /// The driver is writing a batch. It has taken the batch or last made progress at this time.
+    /// The driver is writing a batch to the disk. The time is that of its last progress, or of
+    /// taking the batch.
     Writing(Time),
 }
 
@@ -127,7 +134,8 @@ impl Storage {
         }
     }
 
-    /// When the next batch is due, or the next step of the start.
+    /// When the next batch for the disk is due. At a starting node, when the next step of merging
+    /// the stored data is due.
     pub(super) fn next_deadline(&self, patterns: &Patterns, now: Time) -> Option<Time> {
         match &self.phase {
             Phase::Starting(start) if self.is_leaving && start.is_waiting() => None,
@@ -146,7 +154,8 @@ impl Storage {
         }
     }
 
-    /// [`Output::Disk`], if a batch is due.
+    /// Returns [`Output::Disk`] once when a batch is due. That tells the driver to take the batch
+    /// and write it.
     pub(super) fn poll_output(&mut self, patterns: &Patterns, now: Time) -> Option<Output> {
         if !matches!(self.phase, Phase::Idle) || now < self.next_batch_at(patterns, now) {
             return None;
@@ -173,8 +182,9 @@ impl Storage {
         Some(batch)
     }
 
-    /// The current batch does not fit. Returns the later changes for it to absorb, which may free
-    /// space. Their acks still wait for the next batch.
+    /// Records that the batch being written does not fit on the disk. Returns the changes made
+    /// since that batch was built. The driver adds them to it before it retries, because their
+    /// erasures may free space. Acks for these newer changes still wait for the following batch.
     pub(super) fn handle_full(
         &mut self,
         context: &Context,
@@ -347,8 +357,8 @@ impl Storage {
         self.clock.note_pause(length);
     }
 
-    /// Continues to merge the disk of a starting node. Afterwards, checks whether the stored header
-    /// or group names must be rewritten.
+    /// At a starting node, merges the next rows from the disk into memory. Once all are merged,
+    /// checks instead whether the disk's header or its list of consumer groups must be rewritten.
     pub(super) fn handle_timeout(
         &mut self,
         context: &mut Context,
@@ -364,8 +374,9 @@ impl Storage {
             .read(patterns.values.wall(context.now), context.now);
         if let Phase::Starting(start) = &mut self.phase {
             if self.is_leaving && start.is_waiting() {
-                // This node leaves without merging its disk. Answer new owners' claims now, so that
-                // they do not wait for the stored copies.
+                // Mark the last values as loaded, because this node leaves and will never merge its
+                // disk. It defers its answers to new owners' claims until they are loaded, so those
+                // owners would wait in vain.
                 patterns.values.note_restored();
             }
             if !start.merge_some(patterns, clocks, context.now) {
@@ -380,8 +391,9 @@ impl Storage {
         self.groups.update(&mut patterns.router, self.is_leaving);
     }
 
-    /// Ends a starting node's wait for the members, if it is over. Then estimates the node's
-    /// downtime, and sets aside the rows that are too old to merge.
+    /// Ends a starting node's wait for the other members, if they have answered or the time is up.
+    /// Then estimates how long this node was down, and sets aside the stored rows that are too old
+    /// to merge.
     fn end_wait(
         &mut self,
         context: &mut Context,
@@ -399,8 +411,8 @@ impl Storage {
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
-        // If rows are set aside, stop stating that other members' data has second copies. Those
-        // rows may be the second copies.
+        // If stored rows were set aside as too old, clear the list of members whose acked data is
+        // known to be on other disks, too. Those rows may have been the replicas of that data.
         absences.retain_vouched(|_| self.stale.is_none());
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
@@ -411,8 +423,9 @@ impl Storage {
             absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
             self.groups.restore(&mut patterns.router, now);
         }
-        // Let groups without members retain their stored messages. Do so even if a peer is running,
-        // because it may have started empty and not know the groups.
+        // Let consumer groups keep their stored messages although their clients have not
+        // reconnected yet. Do so even if a peer is already running, because that peer may have
+        // started without data and not know the groups.
         if is_reboot || rows.has_group_messages() {
             patterns.queues.keep_groups(Time::MAX, now);
         }

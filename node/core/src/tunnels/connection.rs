@@ -1,4 +1,5 @@
-//! One end of a connection through a tunnel, with its credit in both directions.
+//! One end of a connection through a tunnel. For flow control, each end has *credit*: the number of
+//! bytes that it may still send.
 
 use std::collections::VecDeque;
 
@@ -8,14 +9,16 @@ use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::tunnels::Message;
 
-/// The credit with which both ends of a connection begin. It grows by the bytes that the program
-/// reads.
+/// How many bytes each end of a new tunnel connection may send before it needs more credit. This
+/// window grows by the bytes that the receiving program reads.
 const FIRST_CREDIT_BYTES: usize = 32 << 10;
 
-/// The largest credit of a connection: enough for 40 MB/s at a round-trip time of 50 ms.
+/// The most bytes that one end of a tunnel connection may send ahead of the receiving program. That
+/// is enough for 40 MB/s at a round-trip time of 50 ms.
 const MAX_CREDIT_BYTES: usize = 2 << 20;
 
-/// Shorter slices are copied, because they would keep a whole read buffer in memory.
+/// Tunnel data shorter than this is copied out of its read buffer, because a short slice would keep
+/// the whole buffer in memory.
 const COPIED_BYTES: usize = 32 << 10;
 
 const MAX_ERROR_CHARS: usize = 500;
@@ -26,14 +29,15 @@ const MAX_ERROR_CHARS: usize = 500;
 pub struct TunnelStatus {
     /// How many bytes the driver may read from the program.
     pub room: usize,
-    /// The next bytes for the program.
+    /// The next received bytes that the driver must write to the local program's socket.
     pub unwritten: Bytes,
-    /// All bytes are written, and no more will come.
+    /// Whether the other end sends no more, and all its bytes are written to the local program.
     pub is_ended: bool,
     /// The connection is closed, so further bytes from the program are discarded.
     pub is_closed: bool,
-    /// The server's node has neither reached its program nor refused for good. If the connection
-    /// closes now, the client can wait for another attempt.
+    /// Whether the node at the server's end has yet to connect to the server program, or to refuse
+    /// for good. If the tunnel connection closes in this state, the client can wait for another
+    /// attempt.
     pub is_pending: bool,
 }
 
@@ -47,7 +51,8 @@ enum Phase {
 
 /// One end of a tunnel connection.
 ///
-/// Invariant: the unwritten bytes and the peer's credit together never exceed the largest credit.
+/// Invariant: the bytes buffered for the local program, plus those that the peer may still send,
+/// never exceed [`MAX_CREDIT_BYTES`].
 #[derive(Debug)]
 pub(super) struct Connection {
     name: String,
@@ -59,7 +64,8 @@ pub(super) struct Connection {
     phase: Phase,
     own_credit: usize,
     peer_credit: usize,
-    /// The credit that the peer should have once all received bytes are written to the program.
+    /// The size of the receive window: how many bytes the peer should be allowed to send when none
+    /// are buffered for the local program.
     target: usize,
     /// Received bytes that are not yet written to the program. `tail` follows them.
     slices: VecDeque<Bytes>,
@@ -96,14 +102,15 @@ impl Connection {
         self.is_dialed = is_connected;
     }
 
-    /// Whether this connection shows that the server program still runs. A connection without
-    /// credit does not: the node stops reading from it, and would not notice the program's exit.
+    /// Whether this connection shows that the server program still runs. It shows nothing while
+    /// flow control blocks it, because the node then does not read the socket and would miss the
+    /// program's exit.
     pub(super) fn proves_server(&self) -> bool {
         self.is_dialed && !self.is_closed() && self.own_credit > 0
     }
 
-    /// The status for the driver. `is_waiting` says that earlier bytes still wait for the link,
-    /// which stops further reads.
+    /// Tells the driver how much to read from and write to the local program. It may read nothing
+    /// while the program's earlier bytes are still queued for the link (`is_waiting`).
     pub(super) fn status(&mut self, is_waiting: bool) -> TunnelStatus {
         if self.slices.is_empty() {
             self.finish_tail();
@@ -123,8 +130,8 @@ impl Connection {
         }
     }
 
-    /// Uses credit for bytes from the program. Returns the bytes to send, or `None` if the
-    /// connection is closed.
+    /// Subtracts bytes read from the local program from what this end may still send. Returns them
+    /// for sending to the peer, or `None` if the connection is closed.
     pub(super) fn spend(&mut self, bytes: Bytes) -> Option<Bytes> {
         if self.is_closed() {
             return None;
@@ -161,8 +168,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Notes that `bytes` were written to the program. Returns new credit for the peer, once that
-    /// is worth a message.
+    /// Notes that `bytes` were written to the local program. Returns how many more bytes the peer
+    /// may send, once that amount is worth a message. `share` limits the growth of the receive
+    /// window.
     pub(super) fn handle_written(&mut self, bytes: usize, share: usize) -> Option<u32> {
         let first = self.slices.front_mut()?;
         first.advance(bytes);
@@ -186,7 +194,7 @@ impl Connection {
         })
     }
 
-    /// Returns `false` if the connection was closed already.
+    /// Closes this end of the connection. Returns `false` if it was closed already.
     pub(super) fn close(&mut self, error: Option<&str>) -> bool {
         let is_new = !self.is_closed();
         if is_new {

@@ -1,9 +1,9 @@
-//! Which of the nodes that offer a tunnel serves it.
+//! Chooses which node serves a tunnel, that is, connects it to its server program.
 //!
-//! Each node announces a rank, and the live node with the lowest rank serves. A new node begins at
-//! the back, and so does a node that cannot reach its program. A node that has reached its program
-//! moves to the front, so that its predecessor does not take over again when it returns. It stays
-//! where it is while it is cut off from most members.
+//! Each candidate announces a rank, and the live node with the lowest rank serves. A new node takes
+//! the highest rank, and so does a node that cannot reach the program. A node that has reached the
+//! program takes the lowest rank, so that its predecessor does not take over again when it returns.
+//! It does not lower its rank while it is cut off from most members.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,10 @@ use crate::mesh::{Instance, Mesh};
 use crate::peers::Sessions;
 use crate::pubsub::Router;
 
-/// The tunnels that this node offers to serve, by the part of their name before the slash.
+/// The tunnels that this node offers to connect to their server programs, grouped by the part of
+/// their name before the slash. Each offer has a rank, and the live node with the lowest is chosen.
 ///
-/// Invariant: the node announces exactly the rank of each offer.
+/// Invariant: the ranks that this node announces to its peers are exactly those stored here.
 #[derive(Debug, Default)]
 pub(super) struct Offers(BTreeMap<String, Offer>);
 
@@ -21,8 +22,9 @@ pub(super) struct Offers(BTreeMap<String, Offer>);
 struct Offer {
     tunnels: usize,
     rank: i64,
-    /// The lowest rank that another node has announced for these tunnels, and at most 0. The node
-    /// with the lowest rank serves them, so this node goes below this rank to keep serving.
+    /// The lowest rank that another node has ever announced for the same tunnels, or 0 if that is
+    /// lower. The live node with the lowest rank serves them, so this node goes below this rank to
+    /// keep serving.
     front: i64,
 }
 
@@ -71,8 +73,9 @@ impl Offers {
         others.chain(own).min().map(|(_, node)| node)
     }
 
-    /// Remembers the lowest rank that other nodes announce for each tunnel, because an announcement
-    /// disappears when its node's session ends.
+    /// Remembers the lowest rank that peers announce for each tunnel; the node with the lowest rank
+    /// serves it. An announcement disappears with its peer's session, but this node must still be
+    /// able to outrank that peer.
     pub(super) fn observe(&mut self, router: &Router) {
         for (group, offer) in &mut self.0 {
             offer.observe(router, group);

@@ -7,12 +7,14 @@ use crate::mesh::Time;
 use crate::wire::tunnels::{Message, TunnelEnd};
 use crate::wire::{Carried, SessionEpoch};
 
-/// The tunnel messages that wait for one peer.
+/// The tunnel messages that wait to be sent to one peer.
 ///
-/// Invariant: connections take turns, and only credit overtakes the data of its connection.
+/// Invariant: the connections take turns in sending data. Only a `Credit` message overtakes queued
+/// data of its own connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// The epochs of the sessions to and from the peer. A change means that bytes may be lost.
+    /// Identifies the current sessions to and from the peer. A change means that a session has
+    /// ended, so tunnel data may be lost.
     epochs: (SessionEpoch, SessionEpoch),
     urgent: VecDeque<Message>,
     /// The waiting data of each connection, followed by its `End` or `Close`.
@@ -23,7 +25,8 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Stores the epochs of the sessions with the peer. Returns whether they have changed.
+    /// Stores the numbers that identify the sessions to and from the peer. Returns whether they
+    /// have changed, which means that tunnel data may be lost.
     pub(super) fn change_epochs(&mut self, epochs: (SessionEpoch, SessionEpoch)) -> bool {
         std::mem::replace(&mut self.epochs, epochs) != epochs
     }
@@ -32,7 +35,7 @@ impl Outbox {
         self.queues.contains_key(&end)
     }
 
-    /// Whether the peer has acked everything.
+    /// Whether all tunnel messages for the peer are sent and acked.
     pub(super) fn is_empty(&self) -> bool {
         self.urgent.is_empty() && self.queues.is_empty() && self.window.is_empty()
     }
@@ -48,8 +51,8 @@ impl Outbox {
         queue.push_back(message);
     }
 
-    /// Whether tunnels go first in the next write to the link. They do if the previous write had no
-    /// tunnel message.
+    /// Whether tunnel messages go before other messages in the next write to the link. They do if
+    /// the previous write had no tunnel message.
     pub(super) fn begin_turn(&mut self) -> bool {
         !std::mem::take(&mut self.has_had_turn)
     }
@@ -62,7 +65,8 @@ impl Outbox {
         Some(message)
     }
 
-    /// Updates the window after an ack. Returns whether waiting data can be sent now.
+    /// Updates the congestion window after an ack from the peer. Returns whether queued tunnel data
+    /// can be sent now.
     pub(super) fn handle_ack<'a>(
         &mut self,
         unacked: impl Iterator<Item = &'a Carried>,

@@ -6,6 +6,6 @@
 
 use crate::mesh::Time;
 
-/// If an ack takes this much longer than the fastest ack, bytes are queuing on the link, and the
-/// window of the tunnels shrinks.
+/// If a peer's ack of tunnel data takes this much longer than its fastest ack, bytes are queuing on
+/// the link. The tunnels' congestion window then shrinks.
 pub(super) const TARGET_QUEUE_DELAY: Time = Time::from_millis(25);

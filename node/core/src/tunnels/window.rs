@@ -13,8 +13,8 @@ use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
-/// The bounds of the congestion window. The minimum takes 33 ms to send at 1 Mbit/s. The maximum
-/// has room for four connections with the largest credit.
+/// The bounds of the tunnels' congestion window on a link. The minimum takes 33 ms to send at 1
+/// Mbit/s. The maximum lets four connections use their largest receive window.
 const MIN_BYTES: usize = 4 << 10;
 const MAX_BYTES: usize = 8 << 20;
 
@@ -24,7 +24,8 @@ const SHARE_DIVISOR: usize = 4;
 
 /// The congestion window of the tunnels on one link.
 ///
-/// Invariant: `unacked_bytes` is the sum of `unacked`, which is in the order of the session.
+/// Invariant: `unacked` lists the unacked tunnel messages in the order of sending, and
+/// `unacked_bytes` is the sum of their sizes.
 #[derive(Debug)]
 pub(super) struct Window {
     bytes: usize,
@@ -51,7 +52,7 @@ impl Window {
         self.unacked.is_empty()
     }
 
-    /// The size limit of the next message, unless the window is full.
+    /// How many bytes of data the next tunnel message may carry; `None` if the window is full.
     pub(super) fn piece_bytes(&self) -> Option<usize> {
         let bytes = self.bytes.max(self.share_bytes);
         (self.unacked_bytes < bytes).then_some(bytes / 4)
@@ -62,8 +63,8 @@ impl Window {
         self.unacked_bytes += bytes;
     }
 
-    /// Adapts the window to the delay of an ack. `unacked` lists the messages that remain in the
-    /// session.
+    /// Grows or shrinks the window, depending on how long the peer's ack has taken. `unacked` lists
+    /// all messages to that peer that are still unacked, not only those of tunnels.
     pub(super) fn handle_ack<'a>(&mut self, unacked: impl Iterator<Item = &'a Carried>, now: Time) {
         let (mut left, mut other_bytes) = (0, 0);
         for message in unacked {

@@ -1,5 +1,5 @@
-//! This node's answers to the claims of new owners. It gives up all claimed partitions at once, and
-//! grants each one when its copy is sent.
+//! This node's answers to the claims of new owners. It stops owning the claimed partitions at once.
+//! When it has sent its copy of a partition, it *grants* it: it lets the new owner take over.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,30 @@ use crate::mesh::Instance;
 use crate::wire::values::Message;
 use crate::wire::{PartitionId, PartitionSet, Term};
 
-/// The claims of other nodes that this node has not answered completely.
+/// The claims of new owners that this node has not answered completely.
 ///
-/// Invariant: a partition that had a copy when it was claimed is granted only after that copy is
-/// sent, in the same session. If the copy has gone elsewhere by then, the partition is refused.
+/// Invariant: if this node has a copy of a claimed partition, it lets the new owner take over only
+/// after sending that copy, in the same session. If the copy has gone to another node by then, it
+/// refuses the claim for that partition.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     open: BTreeMap<Instance, Answer>,
-    /// Each new owner's latest request for copies (term and partitions). It is answered once this
-    /// node has merged its disk.
+    /// Each new owner's latest claim, while the answer waits for this node to load the values from
+    /// its disk.
     deferred: BTreeMap<Instance, (Term, PartitionSet)>,
 }
 
 #[derive(Debug, Default)]
 struct Answer {
     term: Term,
-    /// The claimed partitions whose copies are not delivered yet.
+    /// The claimed partitions whose copies this node still has to send to the new owner.
     pending: PartitionSet,
-    /// The claimed partitions for which operations wait at the new owner.
+    /// The claimed partitions whose copies are sent first, because reads or writes wait for them at
+    /// the new owner.
     hurried: PartitionSet,
     refused: PartitionSet,
-    /// The partitions to grant in the next message; `None` if no message is due.
+    /// The partitions that the next message allows the new owner to take over; `None` if no message
+    /// is due.
     granted: Option<PartitionSet>,
 }
 
@@ -50,7 +53,7 @@ impl Answers {
         (self.open.get(&node)).is_some_and(|it| it.hurried.contains(partition))
     }
 
-    /// Stores a new owner's request for copies until this node has merged its disk. See
+    /// Puts a new owner's claim aside until this node has loaded the values from its disk. See
     /// [`Answers::take_deferred`].
     pub(super) fn defer(
         &mut self,
@@ -68,8 +71,9 @@ impl Answers {
         std::mem::take(&mut self.deferred)
     }
 
-    /// A new owner claims partitions. Gives them up and queues their copies for that node. Refuses
-    /// those that this node has, and whose owner in its ring is not the sender.
+    /// Gives up the partitions that the new owner `from` claims, and queues this node's copies for
+    /// it. Refuses a partition that this node stores or owns if this node's ring does not assign it
+    /// to `from`.
     pub(super) fn handle_claim(
         &mut self,
         context: &mut Context,
@@ -104,7 +108,8 @@ impl Answers {
         self.open.insert(from, answer);
     }
 
-    /// Grants a claimed partition to its new owner, because this node's copy is delivered.
+    /// Allows the new owner `to` to take over a claimed partition. Call it when this node's copy of
+    /// the partition has been sent to `to`.
     pub(super) fn grant(&mut self, to: Instance, partition: PartitionId) {
         if let Some(answer) = self.open.get_mut(&to)
             && answer.pending.remove(partition)
@@ -113,7 +118,8 @@ impl Answers {
         }
     }
 
-    /// Refuses a claimed partition, because its copy no longer belongs at the claiming node.
+    /// Refuses the claim of `to` for one partition. Call it when this node will not send its copy
+    /// to `to` after all, for example because the ring has changed.
     pub(super) fn refuse(&mut self, to: Instance, partition: PartitionId) {
         if let Some(answer) = self.open.get_mut(&to)
             && answer.pending.remove(partition)
@@ -123,7 +129,8 @@ impl Answers {
         }
     }
 
-    /// Sends the copies of the `wanted` partitions first, because operations at their owner wait.
+    /// Sends this node's copies of the `wanted` partitions before its other copies, because reads
+    /// or writes wait for them at the new owner `from`.
     pub(super) fn hurry(&mut self, context: &mut Context, from: Instance, wanted: &PartitionSet) {
         if let Some(answer) = self.open.get_mut(&from) {
             for partition in wanted.and(&answer.pending).iter() {
@@ -133,8 +140,9 @@ impl Answers {
         }
     }
 
-    /// Tells a new owner which of the pending copies have no topic with a prefix, so that a reader
-    /// need not wait for them. The copies with such topics are sent first.
+    /// Tells a new owner which of the copies that it awaits from this node have no topic with
+    /// `prefix`, so that a read of that prefix need not wait for them. If only a few copies have
+    /// such topics, sends those first.
     pub(super) fn search(
         &mut self,
         context: &mut Context,
@@ -149,8 +157,8 @@ impl Answers {
         let (found, _) = copies.values().partitions_with(&prefix, &answer.pending);
         let mut blank = answer.pending.without(&found).without(&context.mine);
         blank.subtract(copies.ownership().lacking());
-        // Do not report a copy as empty if it was handed off meanwhile, because its values are at
-        // another node.
+        // Leave out the partitions whose copy this node has handed off meanwhile. They look empty
+        // here, but another node may have matching topics.
         let blank = blank.iter().filter(|it| copies.log(*it).is_some());
         context.send(from, Message::Searched(term, prefix, blank.collect()));
         if found.len() <= MOST_HURRIED {
@@ -158,8 +166,8 @@ impl Answers {
         }
     }
 
-    /// Tells each new owner which further partitions it may take over. Sends the final answer once
-    /// all copies for that owner are sent.
+    /// Tells each new owner which claimed partitions have become ready for it to take over. Sends
+    /// the final answer to its claim once all of this node's copies for it are sent.
     pub(super) fn send(&mut self, context: &mut Context) {
         if self.open.is_empty() {
             return;
@@ -180,8 +188,8 @@ impl Answers {
         });
     }
 
-    /// Drops the unfinished answers to the nodes for which `stays` is false. A node that still
-    /// needs an answer repeats its claim.
+    /// Stops answering the claims of the nodes for which `stays` is false. A node that still needs
+    /// an answer repeats its claim.
     pub(super) fn retain(&mut self, stays: impl Fn(Instance) -> bool) {
         self.open.retain(|node, _| stays(*node));
     }
@@ -189,8 +197,8 @@ impl Answers {
 
 impl Answer {
     /// Handles a new owner's repeated claim. Schedules a reply, to show that this node is not cut
-    /// off. Also queues the undelivered copies again, because the owner's replies to their digests
-    /// may be lost.
+    /// off. Also queues the outstanding copies again: this node may have sent only a copy's digest,
+    /// and the owner's reply to that may be lost.
     fn repeat(&mut self, context: &mut Context, to: Instance) {
         if context.is_sending_copies(to) {
             return;

@@ -1,4 +1,4 @@
-//! Reads topics for a backup, and adds those of a backup.
+//! Exports last values to a backup, and restores them from one.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -13,7 +13,8 @@ use crate::wire::{PartitionId, PartitionSet};
 /// About the bytes that a topic adds to a page of a backup, without its name and messages.
 const TOPIC_BYTES: usize = 128;
 
-/// The partitions that have got topics from a backup, and the topics that this has changed.
+/// The result of restoring last values from a backup: the partitions for which the backup had
+/// topics, and the names of the topics that have changed.
 #[derive(Default)]
 pub(super) struct Additions {
     pub(super) touched: PartitionSet,

@@ -3,12 +3,13 @@
 use super::timers::{LONGEST_STEP, STEP_PAUSE};
 use crate::mesh::Time;
 
-/// One step visits about this many topics, which takes a few milliseconds.
+/// Long work on last values pauses after about this many topics, so that the node can serve its
+/// clients. Such a step takes a few milliseconds.
 pub(super) const STEP_TOPICS: usize = 2048;
 
-/// Limits the work in one step, so that the node can serve clients in between. All inputs with the
-/// same time share a step. A used-up budget is renewed only at its deadline, because a local reader
-/// would otherwise fetch page after page without a pause.
+/// Divides long work into steps of limited size, so that the node can serve clients in between. All
+/// calls with the same `now` belong to one step. A full step is followed by a pause, or a reader at
+/// this node could fetch page after page and block other clients.
 ///
 /// Invariant: a budget that has refused work has a deadline, at which the work continues.
 #[derive(Debug, Default)]
@@ -19,7 +20,8 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Whether waiting work may be done now.
+    /// Whether the budget has room for more work now. If not, sets a deadline for resuming the
+    /// work.
     pub(super) fn allows(&mut self, now: Time) -> bool {
         if now != self.step && self.spent < STEP_TOPICS || now >= self.step + LONGEST_STEP {
             (self.step, self.spent) = (now, 0);

@@ -1,5 +1,6 @@
-//! A new owner of partitions asks all other nodes for what they know about them, before it accepts
-//! messages. So it does not matter whether the former owner has died, left or lost its role.
+//! A new owner asks all peers for their copies of its partitions, before it accepts messages for
+//! those partitions. So it does not matter whether the former owner has died, left or lost its
+//! role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,30 +22,33 @@ const MOST_SEARCHES: usize = 1024;
 /// The partitions that this node is about to own. A *claim* asks all peers to give them up and to
 /// send their copies.
 ///
-/// Invariant: at most one claim is open, and its term is above all that were known when it began. A
-/// partition is taken over only when each node has granted it, has gone or is cut off.
+/// Invariant: at most one claim is in progress, and its term is above all terms that were known
+/// when it began. A partition is taken over only when each peer has agreed, has gone or is cut off.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     /// The highest known term. Each claim takes a higher term, so that the newer owner prevails.
     term: Term,
     /// The term of the current claim.
     current: Term,
-    /// The partitions that are claimed now.
+    /// The partitions that this node has claimed and not yet taken over.
     partitions: PartitionSet,
-    /// Nodes that have not answered completely.
+    /// The peers that have not completely answered this node's current claim.
     waiting: BTreeMap<Instance, Awaited>,
     /// The partitions whose copies peers should send first, because reads or writes wait for them.
     hurried: PartitionSet,
     asked_at: Time,
-    /// When the last piece of an answer arrived.
+    /// When a peer last sent a part of its answer to the current claim. The claim is repeated after
+    /// a long silence.
     received_at: Time,
-    /// When an awaited node last sent a part of its answer, or a piece of any copy.
+    /// When a peer that has yet to finish answering the claim last sent a part of its answer, or a
+    /// piece of any copy. The claim's timeout counts from this time.
     heard_at: Awake,
     patience: Time,
     refused: PartitionSet,
-    /// When refused partitions are claimed again.
+    /// When to claim again the partitions that a peer has refused to give up.
     retry_at: Option<Time>,
-    /// The partitions that were taken without the answer of a live node, by node and term.
+    /// The partitions that this node has taken over although a live peer did not answer the claim
+    /// in time. The key is that peer and the claim's term.
     unanswered: BTreeMap<(Instance, Term), PartitionSet>,
     remind_at: Time,
 }
@@ -53,10 +57,11 @@ pub(super) struct Claims {
 #[derive(Debug, Default)]
 struct Awaited {
     partitions: PartitionSet,
-    /// Whether the node has granted some partitions, and so accepts `Hurry` and `Search`.
+    /// Whether the peer has sent a partial answer to the claim. Only then can it be asked to send
+    /// some copies first (`Hurry`), or to search them for a prefix (`Search`).
     has_begun: bool,
-    /// For each searched prefix, the partitions in which the node has no matching topic; `None`
-    /// until the node has replied.
+    /// For each topic prefix that this node has asked the peer about: the claimed partitions in
+    /// which the peer has no matching topic, or `None` until it replies.
     blank: BTreeMap<Vec<u8>, Option<PartitionSet>>,
 }
 
@@ -87,8 +92,8 @@ impl Claims {
         self.partitions = PartitionSet::default();
     }
 
-    /// Stops claiming the partitions that the ring assigns to other nodes. This node ignores their
-    /// copies now, so it must claim them again if they return.
+    /// Stops claiming the partitions that the ring now assigns to other nodes. This node ignores
+    /// arriving copies of them, so it needs a new claim if the ring assigns them to it again.
     pub(super) fn retain_assigned(&mut self, context: &Context) {
         self.partitions = self.partitions.and(&context.mine);
     }
@@ -181,13 +186,15 @@ impl Claims {
         }
     }
 
-    /// A node that missed the claim with this term has confirmed that all its copies are now sent.
+    /// Stops expecting copies from a peer that did not answer the claim with this term in time. The
+    /// peer has now confirmed that it has sent them all.
     pub(super) fn handle_offered(&mut self, from: Instance, term: Term) {
         self.unanswered.remove(&(from, term));
     }
 
-    /// Extends the wait for a peer's answer to the claim, because that peer has sent a piece of a
-    /// copy. Pieces for a replica count, too, because the answer is queued behind them.
+    /// Extends the wait for a peer's answer to this node's claim, because the peer has sent a piece
+    /// of a copy. A piece that this node gets as a replica counts, too, because the answer is
+    /// queued behind it.
     pub(super) fn note_piece(&mut self, context: &Context, from: Instance, is_offer: bool) {
         if self.waiting.contains_key(&from) {
             self.heard_at = context.awake_time();
@@ -229,8 +236,9 @@ impl Claims {
         }
     }
 
-    /// The claimed partitions in `among` for which no topic with the prefix can still arrive. Sends
-    /// a search to each awaited node that has not been asked about the prefix.
+    /// Returns the claimed partitions in `among` for which no peer will still send a topic with
+    /// `prefix`, so that a read need not wait for them. Asks the peers with outstanding copies
+    /// about the prefix, unless they were asked before.
     pub(super) fn search(
         &mut self,
         context: &mut Context,
@@ -254,13 +262,15 @@ impl Claims {
             }
             blank.subtract(&unknown);
         }
-        // Exclude the partitions for which a peer's answer is overdue. That peer may have matching
-        // topics, and readers may not be warned of missing data yet.
+        // Keep the read waiting for partitions whose claim a peer has not answered in time. That
+        // peer may have matching topics, and the warning about missing data may not be in effect
+        // yet.
         self.unanswered.values().for_each(|it| blank.subtract(it));
         blank
     }
 
-    /// A node has no topic with a prefix in these partitions.
+    /// Notes a peer's reply that its copies of the `blank` partitions have no topic with `prefix`.
+    /// A read of that prefix need not wait for those copies.
     pub(super) fn handle_searched(
         &mut self,
         from: Instance,
@@ -274,7 +284,8 @@ impl Claims {
         }
     }
 
-    /// A node has completed its answer to a claim: it grants all but the `refused` partitions.
+    /// Notes a peer's final answer to a claim. The peer lets this node take over all claimed
+    /// partitions except the `refused` ones.
     pub(super) fn handle_answer(
         &mut self,
         context: &Context,
@@ -294,7 +305,8 @@ impl Claims {
         }
     }
 
-    /// Makes this node the owner of the partitions that are granted by now, and returns them.
+    /// Makes this node the owner of the claimed partitions that all peers have given up by now, and
+    /// returns those partitions.
     pub(super) fn take_over(&mut self, context: &Context, copies: &mut Copies) -> PartitionSet {
         let Some(granted) = self.take_granted(context) else {
             return PartitionSet::default();
@@ -313,7 +325,8 @@ impl Claims {
         granted
     }
 
-    /// The partitions that all living nodes have granted. The claim ends with the last answer.
+    /// Removes from the claim the partitions that all live peers have given up, and returns them.
+    /// Ends the claim if all peers have answered. Returns `None` if no claim is in progress.
     fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
         self.waiting
             .retain(|node, _| context.mesh.live().contains(node));
@@ -335,7 +348,8 @@ impl Claims {
         self.retry_at
     }
 
-    /// Whether refused partitions must be claimed again now.
+    /// Whether it is time to claim again the partitions that a peer has refused to give up. Clears
+    /// that timer if so.
     pub(super) fn take_retry(&mut self, now: Time) -> bool {
         self.retry_at.take_if(|at| *at <= now).is_some()
     }

@@ -11,16 +11,19 @@ use crate::mesh::{Instance, Time};
 use crate::wire::Stamp;
 use crate::wire::values::Message;
 
-/// No stamp moves the clock beyond this, so it always has room to advance.
+/// The clock that stamps values jumps forward to any higher stamp that it sees, but at most to this
+/// limit. So it always has room to advance.
 const HIGHEST: Stamp = Stamp::new(u64::MAX / 4 * 3);
 
-/// The stamp clock of one node. It stores offsets, which are added to the node's monotonic time.
+/// The clock with which a node stamps values. It shows the node's monotonic time plus an offset.
 ///
-/// Invariant: the clock is never behind a stamp that it has seen. Once set, it never goes back.
+/// Invariant: the clock is never behind a stamp that it has seen. Once the node has exchanged the
+/// time with a peer, the clock never goes back.
 #[derive(Debug, Default)]
 pub(super) struct StampClock {
     seen: Stamp,
-    /// The offset that the wall clock and the stored values suggest.
+    /// The clock's offset from the monotonic time, as estimated from the wall clock and from the
+    /// stamps and ages of stored values.
     estimate: Stamp,
     /// Whether this node has exchanged the clock's time with a peer, in either direction. From then
     /// on, the wall clock and the ages of values no longer adjust the clock.
@@ -50,7 +53,8 @@ impl StampClock {
         self.seen = self.seen.max(start_of(stamp, now));
     }
 
-    /// Adopts a peer's reading of the clock. A new node trusts that more than its own wall clock.
+    /// Advances the clock to the time that a peer has sent. In this node's first exchange of the
+    /// time, also discards its own estimate if that is too far ahead of the peer's clock.
     pub(super) fn handle_reading(&mut self, stamp: Stamp, now: Time) {
         self.observe(stamp, now);
         if !self.is_set && self.estimate > self.seen.after(READING_TOLERANCE) {
@@ -60,15 +64,17 @@ impl StampClock {
     }
 }
 
-/// Which nodes are to get a reading of this node's clock.
+/// Schedules the messages that tell peers the time of this node's stamp clock.
 ///
-/// Invariant: no reading is sent while this node's clock is only an estimate.
+/// Invariant: none is sent before the clock has stopped following the local wall clock
+/// (`StampClock::is_set`).
 #[derive(Debug, Default)]
 pub(super) struct Readings {
     due: BTreeSet<Instance>,
-    /// When all peers get the next reading.
+    /// When this node next sends the time of its stamp clock to all peers.
     next_at: Option<Time>,
-    /// The offset of the clock when the peers last got a reading.
+    /// The stamp clock's offset from the monotonic time when its time was last sent to all peers.
+    /// It serves to detect a jump of the clock.
     start: Stamp,
 }
 

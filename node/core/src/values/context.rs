@@ -11,7 +11,7 @@ use crate::wire::pubsub::RecordAck;
 use crate::wire::values::{DELTA_PROTOCOL, LastRecord, Message, Stamped};
 use crate::wire::{PartitionId, PartitionSet, StreamId, Term};
 
-/// How many records, and bytes of them, one message contains at most.
+/// The limits of one `Append` message to a replica: the number of records, and their bytes.
 const MOST_RECORDS: usize = 4096;
 const MOST_BYTES: usize = 256 << 10;
 
@@ -28,10 +28,11 @@ pub(super) struct Context {
     /// The partitions whose owner has gone. The next ring will have new owners for them.
     orphaned: PartitionSet,
     messages: BTreeMap<Instance, VecDeque<Message>>,
-    /// For each peer that has sent a barrier: how many of the messages that were queued at that
-    /// time are still unsent. The barrier is answered after them.
+    /// For each peer that waits for the answer to a barrier: how many queued messages must still be
+    /// sent to it before that answer.
     ahead: BTreeMap<Instance, usize>,
-    /// Short messages, which overtake the others.
+    /// For each peer, the short control messages that are sent before its queued records and
+    /// copies.
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// For each peer, the bytes in its last queued `Append`, to which further records can be added.
     open: BTreeMap<Instance, usize>,
@@ -61,13 +62,15 @@ impl Context {
         self.mesh.awake_time(self.now)
     }
 
-    /// Whether a node knows [`Message::Delta`] and the messages after it.
+    /// Whether a peer's protocol version supports [`Message::Delta`] and the variants declared
+    /// after it.
     pub(super) fn knows_deltas(&self, node: Instance) -> bool {
         // Require a live peer, because the link version of a dead peer is unknown.
         self.mesh.live().contains(&node) && self.mesh.supports(node, DELTA_PROTOCOL)
     }
 
-    /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
+    /// Updates this context's copy of the mesh's state. Returns whether the live nodes or the ring
+    /// have changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
         let live = mesh.live();
         let is_same = self.mesh.live() == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
@@ -96,7 +99,8 @@ impl Context {
         true
     }
 
-    /// Whether some of these partitions, which this node does not own, may soon be its own.
+    /// Whether this node may soon own any of these partitions: the ring assigns one to it, or the
+    /// owner of one has gone.
     pub(super) fn may_get(&self, partitions: &PartitionSet) -> bool {
         let soon = [&self.mine, &self.orphaned];
         soon.iter().any(|it| !it.and(partitions).is_empty())
@@ -116,7 +120,8 @@ impl Context {
         self.mesh.owner_of(partition.checked()?)
     }
 
-    /// The owner of a partition in the ring, if that is a live peer. It must get this node's copy.
+    /// The node to which this node must send its copy of a partition: the owner in the ring, if
+    /// that is a live peer.
     pub(super) fn heir_of(&self, partition: PartitionId) -> Option<Instance> {
         let owner = self.owner_of(partition);
         owner.filter(|it| self.mesh.live().contains(it))
@@ -127,7 +132,7 @@ impl Context {
         self.orphaned.contains(partition)
     }
 
-    /// The node that stores the replica of a partition of this node.
+    /// The live peer that should store the replica of a partition that this node owns.
     pub(super) fn replica_of(&self, partition: PartitionId) -> Option<Instance> {
         let replica = self.mesh.replica_of(partition.checked()?);
         replica.filter(|it| self.mesh.live().contains(it))
@@ -137,17 +142,18 @@ impl Context {
         self.outputs.pop_front()
     }
 
-    /// Notifies the driver that the link to a node has something to take.
+    /// Notifies the driver that a message is ready to be sent to a peer.
     pub(super) fn wake(&mut self, to: Instance) {
         self.outputs.push_back(Output::Link(to));
     }
 
-    /// Passes something to another part of the core.
+    /// Queues an output for another part of the core, such as the router.
     pub(super) fn output(&mut self, inner: Inner) {
         self.outputs.push_back(Output::Inner(inner));
     }
 
-    /// Notifies an origin that a record is done: its last number, and how many nodes have it.
+    /// Acks a record to its origin. The ack has the sequence number of the record's last message,
+    /// and the number of nodes that have received the record.
     pub(super) fn report_done(&mut self, partition: PartitionId, done: LastRecord) {
         let record = RecordAck {
             stream: StreamId::values(partition),
@@ -157,7 +163,8 @@ impl Context {
         self.output(Inner::AckToOrigin(done.origin, record));
     }
 
-    /// Notifies an origin that another node owns a partition.
+    /// Tells an origin that this node has refused its records for a partition, so that it resends
+    /// them to the current owner.
     pub(super) fn send_elsewhere(&mut self, origin: Instance, partition: PartitionId) {
         if origin == self.me {
             self.output(Inner::Elsewhere(StreamId::values(partition)));
@@ -166,7 +173,7 @@ impl Context {
         }
     }
 
-    /// Sends a message, unless its node has gone.
+    /// Queues a message for a peer, or drops it if that peer is not live.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if self.mesh.live().contains(&to) {
             self.reply(to, message);
@@ -210,7 +217,7 @@ impl Context {
         self.urgent.get_mut(&to)?.pop_front()
     }
 
-    /// The next message for a node that is not urgent.
+    /// Takes the next message from a peer's ordinary queue, which excludes urgent messages.
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
         self.ahead
             .entry(to)
@@ -229,18 +236,19 @@ impl Context {
         !has_urgent && (self.ahead.get(&to) <= Some(&0) || !self.is_sending(to))
     }
 
-    /// Whether messages other than urgent ones wait for a node.
+    /// Whether messages are queued for a peer, not counting the urgent ones that overtake the
+    /// queue.
     pub(super) fn is_sending(&self, to: Instance) -> bool {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether a request to sync still waits for the link to a node.
+    /// Whether a message that asks a peer to sync its disk is still queued for sending.
     pub(super) fn is_asking_to_sync(&self, to: Instance) -> bool {
         let mut waiting = self.messages.get(&to).into_iter().flatten();
         waiting.any(|it| matches!(it, Message::Sync(_)))
     }
 
-    /// Whether the answer to a node's claim still waits for its link.
+    /// Whether this node's final answer to a peer's claim is still queued for sending.
     pub(super) fn has_queued_answer(&self, to: Instance, claim: Term) -> bool {
         let mut waiting = self.messages.get(&to).into_iter().flatten();
         waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
@@ -257,7 +265,7 @@ impl Context {
         })
     }
 
-    /// The nodes for which copies are queued.
+    /// The peers for which copies of partitions are queued for sending.
     pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
         let nodes = self.messages.keys().copied();
         let busy = nodes.filter(|it| self.is_sending_copies(*it));

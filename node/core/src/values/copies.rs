@@ -1,4 +1,4 @@
-//! This node's copies of partitions, each with its log and its values, and its role in them.
+//! This node's copies of partitions: their logs and values, and whether it is owner or replica.
 
 use std::collections::BTreeMap;
 
@@ -33,11 +33,11 @@ pub(super) enum Scope<'a> {
     Topics(&'a [Bytes]),
 }
 
-/// The copies at this node. Other parts can read their logs, but not change them.
+/// This node's copies of partitions. Other modules can read their logs, but not change them.
 ///
-/// Invariant: only the log of an owned partition has a replica, and it never is a replica itself.
-/// The values include the records of a log up to [`Log::stored`]. An owner publishes nothing while
-/// its replica is incomplete.
+/// Invariant: only an owned log has a replica, and it never is a replica itself. A log's records up
+/// to [`Log::stored`] are applied to the values. An owner publishes nothing in a partition until
+/// the replica has acked the last copy that was queued for it.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     values: Store,
@@ -46,7 +46,8 @@ pub(super) struct Copies {
     /// The partitions with records that are not yet delivered to all subscribers, or whose delivery
     /// is not yet reported to the replica.
     busy: PartitionSet,
-    /// The slice of the partitions that the last tick has chosen for the search for expired topics.
+    /// Which of the [`SLICES`] groups of partitions was last chosen for a search for expired
+    /// topics.
     slice: u16,
     own_records: u64,
 }
@@ -87,7 +88,7 @@ impl Copies {
         self.logs.keys()
     }
 
-    /// The owned partitions with records that the next owner would publish again.
+    /// The owned partitions whose replica may not know yet that all their records are delivered.
     pub(super) fn unreported(&self) -> PartitionSet {
         self.busy.and(self.ownership.owned())
     }
@@ -103,8 +104,8 @@ impl Copies {
         log.map(|it| it.term).or(self.ownership.term(partition))
     }
 
-    /// This node becomes the owner of a partition, by a claim with this term. Returns the term of
-    /// the ownership, which can be higher.
+    /// Makes this node the owner of a partition. Returns its term as the owner: that of the
+    /// `claim`, raised if necessary above the term in which the partition's log was written.
     pub(super) fn take_over(&mut self, partition: PartitionId, claim: Term) -> Term {
         let written = self.log(partition).map_or(Term::ZERO, |log| log.written);
         let term = claim.max(written.saturating_add(1));
@@ -113,20 +114,20 @@ impl Copies {
             return term;
         };
         (log.owner, log.is_replica, log.is_of_owner) = (None, false, false);
-        // Some subscribers may lack the last records, so these are published again. Nodes that have
-        // them skip the duplicates by their numbers.
+        // Publish the records in the log again, because some subscribers may lack them. Nodes that
+        // already have them skip the duplicates by their sequence numbers.
         log.rewind();
         if !log.unfinished.is_empty() {
             self.ownership.withhold(partition);
         }
-        // Make the subscribers' nodes read this partition again. A node that was alone may not
-        // notice the change of owners, and two owners may have published to different nodes.
+        // Make the subscribers' nodes read this partition's values again. They may have missed
+        // messages while it had two owners, and may not notice the change of owners themselves.
         self.ownership.note_merged(partition);
         self.busy.insert(partition);
         term
     }
 
-    /// Gives up this node's role in a partition, because another node owns it since this term.
+    /// Stops being a partition's owner or replica, because `owner` has taken it over in `term`.
     pub(super) fn yield_to(&mut self, partition: PartitionId, owner: Instance, term: Term) {
         let own_term = self.ownership.release(partition);
         let Some(log) = self.logs.get_mut(&partition) else {
@@ -142,8 +143,8 @@ impl Copies {
         }
     }
 
-    /// Gives up the partitions that the ring assigns to other nodes. Call it when this node is
-    /// unreachable, so that the new owners cannot ask for them.
+    /// Gives up the partitions that the ring assigns to other nodes, without waiting for claims.
+    /// Call it when no peer can link to this node, because no claim can arrive then.
     pub(super) fn yield_unassigned(&mut self, context: &Context) {
         for partition in self.ownership.owned().clone().iter() {
             let owner = context.owner_of(partition).filter(|it| *it != context.me);
@@ -153,8 +154,8 @@ impl Copies {
         }
     }
 
-    /// A new session to a peer begins. The next reminder to take over its partitions will list them
-    /// all, because the last reminder may be lost.
+    /// Handles a new session to a peer. Reminders to claim partitions from this node may have been
+    /// lost, so the peer's next reminder will list all such partitions instead of a sample.
     pub(super) fn handle_session(&mut self, node: Instance) {
         self.ownership.forget_reminder(node);
     }
@@ -165,12 +166,12 @@ impl Copies {
         self.ownership.remind_owners(context);
     }
 
-    /// Notes whether the values of a partition were left at another node for lack of memory.
+    /// Notes whether this node lacks a partition's values because it had no memory to accept them.
     pub(super) fn set_lacking(&mut self, partition: PartitionId, is_lacking: bool) {
         self.ownership.set_lacking(partition, is_lacking);
     }
 
-    /// Gives up the partitions of which this node has nothing.
+    /// Stops owning the partitions of which this node has no copy.
     pub(super) fn release_empty(&mut self) {
         self.ownership.retain(&self.partitions().collect());
     }
@@ -190,7 +191,7 @@ impl Copies {
         (added, log)
     }
 
-    /// Replaces the replica of a partition. Returns the last number of its log.
+    /// Sets an owned partition's replica. Returns the log position of the partition's last message.
     pub(super) fn set_replica(
         &mut self,
         partition: PartitionId,
@@ -202,8 +203,8 @@ impl Copies {
         log.last
     }
 
-    /// Notes a replica's ack of a change. Returns whether the replica has just become complete, or
-    /// `None` if the ack is outdated, as after a newer copy was queued.
+    /// Notes a replica's ack of a record or copy. Returns whether this is the ack of the last copy
+    /// that was queued for the replica, or `None` if the ack is outdated, as by a newer copy.
     pub(super) fn note_acked(&mut self, change: Change) -> Option<bool> {
         let replica = self.logs.get_mut(&change.partition)?.replica.as_mut()?;
         (replica.copy == change.copy).then(|| !std::mem::replace(&mut replica.is_complete, true))
@@ -271,14 +272,14 @@ impl Copies {
         log.is_some_and(|log| mark(log, record.origin, record.number, record.receivers))
     }
 
-    /// Takes the records that were skipped instead of published, such as outdated resends, once
-    /// their origins can be answered.
+    /// Takes the answers that are due to origins whose records this owner has decided not to
+    /// publish, such as outdated resends.
     pub(super) fn take_skipped(&mut self, partition: PartitionId) -> Vec<LastRecord> {
         let log = self.logs.get_mut(&partition);
         log.map_or_else(Vec::new, |log| std::mem::take(&mut log.done))
     }
 
-    /// Tells replicas which records are finished, so that they do not publish them again.
+    /// Tells replicas which records are delivered, so that they skip them if they become the owner.
     pub(super) fn report_finished(&mut self, context: &mut Context) {
         let mut finished: BTreeMap<Instance, Vec<(PartitionId, LogSeq)>> = BTreeMap::new();
         let is_still_busy = |partition: &PartitionId| {
@@ -298,7 +299,7 @@ impl Copies {
         }
     }
 
-    /// Stores a record in a replica. Returns `false` unless it is the next one from its owner.
+    /// Stores a record as a replica. Returns `false` unless it is the next in the owner's log.
     pub(super) fn append(&mut self, from: Instance, stamped: Stamped, now: Time) -> bool {
         let (logged, partition) = (&stamped.logged, stamped.logged.record.partition());
         let log = self.logs.get_mut(&partition).filter(|log| {
@@ -316,7 +317,7 @@ impl Copies {
         true
     }
 
-    /// Drops from this node's replicas the records that their owner reports as finished.
+    /// Drops from this node's replica logs the records that their owner reports as delivered.
     pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(PartitionId, LogSeq)>) {
         for (partition, number) in records {
             let log = self.logs.get_mut(&partition);
@@ -326,8 +327,8 @@ impl Copies {
         }
     }
 
-    /// Stops being `owner`'s replica for these partitions. The copies stay. Returns their
-    /// partitions.
+    /// Stops being `owner`'s replica for these partitions, but does not drop the copies. Returns
+    /// the partitions that were affected.
     pub(super) fn end_replicas(
         &mut self,
         owner: Instance,
@@ -391,19 +392,19 @@ impl Copies {
         Snapshot::new(all, basis, compared)
     }
 
-    /// Whether the log of another copy is at least as new as this node's.
+    /// Whether a received copy's log is at least as recent as this node's log of that partition.
     pub(super) fn is_outranked_by(&self, whole: &Whole) -> bool {
         let known = self.log(whole.partition);
         known.is_none_or(|log| log.rank() <= whole.rank())
     }
 
-    /// Merges a copy into this node's. With `takes_log`, its log replaces this node's, too. Returns
-    /// whether the values have changed.
+    /// Merges a received copy's values into this node's copy, and returns whether that has changed
+    /// them. With `takes_log`, the received log also replaces this node's log.
     pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
         let (partition, now) = (whole.partition, context.now);
         let is_changed = self.values.merge(partition, whole.contents, now);
-        // If an offered copy's log is not adopted, ignore its unpublished records. Their origins
-        // will resend them.
+        // As an owner that stays with its own log, ignore the unpublished records in the received
+        // log. Their origins will resend them.
         if !takes_log && !whole.is_replica {
             return is_changed;
         }
@@ -436,7 +437,7 @@ impl Copies {
         }
     }
 
-    /// Ends the log of a copy that is handed off. Its values stay.
+    /// Empties the log of a partition that this node has handed off and parks. The values stay.
     pub(super) fn end_log(&mut self, partition: PartitionId) {
         invariant("an owner never parks its copy", || !self.owns(partition));
         if let Some(log) = self.logs.get_mut(&partition) {
@@ -452,8 +453,8 @@ impl Copies {
         }
     }
 
-    /// Keeps idempotency keys and overwritten entries for a later merge, while other nodes may have
-    /// acked messages that this node does not know.
+    /// While nodes are apart, makes the store retain idempotency keys and overwritten values. The
+    /// later merge needs them to undo writes that were only resends.
     pub(super) fn check_split(&mut self, context: &Context) {
         // Check whether nodes are apart. A peer that has withdrawn as unreachable does not count:
         // it owns nothing, and still sends its copies.
@@ -462,10 +463,10 @@ impl Copies {
         }
     }
 
-    /// Forgets old deletions and topics, as far as the budget allows.
+    /// Removes expired values and old tombstones of deleted topics, as far as the budget allows.
     pub(super) fn sweep(&mut self, context: &mut Context, budget: &mut Budget) {
         let expired = self.values.sweep(budget, context.now);
-        // Report expiry like a merge, so that the subscribers' nodes read the partition again.
+        // Make the subscribers' nodes reread these partitions, so that they notice the expiry.
         for partition in expired.and(self.ownership.owned()).iter() {
             context.output(Inner::Merged(partition));
         }

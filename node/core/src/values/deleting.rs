@@ -10,7 +10,8 @@ use crate::mesh::{Instance, Time};
 use crate::peers::Sessions;
 use crate::pubsub::{NOBODY, Router, message_key};
 
-/// How many deletions are tracked. Beyond this number, the oldest counts as failed.
+/// How many operator requests to delete last values are tracked. Beyond this number, the oldest
+/// request counts as failed.
 const MAX_DELETIONS: usize = 64;
 
 /// A topic whose value is to be deleted.
@@ -22,10 +23,10 @@ pub struct DeletedTopic {
     pub has_one_frame: bool,
 }
 
-/// The deletions that are under way, by number, each with its unacked topics. A failed one is
-/// removed.
+/// The progress of operators' requests to delete last values. For each numbered request, it counts
+/// the topics whose deletion is not acked yet. A failed request is removed.
 ///
-/// Invariant: there are at most [`MAX_DELETIONS`], and no number is used twice.
+/// Invariant: there are at most [`MAX_DELETIONS`] requests, and no number is used twice.
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     unacked: BTreeMap<u64, usize>,
@@ -61,12 +62,14 @@ impl Deletions {
         Deletion(number)
     }
 
-    /// How many topics are not deleted yet; `None` if one has failed.
+    /// How many topics of a request to delete values are not deleted yet; `None` if the request has
+    /// failed.
     pub(crate) fn unacked(&self, deletion: Deletion) -> Option<usize> {
         self.unacked.get(&deletion.0).copied()
     }
 
-    /// A message with this id is acked, or has failed.
+    /// Notes the ack or the failure of the message that deletes one topic. A failure fails the
+    /// operator's whole request.
     pub(crate) fn handle_answer(&mut self, id: &[u8], is_acked: bool) {
         let number = id.first_chunk().copied().map_or(0, u64::from_le_bytes);
         match self.unacked.get_mut(&number) {

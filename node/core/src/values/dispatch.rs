@@ -79,8 +79,8 @@ impl LastValues {
 
     fn handle_begin(&mut self, from: Instance, stream: ReplicationSeq) {
         self.replicas.handle_begin(from, stream);
-        // End the replicas of this owner's previous stream. Wait before offering these copies back,
-        // because the owner will probably replicate them here again.
+        // The owner `from` restarts its replication, so stop being its replica. Wait before handing
+        // the copies back to it, because it will probably make this node their replica again.
         let ended = self.copies.end_replicas(from, &PartitionSet::all());
         self.offers
             .check_all_at(ended.iter(), self.context.now + OFFER_DELAY);
@@ -95,7 +95,8 @@ impl LastValues {
 
     pub(super) fn handle_claim(&mut self, from: Instance, term: Term, claimed: PartitionSet) {
         let (context, copies, offers) = (&mut self.context, &mut self.copies, &mut self.offers);
-        // Answer only after the disk is merged, because the new owner also needs the stored copies.
+        // Put the claim aside until this node has loaded its disk, because the new owner also needs
+        // the values from that disk.
         if self.is_restoring {
             return self.answers.defer(context, from, term, claimed);
         }
@@ -122,7 +123,8 @@ impl LastValues {
         }
     }
 
-    /// A node sends a piece of a copy.
+    /// Collects a piece of a peer's copy of a partition. After the last piece, merges or refuses
+    /// the copy.
     fn handle_piece(&mut self, from: Instance, basis: Option<Basis>, mut piece: Part) {
         let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
         let now = self.context.now;
@@ -154,7 +156,8 @@ impl LastValues {
         }
     }
 
-    /// Whether this node has what the sender has left out of a copy.
+    /// Whether this node already has the data that the sender has left out of a partition's copy,
+    /// and has the memory for the rest.
     fn has_basis(&self, whole: &Whole) -> bool {
         let (copies, now) = (&self.copies, self.context.now);
         let has_it = match whole.basis {

@@ -1,4 +1,4 @@
-//! Decides when a request for last values gets its page, and for which partitions.
+//! Decides when a request for last values is answered, and which partitions the answer covers.
 
 use std::collections::VecDeque;
 
@@ -14,31 +14,34 @@ use crate::output::Inner;
 use crate::wire::PartitionSet;
 use crate::wire::values::{Fetch, FetchKind, Page};
 
-/// How many requests can wait until this node owns the partitions. Others get an empty page.
+/// How many requests for last values can wait for their partitions to become readable at this node.
+/// Requests beyond this limit get an empty page.
 const MOST_WAITING: usize = 1000;
 
-/// How many requests can wait because the current step's work budget is used up. Beyond that, the
-/// oldest is answered at once.
+/// How many requests for last values can be queued while the node pauses reading to serve other
+/// clients. Beyond this limit, the oldest request is answered at once.
 const MOST_READY: usize = 10_000;
 
-/// If a reader waits for at most this many moving partitions, their copies are sent first. A larger
-/// read gets no priority, because it would delay small operations.
+/// If a read waits for at most this many partitions that are moving to a new owner, their copies
+/// are sent before other copies. A larger read gets no priority, because it would delay small
+/// operations.
 pub(super) const MOST_HURRIED: usize = 256;
 
 /// The requests for last values that this node has not answered yet.
 ///
-/// Invariant: each request waits here or gets one page.
+/// Invariant: no request is dropped. Each stays here until it is answered with one page of values.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     /// Requests that wait until this node has the current values of their partitions.
     waiting: Vec<(Instance, Fetch)>,
-    /// Requests that wait for a later step, because the budget of the current step is used up.
+    /// The requests for last values that wait only because `budget` limits how much is read at a
+    /// time.
     ready: VecDeque<(Instance, Fetch)>,
     budget: Budget,
 }
 
 impl Fetches {
-    /// Whether no request waits for its partitions.
+    /// Whether no request for last values waits for its partitions to become readable at this node.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -60,7 +63,7 @@ impl Fetches {
         self.serve(context, copies, claims);
     }
 
-    /// Answers the requests that need not wait any longer.
+    /// Answers the waiting requests for last values whose partitions have become readable.
     pub(super) fn retry(
         &mut self,
         context: &mut Context,
@@ -74,7 +77,8 @@ impl Fetches {
         self.serve(context, copies, claims);
     }
 
-    /// Answers further requests, if the next step of the budget is due.
+    /// Continues to answer queued requests for last values, if the pause after a used-up work
+    /// budget is over.
     pub(super) fn resume(
         &mut self,
         context: &mut Context,
@@ -114,8 +118,8 @@ impl Fetches {
             true => context.mesh.expects_copies(),
             false => context.mesh.was_away(),
         };
-        // Hold the request back while its values may still arrive here. After an empty page, the
-        // reader would ask again and again.
+        // Hold the request back while the requested values may still be moving to this node. If it
+        // got an empty page instead, the reader would ask again and again.
         let waits = wanted.is_empty() && may_get_others || is_unsure;
         if waits && self.waiting.len() < MOST_WAITING {
             return self.waiting.push((from, fetch));
@@ -139,9 +143,9 @@ impl Fetches {
     }
 }
 
-/// The requested partitions that can be read now. A partition that is still moving to this node
-/// counts if no copy of it has a topic with the prefix. Also asks for the needed copies to be sent
-/// first.
+/// The requested partitions that can be read now. These include a partition that is still moving to
+/// this node, if no copy of it has a topic with the requested prefix. Also gives priority to the
+/// transfers of the copies that the request waits for.
 ///
 /// `found` has the partitions in which this node's own copy may have a matching topic.
 fn readable(
@@ -155,8 +159,9 @@ fn readable(
     let owned = fetch.partitions.and(ownership.owned());
     let mut readable = owned.without(ownership.withheld());
     let moving = fetch.partitions.and(&context.mine).without(&readable);
-    // A refresh (a read of values that subscribers may have missed) waits for all moving
-    // partitions. It needs their origins' sequence numbers even if no topic matches.
+    // For a refresh (a read of values that subscribers may have missed), return no partition that
+    // is still moving to this node. A refresh needs the origins' sequence numbers in each
+    // partition, even if no topic matches.
     if moving.is_empty() || fetch.id.kind() == FetchKind::Refresh {
         return readable;
     }

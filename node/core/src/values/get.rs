@@ -14,13 +14,13 @@ use crate::pubsub::{Reader, for_each_message};
 use crate::wire::PartitionSet;
 use crate::wire::values::Page;
 
-/// The progress of one get.
+/// The progress of one get, which reads the last values of a prefix from their owners.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) reader: Reader,
     /// Whether values may be missing, so that the get must end with an error.
     pub(crate) is_partial: bool,
-    /// Whether the prefix is a whole topic.
+    /// Whether the get asks for exactly one topic, instead of all topics with its prefix.
     pub(crate) is_exact: bool,
 }
 
@@ -29,8 +29,9 @@ pub(crate) struct Reading {
 pub(crate) struct Owners(BTreeMap<Instance, PartitionSet>);
 
 impl Reading {
-    /// Passes the messages of a page to `found`, except those of the `doubted` partitions. Returns
-    /// whether the page has completed any partition.
+    /// Passes the messages of a page to `found`. Skips the `doubted` partitions, for which the
+    /// caller does not trust the page's sender. Returns whether the get has read any new partition
+    /// from the page.
     pub(crate) fn take(
         &mut self,
         mesh: &Mesh,
@@ -57,8 +58,9 @@ impl Reading {
 }
 
 impl Owners {
-    /// The partitions of a page that its sender does not own in this node's ring. A sender that has
-    /// only just met the mesh answers for all partitions, without having their values.
+    /// The partitions in a page that this node's ring does not assign to the page's sender. A
+    /// sender that was alone until just now still acts as the owner of all partitions, without
+    /// having their values.
     pub(crate) fn foreign(&mut self, mesh: &Mesh, from: Instance, page: &Page) -> PartitionSet {
         if self.0.is_empty() {
             for partition in Partition::all() {

@@ -18,30 +18,34 @@ use crate::wire::{LogSeq, MessageSeq, Stamp, Term};
 /// A method that marks a record as delivered: [`Log::finish`] or [`Log::reach`].
 pub(super) type Mark = fn(&mut Log, Instance, MessageSeq, u32) -> bool;
 
-/// The records of a partition, and who sent them.
+/// The log of one partition of last values. It puts the records of all origins in one order, and
+/// stores them until they are delivered.
 #[derive(Debug, Default)]
 pub(super) struct Log {
-    /// The number of the last message.
+    /// The log position of the last appended message.
     pub(super) last: LogSeq,
-    /// The log's records up to this number are applied to the store.
+    /// The records up to this log position are applied to the stored last values.
     pub(super) stored: LogSeq,
     /// Records that some subscribers may not have yet, in order.
     pub(super) unfinished: VecDeque<Entry>,
-    /// How many records at the front of `unfinished` are published. In a replica, it counts the
-    /// stored records instead.
+    /// How many records at the front of `unfinished` this node has sent to subscribers. A replica
+    /// sends none, and counts those that it has applied to its last values.
     published: usize,
-    /// How many of `unfinished`, from the front, are acked.
+    /// How many records at the front of `unfinished` may be acked to their origins, because no live
+    /// node still waits for them.
     acked: usize,
-    /// The position in `unfinished` after the record that finished last. The search for the next
-    /// finished record starts there, because a slow subscriber can hold up the front for long.
+    /// The index in `unfinished` behind the record that was last reported as delivered. The lookup
+    /// for the next such report starts there, because a slow subscriber can hold up the first
+    /// records for long.
     after_finished: usize,
     /// The last record of each origin, to recognise those that it sends again. Sorted by origin.
     last_records: SmallVec<[LastRecord; 2]>,
-    /// How many nodes received the last finished record.
+    /// How many nodes have received the record that was last reported as delivered.
     receivers: u32,
-    /// Records that were skipped instead of published, and whose origins still need an answer.
+    /// The answers that are due to origins whose records will not be published, such as outdated
+    /// resends.
     pub(super) done: Vec<LastRecord>,
-    /// The replica, if this node is the owner and another node stays.
+    /// The partition's replica, if this node is the owner and a peer is available as the replica.
     pub(super) replica: Option<Replica>,
     /// The owner, if it is another node.
     pub(super) owner: Option<Instance>,
@@ -52,8 +56,8 @@ pub(super) struct Log {
     /// The term in which the records were written. It is lower than `term` after another node has
     /// claimed the partition.
     pub(super) written: Term,
-    /// Whether this log comes from the partition's last owner. The next owner prefers it to a
-    /// replica's log of the same term.
+    /// Whether this log was written by the partition's owner, rather than by its replica. Of two
+    /// logs with the same term, the next owner prefers the owner's.
     pub(super) is_of_owner: bool,
 }
 
@@ -70,16 +74,16 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Unfinished,
-    /// Only dead nodes lack the record.
+    /// The record has reached all nodes with subscribers, except some that count as dead.
     Reached,
     Finished,
     /// The record will not be published, because it was refused or is an outdated resend. Its
-    /// origin is answered once all earlier records are done.
+    /// origin gets the ack or failure once all earlier records in the log are delivered.
     Skipped,
 }
 
-/// How often [`Log::compact`] has seen a record. Most are finished before the second time, so they
-/// are never copied.
+/// How often [`Log::compact`] has seen a record. The second time, it copies the record out of its
+/// read buffer. Most records leave the log before that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Age {
     New,
@@ -94,7 +98,8 @@ pub(super) enum Added {
     New,
     /// The log already has the record, which is still on its way to the subscribers.
     Unfinished,
-    /// The record was already delivered to this many nodes. Its origin must be notified again.
+    /// The record is a duplicate, and was already delivered to this many nodes. Its origin needs
+    /// the ack again.
     Finished(u32),
 }
 
@@ -117,14 +122,15 @@ impl Entry {
 
     /// Keeps the record from being published.
     pub(super) fn skip(&mut self) {
-        // Leave a delivered record as it is. A delivery that began before a change of owners may
-        // have completed meanwhile.
+        // Mark only an undelivered record as skipped. A delivery that began before a change of
+        // owners may have completed meanwhile.
         if self.progress == Progress::Unfinished {
             self.progress = Progress::Skipped;
         }
     }
 
-    /// Finishes a skipped record, and returns the answer for its origin. Other records give `None`.
+    /// If this record was excluded from publishing, marks it as finished and returns the ack or
+    /// failure for its origin.
     fn finish_skipped(&mut self, receivers: u32) -> Option<LastRecord> {
         (self.progress == Progress::Skipped).then(|| {
             self.progress = Progress::Finished;
@@ -132,8 +138,8 @@ impl Entry {
                 origin: self.logged.record.origin,
                 number: self.logged.record.header.last(),
                 receivers: match self.logged.record.is_empty() {
-                    // Report success for an edge's write that a later value has superseded. After a
-                    // failure, the edge would resend it.
+                    // Report success (0 receivers) for an edge's write that has lost against a
+                    // later value. If it were reported as failed, the edge would resend it.
                     true if is_of_edge(&self.logged.record) => 0,
                     true => MISSED,
                     false => receivers,
@@ -184,7 +190,8 @@ impl Log {
         Added::New
     }
 
-    /// Adds a record at its position. Returns `false` if records before it are missing.
+    /// Appends a record that already has a log position. Returns `false` unless that is the log's
+    /// next position.
     pub(super) fn append(&mut self, stamped: Stamped) -> bool {
         let logged = &stamped.logged;
         let Record { origin, header, .. } = logged.record;
@@ -269,12 +276,13 @@ impl Log {
         self.last_records.to_vec()
     }
 
-    /// Forgets the numbers of origins that have gone.
+    /// Forgets the last sequence number of each origin that has long gone.
     pub(super) fn forget_origins(&mut self, mut is_long_gone: impl FnMut(Instance) -> bool) {
         self.last_records.retain(|it| !is_long_gone(it.origin));
     }
 
-    /// The next records to publish, up to this number.
+    /// Returns the unpublished records up to the log position `number`, and counts them as
+    /// published and stored.
     pub(super) fn take_unpublished(&mut self, number: LogSeq) -> impl Iterator<Item = &mut Entry> {
         let start = self.published;
         let waiting = self.unfinished.range(start..);
@@ -285,13 +293,14 @@ impl Log {
         self.unfinished.range_mut(start..self.published)
     }
 
-    /// Notes that all subscribers have the origin's record that ends with this number. Returns
-    /// `true` if the log had the record, and its publisher wants no ack.
+    /// Notes that all subscribers' nodes have the record of `origin` that ends with the sequence
+    /// number `number`. Returns `true` if the log had the record, and its publisher wants no ack.
     pub(super) fn finish(&mut self, origin: Instance, number: MessageSeq, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Finished)
     }
 
-    /// Like [`Log::finish`], but dead nodes still lack the record, so it stays in the log.
+    /// Notes that a record has reached all live nodes with subscribers. Unlike with
+    /// [`Log::finish`], it stays in the log for the nodes that count as dead.
     pub(super) fn reach(&mut self, origin: Instance, number: MessageSeq, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Reached)
     }
@@ -317,8 +326,9 @@ impl Log {
         is_plain
     }
 
-    /// Removes delivered records from the front of the log. A record that was skipped instead of
-    /// published is added to `done` once all earlier records are acked.
+    /// Removes delivered records from the front of the log. For a record that will not be
+    /// published, queues the answer to its origin in `done`, once all earlier records have reached
+    /// the live nodes.
     pub(super) fn drop_finished(&mut self) {
         while let Some(entry) = self.unfinished.get_mut(self.acked)
             && entry.progress != Progress::Unfinished
@@ -332,7 +342,7 @@ impl Log {
         });
     }
 
-    /// Removes records from the front.
+    /// Removes records from the front of the log while `is_done` is true for them.
     fn drop_while(&mut self, is_done: impl Fn(&Entry) -> bool) {
         while self.unfinished.front().is_some_and(&is_done)
             && let Some(mut entry) = self.unfinished.pop_front()
@@ -344,19 +354,20 @@ impl Log {
         }
     }
 
-    /// The number up to which all records of the log are finished.
+    /// The log position up to which no record remains to be delivered to subscribers.
     pub(super) fn finished(&self) -> LogSeq {
         let first = self.unfinished.front();
         first.map_or(self.last, |entry| entry.logged.first - 1)
     }
 
-    /// The owner reports that all records up to this number are finished.
+    /// Drops a replica's records up to the log position `number`, which the owner has reported as
+    /// delivered.
     pub(super) fn forget_finished(&mut self, number: LogSeq) {
         self.drop_while(|it| it.last() <= number);
     }
 
-    /// Copies the records that have waited since the last call, so that their read buffers are
-    /// freed.
+    /// Copies the records that were already in the log at the previous call out of their read
+    /// buffers, so that those buffers can be freed.
     pub(super) fn compact(&mut self) {
         for entry in self.unfinished.iter_mut().rev() {
             match entry.age {

@@ -1,8 +1,8 @@
-//! Brings every copy to the owner of its partition.
+//! Brings each of this node's copies to the owner of its partition.
 //!
-//! A node with a copy that the owner may lack offers it, again and again, until it has a receipt.
-//! The owner sends the receipt when its replica has the merged copy. Only then does the node forget
-//! its own, unless it is that replica.
+//! A node *offers* a copy that the owner may lack: it sends the copy again and again, until the
+//! owner confirms it with a *receipt*. The owner does so when its replica has the merged copy. Only
+//! then does the node forget its own copy, unless it is that replica.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -21,29 +21,35 @@ use crate::mesh::{Instance, Time};
 use crate::wire::values::{Message, Receipt};
 use crate::wire::{OfferSeq, PartitionId, PartitionSet};
 
-/// The assumed speed of a disk. An owner may confirm no copy until it has written them all. So the
-/// wait before an offer is repeated grows by the time to write this node's whole store.
+/// The assumed write speed of a peer's disk. An owner might confirm the copies from this node only
+/// after writing all of them. So the wait before a copy is resent grows by the time to write all of
+/// this node's values.
 const BYTES_PER_SECOND: usize = 4 << 20;
 
-/// The copies that this node offers to their owners, and the state of each offer.
+/// Tracks this node's *offers*: the copies that it sends to the partitions' owners until they
+/// confirm them.
 ///
-/// Invariant: a copy is forgotten or parked only for a receipt from the owner in the ring, and only
-/// if no other node has added to it since the offer. No owned copy is offered or parked.
+/// Invariant: a copy is forgotten or parked only after the owner in the ring has confirmed it, and
+/// only if no other node has added data to it since the offer. No copy of a partition that this
+/// node owns is offered or parked.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
-    /// The number of the last offer.
+    /// The last number given to an offer, that is, to a copy sent to its partition's owner.
     last: OfferSeq,
-    /// Partitions whose copy may have to be offered, and when.
+    /// For each partition, when to check whether this node's copy must be sent to the owner.
     due: BTreeMap<PartitionId, Time>,
-    /// For each partition, the owner that has all data of this node's copy, or is being offered
-    /// that copy.
+    /// For each partition, the owner that has all data of this node's copy, or that is being sent
+    /// the copy and has yet to confirm it.
     covered: HashMap<PartitionId, Cover, FixedState>,
-    /// When each owner last sent this node a piece of a replica. Copies that this owner already has
-    /// are not offered to it while more pieces may follow.
+    /// When each owner last sent a piece of a copy to this node as its replica. While more may
+    /// follow, this node does not hand back copies that the owner already has, because it may
+    /// become their replica again.
     pieces_at: BTreeMap<Instance, Time>,
-    /// The partitions whose offered copy is not completely sent, or may be lost with a session.
+    /// The partitions whose copy is not yet completely sent to the owner, or may have been lost
+    /// when a session ended.
     undelivered: PartitionSet,
-    /// For each owner: the earliest time to repeat unconfirmed offers, and the next backoff.
+    /// For each owner: the earliest time to resend the copies that it has not confirmed, and the
+    /// next backoff.
     retries: BTreeMap<Instance, (Time, Time)>,
     /// The partitions whose copies the owner has confirmed, and which this node is about to forget.
     spare: BTreeSet<PartitionId>,
@@ -53,7 +59,8 @@ pub(super) struct Offers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cover {
     node: Instance,
-    /// The number of the offer, until its receipt arrives.
+    /// The number under which the copy is sent to the owner `node`; `None` once that owner is known
+    /// to have the copy's data.
     offer: Option<OfferSeq>,
 }
 
@@ -62,13 +69,14 @@ impl Offers {
         &self.parked
     }
 
-    /// Whether a copy is handed off, although it is still here.
+    /// Whether this node's copy of a partition is already handed off, and is only parked or waiting
+    /// to be forgotten.
     pub(super) fn is_released(&self, partition: PartitionId) -> bool {
         self.parked.contains(partition) || self.spare.contains(&partition)
     }
 
-    /// Whether `node` has yet to confirm the copy offered under this number, and no other node has
-    /// added to that copy since.
+    /// Whether this node still awaits `node`'s confirmation of the copy sent under the number
+    /// `offer`. It does not if another node has since added data to this node's copy.
     pub(super) fn is_open(&self, partition: PartitionId, node: Instance, offer: OfferSeq) -> bool {
         let offer = Some(offer);
         self.covered.get(&partition) == Some(&Cover { node, offer })
@@ -84,23 +92,27 @@ impl Offers {
         cover.is_some_and(|it| it.offer.is_none() || !self.undelivered.contains(partition))
     }
 
-    /// An owner asks this node to park its copies.
+    /// Makes this node park the copies that it hands off, instead of erasing them. An owner without
+    /// a replica asks for this.
     pub(super) fn require_parking(&mut self) {
         self.parked.require();
     }
 
-    /// Schedules offers of all copies, because the links or the disk of this node work again.
+    /// Schedules sending this node's copies to the owners that may lack them. Call it when this
+    /// node's links or disk work again after a failure.
     pub(super) fn handle_recovery(&mut self, copies: &Copies, now: Time) {
         self.check_all_at(copies.partitions(), now + OFFER_DELAY);
     }
 
-    /// Checks at this time whether a copy must be offered.
+    /// Schedules a check, no later than `at`, of whether this node's copy of a partition must be
+    /// sent to the owner.
     pub(super) fn check_at(&mut self, partition: PartitionId, at: Time) {
         let due = self.due.entry(partition).or_insert(at);
         *due = at.min(*due);
     }
 
-    /// Checks at this time whether the copies of these partitions must be offered.
+    /// Schedules a check, no later than `at`, of whether this node's copies of these partitions
+    /// must be sent to their owners.
     pub(super) fn check_all_at(&mut self, partitions: impl Iterator<Item = PartitionId>, at: Time) {
         partitions.for_each(|it| self.check_at(it, at));
     }
@@ -109,8 +121,8 @@ impl Offers {
         self.pieces_at.insert(from, now);
     }
 
-    /// Notes that `node` has added data to this node's copy. If a different node has confirmed the
-    /// copy, that confirmation no longer counts.
+    /// Notes that `node` has added data to this node's copy of a partition. Any other node that was
+    /// sent the copy earlier no longer counts as having all of it.
     pub(super) fn note_source(&mut self, partition: PartitionId, node: Instance) {
         self.spare.remove(&partition);
         if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
@@ -118,8 +130,9 @@ impl Offers {
         }
     }
 
-    /// An owner has sent its copy for the replica. If this node had no copy before (`is_first`), it
-    /// has nothing to offer to that owner.
+    /// Notes that this node has merged a copy from the owner `node`, as its replica. Schedules a
+    /// check of whether data must be sent back to that owner. None must if this node had no copy
+    /// before (`is_first`).
     pub(super) fn note_replica(
         &mut self,
         partition: PartitionId,
@@ -136,7 +149,7 @@ impl Offers {
         self.check_at(partition, now + OFFER_DELAY);
     }
 
-    /// Ends any offer or parking of a partition, because this node has become its owner.
+    /// Stops handing off or parking a partition's copy, because this node has become the owner.
     pub(super) fn note_owned(&mut self, partition: PartitionId) {
         self.covered.remove(&partition);
         self.spare.remove(&partition);
@@ -144,7 +157,7 @@ impl Offers {
     }
 
     /// Cancels the forgetting of handed-off copies, because they may be needed again after a change
-    /// of the ring or the live nodes. Also resets the backoff of offers.
+    /// of the ring or the live nodes. Also resets the backoff for resending copies to their owners.
     pub(super) fn handle_members(&mut self, context: &Context) {
         self.spare.clear();
         self.retries.clear();
@@ -152,7 +165,8 @@ impl Offers {
             .retain(|node, _| context.mesh.live().contains(node));
     }
 
-    /// A session to a node begins, so the open offers to it may be lost, and will be repeated.
+    /// Handles a new session to an owner. Schedules resending the copies that it has not confirmed,
+    /// because they may be lost with the old session.
     pub(super) fn handle_session(&mut self, node: Instance, now: Time) {
         let open = self.covered.iter();
         let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
@@ -162,8 +176,8 @@ impl Offers {
         self.retries.remove(&node);
     }
 
-    /// Whether this node's copies of these partitions are all sent to `to`, or queued on its link.
-    /// Schedules offers of the other copies.
+    /// Whether this node's copies of these partitions are all sent to the owner `to`, or queued on
+    /// its link. Schedules sending those that are not.
     pub(super) fn are_sent(
         &mut self,
         context: &Context,
@@ -178,8 +192,9 @@ impl Offers {
         unsent.is_empty()
     }
 
-    /// Notes that a copy is offered to `node`, and returns the offer's number. A repeated offer has
-    /// the same number, so that a late confirmation still counts.
+    /// Notes that a partition's copy is being sent to the owner `node`, and returns the number that
+    /// the owner must confirm. A resend has the same number, so that a late confirmation still
+    /// counts.
     pub(super) fn open(&mut self, partition: PartitionId, node: Instance) -> OfferSeq {
         self.parked.remove(partition);
         self.spare.remove(&partition);
@@ -197,7 +212,8 @@ impl Offers {
         number
     }
 
-    /// Queues an offer of a partition's copy to a node.
+    /// Queues this node's copy of a partition for the owner `to`. Schedules a resend in case the
+    /// owner does not confirm it.
     pub(super) fn offer(
         &mut self,
         context: &mut Context,
@@ -211,8 +227,9 @@ impl Offers {
         context.transfers.add(to, Purpose::Offer(partition));
     }
 
-    /// Starts the wait for the owner's confirmation. Call it when an offered copy is completely
-    /// queued on the link, or the owner has reported equal data.
+    /// Starts the wait for the owner's confirmation of this node's copy of a partition. Call it
+    /// when the copy is completely queued on the link, or the owner has reported that its own copy
+    /// is equal.
     pub(super) fn note_delivered(
         &mut self,
         context: &Context,
@@ -236,7 +253,7 @@ impl Offers {
         self.due.insert(partition, context.now + wait);
     }
 
-    /// Queues the offers that are due.
+    /// Queues the copies that are due to be sent or resent to their partitions' owners.
     pub(super) fn send_due(&mut self, context: &mut Context, copies: &Copies) {
         let now = context.now;
         let due = self.due.iter().filter(|(_, at)| **at <= now);
@@ -250,8 +267,8 @@ impl Offers {
         for partition in due {
             let log = copies.log(partition);
             let log = log.filter(|_| !copies.owns(partition));
-            // Drop the offer if there is no copy to hand off, or no live owner. The next change of
-            // the mesh checks the partition again.
+            // Cancel the scheduled sending if this node has no copy to hand off, or the partition
+            // has no live owner. The next change of the members schedules it again.
             let Some((log, node)) = log.zip(context.heir_of(partition)) else {
                 self.due.remove(&partition);
                 continue;
@@ -278,8 +295,9 @@ impl Offers {
         }
     }
 
-    /// Sends the offers that are due. Copies that need no longer be parked are offered again, so
-    /// that the owner's confirmation lets this node erase them.
+    /// Sends the copies that are due to their partitions' owners. That includes copies that need no
+    /// longer be parked, because this node erases them only after a new confirmation from the
+    /// owner.
     pub(super) fn check(&mut self, context: &mut Context, copies: &Copies) {
         let released = self.parked.take_needless(context);
         self.check_all_at(released.iter(), context.now);
@@ -287,7 +305,8 @@ impl Offers {
         self.send_due(context, copies);
     }
 
-    /// An owner and its replica have merged copies of this node.
+    /// Handles an owner's confirmations that it and its replica have merged copies from this node.
+    /// This node may then forget or park each copy, unless it is that replica.
     pub(super) fn handle_receipts(
         &mut self,
         context: &mut Context,
@@ -317,7 +336,8 @@ impl Offers {
         }
     }
 
-    /// Parks a copy that its owner has confirmed. Returns `false` if it may be erased instead.
+    /// Parks a handed-off copy, if it must stay on this node's disk. Returns `false` if it may be
+    /// erased instead.
     fn try_park(&mut self, context: &Context, copies: &mut Copies, partition: PartitionId) -> bool {
         let is_parked = self.parked.try_park(context, partition);
         if is_parked {
@@ -328,7 +348,8 @@ impl Offers {
         is_parked
     }
 
-    /// Forgets or parks the copies that their owners have confirmed, as far as the budget allows.
+    /// Forgets or parks the handed-off copies whose arrival the owners have confirmed, as far as
+    /// the work budget allows.
     pub(super) fn forget_spare(
         &mut self,
         context: &Context,
@@ -352,7 +373,7 @@ impl Offers {
         }
     }
 
-    /// Whether this node has values that no other live node has confirmed.
+    /// Whether this node has values that no other live node is known to have.
     pub(super) fn has_only_copies(&self, context: &Context, copies: &Copies) -> bool {
         let is_unconfirmed = |partition: &PartitionId| {
             if copies.owns(*partition) {

@@ -23,19 +23,19 @@ use crate::wire::pubsub::RecordAck;
 use crate::wire::values::{LastRecord, Message, Record};
 use crate::wire::{LogSeq, MessageSeq, OfferSeq, PartitionId, PartitionSet, ReplicationSeq, Term};
 
-/// The records and offers that this node has received as an owner, until it has acked them.
+/// This node's state as an owner: the received records and copies that it has not acked yet.
 ///
-/// Invariant: each new record is added to its log, held or refused. Records are published and
-/// offers confirmed only after the replica's ack, or if there is no other node for a replica.
+/// Invariant: each new record is added to its log, held back or refused. Records are published and
+/// copies acked only after the replica's ack, or if there is no other node for a replica.
 #[derive(Debug, Default)]
 pub(super) struct Owner {
-    /// Records for partitions that this node does not own yet, by origin, partition and number. An
-    /// origin can send them several times.
+    /// The records that wait until this node owns their partitions. The key ends with the origin's
+    /// sequence number, so that a resent record is stored only once.
     held: BTreeMap<(Instance, PartitionId, MessageSeq), Arrival>,
     refusals: Refusals,
     replication: Replication,
-    /// The offered copies that are merged here, but not yet acked by the replica. Maps the
-    /// partition and the sender to the offer's number.
+    /// The copies from peers that this owner has merged, and will confirm after its replica's ack.
+    /// The value is the number under which the peer has sent the copy.
     merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     syncs: Syncs,
 }
@@ -58,18 +58,18 @@ impl Owner {
         !self.held.is_empty()
     }
 
-    /// Whether nothing waits for a claim, a replica or a disk.
+    /// Whether no record or ack at this owner waits for a claim, a replica or a disk.
     pub(super) fn is_idle(&self) -> bool {
         self.held.is_empty() && self.replication.is_complete() && self.syncs.is_idle()
     }
 
-    /// Refuses a record, so that its origin sends it again unless it is done.
+    /// Refuses a record. Its origin then resends it, unless an owner has already acked it.
     pub(super) fn refuse(&mut self, context: &mut Context, record: &Record) {
         self.refusals.refuse(context, record);
     }
 
-    /// Adds a record to its log, or keeps it until this node is the owner. If another node is the
-    /// owner, the origin must send it there.
+    /// Adds a record to its partition's log, or holds it back if this node is about to own that
+    /// partition. If another node is the owner, tells the origin to send the record there.
     pub(super) fn route(
         &mut self,
         context: &mut Context,
@@ -95,8 +95,8 @@ impl Owner {
         }
     }
 
-    /// Routes the records again that have waited for this node to take over their partitions,
-    /// unless that take-over is still in progress.
+    /// Accepts or refuses the records that were held back while this node claimed their partitions.
+    /// Records of partitions that it still claims keep waiting.
     pub(super) fn route_held(
         &mut self,
         context: &mut Context,
@@ -131,7 +131,7 @@ impl Owner {
                 hurry_replica(context, copies.log(partition), partition);
                 self.syncs.ack_when_synced(context, copies, partition, ack);
             }
-            // The copy for the replica is still queued, so the record is sent with it or after it.
+            // If a copy for the replica is queued, give it priority. The record goes along with it.
             (Added::New, log) if hurry_replica(context, Some(log), partition) => {}
             (Added::New, log) => {
                 // If the log has no replica yet, set one up. Its first copy includes this record.
@@ -150,7 +150,7 @@ impl Owner {
         }
     }
 
-    /// A replica has stored a number of changes.
+    /// Handles a replica's ack of records and copies, and publishes the records that it now has.
     pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -188,8 +188,8 @@ impl Owner {
         }
     }
 
-    /// Marks a record as delivered to all interested nodes, or to all live ones, depending on
-    /// `mark`. Schedules the ack to its origin.
+    /// Marks a record as delivered, and schedules the ack to its origin. `mark` is [`Log::finish`]
+    /// if all subscribers' nodes have the record, or [`Log::reach`] if only the live ones do.
     pub(super) fn handle_finished(
         &mut self,
         context: &mut Context,
@@ -206,7 +206,8 @@ impl Owner {
             receivers,
         };
         let is_plain = copies.finish(partition, finished, mark);
-        // Ack here only if acks wait for disks or a replica. Otherwise, the router has acked.
+        // Ack the record to its origin if this mesh delays acks for disks or `min-copies`. In other
+        // meshes, the router has already sent the ack.
         if context.mesh.defers_acks() {
             let ack = Ack::Done(origin, number, receivers);
             match is_plain {
@@ -217,8 +218,8 @@ impl Owner {
         self.syncs.ack_skipped(context, copies, partition);
     }
 
-    /// Queues the copy of an owned partition for the node where its replica belongs. Only an owner
-    /// without any other node continues alone.
+    /// Queues the copy of an owned partition for the node where its replica belongs. If there is no
+    /// such node, publishes the partition's waiting records without a replica.
     pub(super) fn replicate(
         &mut self,
         context: &mut Context,
@@ -246,8 +247,8 @@ impl Owner {
         }
     }
 
-    /// Sends the replica only the named topics, at once, because no others have changed. Falls back
-    /// to a whole copy if the replica cannot take a part.
+    /// Sends a partition's replica only the changed topics in `names`, at once. Queues the whole
+    /// copy instead if one is already queued, or no replica supports partial copies.
     pub(super) fn replicate_topics(
         &mut self,
         context: &mut Context,
@@ -274,7 +275,8 @@ impl Owner {
         self.note_copy_sent(context, copies, partition, copy.last);
     }
 
-    /// The replica's copy is sent, with the log up to `last`. Sends the records added since then.
+    /// Notes that a partition's copy, with its log up to `last`, was sent to the replica. Then
+    /// sends the replica the later records of the log.
     pub(super) fn note_copy_sent(
         &mut self,
         context: &mut Context,
@@ -323,7 +325,8 @@ impl Owner {
         }
     }
 
-    /// A node has refused changes of a partition. If it has the replica, it gets the whole copy.
+    /// Resends a partition's whole copy to `from`, which reports missing data, if it is the
+    /// replica.
     pub(super) fn handle_incomplete(
         &mut self,
         context: &mut Context,
@@ -340,8 +343,8 @@ impl Owner {
         }
     }
 
-    /// Another node has become the owner of partitions, because this node was considered dead. Of
-    /// two owners, the one with the newer term stays.
+    /// Handles a peer's notice that these partitions have another owner, with the given terms.
+    /// Gives each partition up, unless this node's term is higher. In that case, tells the peer so.
     pub(super) fn handle_superseded(
         &mut self,
         context: &mut Context,
@@ -389,8 +392,8 @@ impl Owner {
         if !is_owned && !context.mine.contains(partition) {
             return;
         }
-        // Do not track the offer of a dead peer. It gets no confirmation and keeps repeating the
-        // offer, and each repeat would send the replica another copy.
+        // Plan a confirmation of the copy only if its sender does not count as dead. A dead sender
+        // gets none and keeps resending, and each resend would cause another copy to the replica.
         let needs_receipt = context.mesh.is_awaited(from);
         let is_new = needs_receipt && offer.is_some_and(|it| self.note_offer(partition, from, it));
         let is_first = copies.log(partition).is_none();
@@ -405,24 +408,25 @@ impl Owner {
             copies.note_merged(partition, is_changed);
             self.replicate(context, copies, replicas, partition);
         } else if is_new && replica.is_some_and(|it| it.node != from) {
-            // Replicate again before confirming, although nothing has changed. If this node was
-            // considered dead, the replica's node may have handed its copy off and forgotten it.
+            // The merge has changed nothing, but replicate again before confirming the peer's copy.
+            // If this node was considered dead, its replica may have handed the partition off and
+            // forgotten it.
             self.replicate(context, copies, replicas, partition);
         } else if replica.is_none_or(|it| it.is_complete) {
             self.confirm_offers(context, copies, partition);
         }
     }
 
-    /// Notes that a peer awaits the confirmation of an offered copy. Returns `false` for a repeat,
-    /// which must not be replicated again. That would restart the wait for the replica's disk,
-    /// which can be slower than the repeats.
+    /// Notes that a peer waits for this owner to confirm the copy that it has sent. Returns `false`
+    /// for a resend, which must not be replicated again. Each resend would restart the wait for the
+    /// replica's disk, so a slow disk might never catch up.
     fn note_offer(&mut self, partition: PartitionId, from: Instance, offer: OfferSeq) -> bool {
         let awaits_replica = self.merged.insert((partition, from), offer) == Some(offer);
         !awaits_replica && !self.syncs.is_waiting(partition, Ack::Receipt(from, offer))
     }
 
-    /// Schedules the receipts for a partition's merged offers. Call it when the replica has the
-    /// merged copy, or no other node can take a replica.
+    /// Schedules the confirmations to the peers whose copies of a partition this owner has merged.
+    /// Call it when the replica has the merged copy, or no peer can be the replica.
     fn confirm_offers(&mut self, context: &mut Context, copies: &Copies, partition: PartitionId) {
         invariant(
             "an offer is confirmed only when the replica is complete",
@@ -436,15 +440,16 @@ impl Owner {
         }
     }
 
-    /// Sends the messages that one input has caused, combined for each peer: notices to former
-    /// replicas, requests to sync, and confirmations of offered copies.
+    /// Sends the messages that were collected for each peer during one input: that it is no longer
+    /// a replica, that it should sync its disk, and that its copies are merged here.
     pub(super) fn flush(&mut self, context: &mut Context, copies: &Copies) {
         self.replication.send_dismissals(context, copies);
         self.syncs.send_requests(context, false);
         self.syncs.send_receipts(context);
     }
 
-    /// Restarts the timeout for a replica's ack, because the link to it has taken a message.
+    /// Restarts the timeout for a replica's ack. Call it when a queued message is sent to that
+    /// node.
     pub(super) fn note_taken(&mut self, to: Instance, now: Time) {
         self.replication.note_taken(to, now);
     }
@@ -474,7 +479,7 @@ pub(super) fn hurry_replica(
     })
 }
 
-/// Selects owned partitions with a copy, by their number and the node of their replica.
+/// The owned partitions with a copy for which `selects(partition, replica's node)` is true.
 fn owned_where(
     copies: &Copies,
     selects: impl Fn(PartitionId, Option<Instance>) -> bool,

@@ -1,5 +1,5 @@
-//! Which partitions this node owns, and whose values it may show. Terms decide who may order new
-//! messages, but not which values stay.
+//! Which partitions this node owns, and which of them readers may read. Of two owners, the one with
+//! the higher term may order new messages. Terms do not decide which values win a merge.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,8 +11,8 @@ use crate::mesh::Instance;
 use crate::wire::values::Message;
 use crate::wire::{PartitionId, PartitionSet, Term};
 
-/// When a peer is reminded again to take over its partitions, the message lists at most this many,
-/// to spare a slow link.
+/// This node reminds a peer to claim the partitions that the ring has moved to that peer. A
+/// repeated reminder lists at most this many of them, to spare a slow link.
 const SAMPLE: usize = 64;
 
 /// The partitions that this node owns, their terms, and whether readers may see them.
@@ -27,12 +27,14 @@ pub(super) struct Ownership {
     withheld: PartitionSet,
     /// The partitions whose values this node had no memory for. Their readers keep waiting.
     lacking: PartitionSet,
-    /// Partitions whose subscribers must catch up, once the replica has the merged copy.
+    /// The owned partitions with values that subscribers may have missed, as after a merge. Once
+    /// the replica has those values, the subscribers' nodes are told to read the partition again.
     unannounced: PartitionSet,
     /// For an owned partition, the term since which this node owns it. For a partition without a
     /// log, the last known term.
     terms: HashMap<PartitionId, Term, FixedState>,
-    /// The partitions and terms that each node was last reminded to claim.
+    /// For each peer, the partitions that this node last reminded it to claim, each with this
+    /// node's term as their owner.
     reminders: BTreeMap<Instance, Vec<(PartitionId, Term)>>,
 }
 
@@ -72,7 +74,8 @@ impl Ownership {
         self.terms.insert(partition, term);
     }
 
-    /// Gives up a partition. If this node owned it, returns since which term.
+    /// Stops owning a partition. Returns this node's term as its owner, or `None` if it was not the
+    /// owner.
     pub(super) fn release(&mut self, partition: PartitionId) -> Option<Term> {
         self.withheld.remove(partition);
         self.unannounced.remove(partition);
@@ -86,7 +89,8 @@ impl Ownership {
         }
     }
 
-    /// Remembers the term of another owner, so that this node refuses replicas from former owners.
+    /// Remembers the term of a partition's current owner, so that this node refuses to become the
+    /// replica of an owner with an older term.
     pub(super) fn fence(&mut self, partition: PartitionId, term: Term) {
         assert!(!self.owned.contains(partition), "an owner keeps its term");
         self.terms.insert(partition, term);
@@ -117,7 +121,8 @@ impl Ownership {
         self.unannounced.insert(partition);
     }
 
-    /// The replica has acked a partition. Returns whether its subscribers must catch up.
+    /// Lets readers read a partition again, because the replica has acked its changes. Returns
+    /// whether subscribers may have missed values, so that their nodes must reread the partition.
     pub(super) fn note_published(&mut self, partition: PartitionId) -> bool {
         assert!(self.owned.contains(partition), "only an owner publishes");
         if !self.lacking.contains(partition) {
@@ -126,15 +131,18 @@ impl Ownership {
         self.unannounced.remove(partition)
     }
 
-    /// Makes the next [`Ownership::remind_owners`] list all partitions for this peer, because the
-    /// last reminder may be lost.
+    /// Makes the next [`Ownership::remind_owners`] list all partitions that this peer should claim,
+    /// instead of a sample, because the last reminder may be lost.
     pub(super) fn forget_reminder(&mut self, node: Instance) {
         self.reminders.remove(&node);
     }
 
-    /// Reminds other nodes to claim the partitions that the ring assigns to them. A node that was
-    /// wrongly considered dead does not know that it has lost them. A repeated reminder names only
-    /// a sample. Once the node claims the sample, the next reminder names all the rest.
+    /// Reminds peers to claim the partitions that this node owns but the ring assigns to them. A
+    /// peer that was wrongly considered dead believes that it still owns them, and would send no
+    /// claim.
+    ///
+    /// A repeated reminder lists only a sample of the partitions. Once the peer claims those, the
+    /// next reminder lists all the rest.
     pub(super) fn remind_owners(&mut self, context: &mut Context) {
         invariant("only owned partitions are withheld or unannounced", || {
             self.withheld.is_subset(&self.owned) && self.unannounced.is_subset(&self.owned)

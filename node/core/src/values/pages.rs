@@ -17,21 +17,24 @@ use crate::wire::{
     Batch, Flag, Header, MessageSeq, PartitionId, PartitionSet, Stamp, StreamId, Trailing,
 };
 
-/// A page is full with this many bytes. It always contains whole partitions.
+/// A page of last values takes no further partition once it has this many bytes. A partition is
+/// never split between pages.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// Longer messages are not copied into a page, because many pages with them may wait for a link.
+/// Messages up to this size are copied into a page. Longer ones share their bytes with the store,
+/// to save memory while many pages wait for a link.
 const COPIED_BYTES: usize = 16 << 10;
 
-/// An answer over HTTP ends after this many bytes. As JSON, it can have five times as many, and it
-/// must reach another node within two seconds.
+/// A listing of last values for the HTTP API ends after this many bytes of messages. Its JSON can
+/// be five times as large, and must reach the asking node within two seconds.
 const ANSWER_BYTES: usize = 4 << 20;
 
-/// A page is also full after this many topics, because deleted ones add no bytes.
+/// A page of last values is full after this many visited topics. The limit on bytes would not bound
+/// the work, because deleted topics add no bytes.
 const PAGE_TOPICS: usize = 4096;
 
-/// The maximum number of stamps in a page. One partition can have any number of topics, but the
-/// first frame of a page has a limit.
+/// The maximum number of topic stamps in a page. The frame that carries them has a size limit,
+/// while a page has whole partitions with any number of topics.
 const MOST_STAMPS: usize = 1 << 20;
 
 /// Collects messages for a page.
@@ -39,14 +42,15 @@ const MOST_STAMPS: usize = 1 << 20;
 struct Builder {
     headers: Vec<Header>,
     heard: Vec<LastHeard>,
-    /// The origins that have long gone, and that the page already lists once as [`RETIRED`].
+    /// The origins that the page already reports as long gone ([`RETIRED`]). Each is listed only
+    /// once, instead of in every partition.
     retired: BTreeSet<Instance>,
     pruned: Vec<PartitionId>,
     stamps: Vec<Stamp>,
     most_stamps: usize,
     has_deletions: bool,
     body: Body,
-    /// How many topics were visited.
+    /// How many topics were visited for this page, including those that have added no message.
     topics: usize,
 }
 
@@ -58,9 +62,9 @@ struct Body {
     length: usize,
 }
 
-/// Sends a peer the last stored sequence number of each origin, when a session to it begins. The
-/// next owner may publish those records again, and the peer must not deliver them after later
-/// records.
+/// At the start of a session, tells the peer up to which sequence number this owner has stored each
+/// origin's records. The next owner may publish those records again, and the peer must not deliver
+/// them after later records.
 pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instance) {
     let mut heard = Vec::new();
     for partition in copies.unreported().iter() {
@@ -89,8 +93,8 @@ fn send_start(context: &mut Context, to: Instance, heard: Vec<LastHeard>) {
 }
 
 impl LastValues {
-    /// Like [`LastValues::read`], but includes unsynced deletions and topics whose rule was
-    /// removed.
+    /// Like [`LastValues::read`], but also lists topics whose deletion is not on the disks yet, and
+    /// topics whose `keep` rule was removed.
     pub(crate) fn read_undeleted(
         &mut self,
         prefix: &[u8],
@@ -102,7 +106,8 @@ impl LastValues {
         read(&mut self.copies, syncs, prefix, after, limit, now)
     }
 
-    /// The topics with a prefix, also those of replicas, and whether each has a value.
+    /// The topics with a prefix that this node stores, also as a replica. The flag says whether the
+    /// topic still has a value, unlike a deleted one.
     pub(crate) fn stored_topics<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -149,7 +154,8 @@ pub(super) fn read(
 }
 
 /// Reads as many of the `wanted` partitions as fit into a page. Only those in `found` can have
-/// topics with the prefix. Also returns the work, in topics.
+/// topics with the requested prefix. Also returns the work done, as a number of topics to charge to
+/// the work budget.
 pub(super) fn read_page(
     context: &mut Context,
     copies: &mut Copies,
@@ -169,8 +175,8 @@ pub(super) fn read_page(
         ..Builder::default()
     };
     let mut unread = match fetch.id.kind() == FetchKind::Refresh {
-        // To find missed values, the reader needs the origins' sequence numbers of all partitions.
-        // So also visit those without a matching topic.
+        // A refresh looks for values that subscribers have missed, and needs the origins' sequence
+        // numbers in every partition. So also visit partitions without a matching topic.
         true => wanted.clone(),
         false => wanted.and(found),
     };
@@ -239,8 +245,9 @@ fn read_partition(
             length: (builder.body.len() - start) as u32,
         });
     }
-    // List the origins' sequence numbers even if all matching topics are deleted or expired. The
-    // next owner may publish their messages again, and the reader must skip those.
+    // Add each origin's highest stored sequence number to the page, even if all matching topics are
+    // deleted or expired. The reader needs it to skip old messages that the next owner publishes
+    // again.
     if is_refresh || !names.is_empty() {
         let heard = heard_in(context, copies, partition).into_iter();
         let heard = heard.filter(|it| it.1 != RETIRED || builder.retired.insert(it.0));
@@ -253,9 +260,9 @@ fn read_partition(
     }
 }
 
-/// The highest sequence number of each origin that is stored in a partition, or [`RETIRED`] if the
-/// origin has long gone. The next owner must not report a lower number, because readers would wait
-/// for that owner to catch up.
+/// For each origin, the highest sequence number that is stored in a partition, or [`RETIRED`] if
+/// the origin has long gone. Pages report these numbers to readers. A later owner must not report
+/// lower ones, because readers would wait for it to catch up.
 fn heard_in(
     context: &mut Context,
     copies: &Copies,

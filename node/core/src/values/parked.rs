@@ -1,7 +1,8 @@
 //! Copies that this node has handed off, but must keep on its disk: see `Mesh::parks`.
 //!
-//! Parked copies are offered again when the members change. By then, the mesh may have forgotten a
-//! deletion. So this node regularly asks the owners which topics have ended.
+//! Parked copies are sent to their owners again when the members change. That could bring back a
+//! value whose deletion the mesh has forgotten by then. So this node regularly asks the owners
+//! which topics are deleted, evicted or expired.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use crate::mesh::Instance;
 use crate::wire::values::Message;
 use crate::wire::{PartitionId, PartitionSet};
 
-/// One message names at most this many topics.
+/// The most deleted, evicted or expired topics that an owner lists in one message to a peer with a
+/// parked copy.
 const MOST_TOPICS: usize = 1000;
 
 /// The partitions whose copies are parked.
@@ -34,7 +36,8 @@ impl Parked {
         self.parking.require();
     }
 
-    /// Parks a copy that its owner has confirmed. Returns `false` if it may be erased instead.
+    /// Parks a handed-off copy, if it must stay on this node's disk. Returns `false` if it may be
+    /// erased instead.
     pub(super) fn try_park(&mut self, context: &Context, partition: PartitionId) -> bool {
         let is_needed = self.parking.is_needed(&context.mesh);
         if is_needed {
@@ -50,7 +53,8 @@ impl Parked {
         self.partitions.remove(partition);
     }
 
-    /// Releases all copies if they may be erased by now, and returns their partitions.
+    /// If this node no longer needs to park copies on its disk, empties the set of parked
+    /// partitions and returns it.
     pub(super) fn take_needless(&mut self, context: &Context) -> PartitionSet {
         self.parking.handle_mesh(&context.mesh);
         match self.partitions.is_empty() || self.parking.is_needed(&context.mesh) {
@@ -59,8 +63,8 @@ impl Parked {
         }
     }
 
-    /// Asks the owners of parked copies which topics are deleted, evicted or expired, if that is
-    /// due.
+    /// At intervals, asks the partitions' owners which topics are deleted, evicted or expired, so
+    /// that this node's parked copies cannot bring their values back.
     pub(super) fn ask_owners(&mut self, context: &mut Context) {
         if self.partitions.is_empty()
             || !self
@@ -91,8 +95,8 @@ impl Endings {
         self.0.insert(from, asked.iter().collect());
     }
 
-    /// Sends peers with parked copies the deleted, evicted and expired topics, as far as the budget
-    /// and the links allow.
+    /// Answers the peers that have asked which topics of their parked copies are deleted, evicted
+    /// or expired. Pauses when the work budget is used up, or a peer's link is busy with copies.
     pub(super) fn tell(&mut self, context: &mut Context, copies: &Copies, budget: &mut Budget) {
         self.0.retain(|to, partitions| {
             let is_busy = context.is_sending_copies(*to);

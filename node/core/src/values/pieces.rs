@@ -14,14 +14,14 @@ use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet, Term};
 /// The approximate size of one piece of a copy, measured as the memory of its values.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
-/// The bytes that each of these adds to a piece's estimated size: an idempotency key, an entry
-/// covered by a digest, and a record without its messages.
+/// When a copy is split into pieces, each small item counts as this many bytes: an idempotency key,
+/// a record's header, or a stored message that the receiver must hash to check a digest.
 const ITEM_BYTES: usize = 128;
 
-/// The size that an empty piece counts as.
+/// The bytes that each piece of a copy counts as, in addition to its contents.
 const HEAD_BYTES: usize = 256;
 
-/// A whole copy from another node.
+/// A peer's copy of a partition, assembled from all its pieces.
 #[derive(Debug)]
 pub(super) struct Whole {
     pub(super) from: Instance,
@@ -29,7 +29,7 @@ pub(super) struct Whole {
     pub(super) contents: Contents,
     pub(super) records: Vec<Stamped>,
     pub(super) end: End,
-    /// Whether the copy is for this node as the replica, rather than an offer to it as the owner.
+    /// Whether this node gets the copy as the partition's replica, rather than as its owner.
     pub(super) is_replica: bool,
     /// The data that the sender has left out, because it expects this node to have them.
     pub(super) basis: Option<Basis>,
@@ -42,20 +42,22 @@ impl Whole {
     }
 }
 
-/// The unsent rest of a copy, as it was when its transfer began. It shares messages with the store.
+/// The unsent rest of a partition's copy, frozen at the start of its transfer to a peer. The bytes
+/// of its messages are shared with the store, not copied.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) offer: Option<OfferSeq>,
-    /// The last number in the log of the copy.
+    /// The position of the last message in the partition's log when the snapshot was taken.
     pub(super) last: LogSeq,
     /// The data that the copy leaves out, because the receiver is expected to have them.
     pub(super) basis: Option<Basis>,
-    /// How many entries and keys the receiver must hash to check the digest.
+    /// If a digest is sent instead of the values: how many stored messages and idempotency keys the
+    /// receiver must hash to check it.
     compared: usize,
     partition: PartitionId,
     index: u32,
-    /// The data for the first piece: each origin's highest sequence number, and the highest stamp
-    /// of the forgotten topics.
+    /// The data that only the copy's first piece carries: each origin's highest sequence number,
+    /// and the highest stamp of the topics that were removed from the copy completely.
     head: Contents,
     /// The remaining entries of a topic that did not fit into the previous piece.
     begun: Option<TopicEntries>,
@@ -87,7 +89,8 @@ impl Snapshot {
         self.end.is_none()
     }
 
-    /// The next piece, and the bytes that it counts as.
+    /// Builds the message with the copy's next piece. Also returns the bytes to charge to the
+    /// peer's send window.
     pub(super) fn next_piece(&mut self, splits_topics: bool) -> (Message, usize) {
         let basis = match self.index {
             0 => self.basis,
@@ -128,7 +131,8 @@ impl Snapshot {
     }
 }
 
-/// Cuts a topic after the first entries that reach this many bytes. Returns the rest, if any.
+/// Shortens `topic` to its first entries, up to the one with which their size reaches `bytes`.
+/// Returns the removed entries, if any.
 fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntries> {
     let first = topic.entries.iter().position(|it| {
         let is_beyond = bytes == 0;
@@ -143,8 +147,9 @@ fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntrie
     })
 }
 
-/// Copies whose last piece has not arrived. Pieces are not merged one by one, because readers could
-/// then see a resent old message as the current value until its idempotency key arrives.
+/// The copies from peers whose last piece has not arrived. A copy is merged only when it is
+/// complete, because its idempotency keys follow its topics. Without them, a resend of an old
+/// message could appear as the current value.
 ///
 /// Invariant: each arriving copy has all its pieces so far, without a gap.
 #[derive(Debug, Default)]
@@ -154,12 +159,14 @@ pub(super) struct Incoming(BTreeMap<(Instance, PartitionId), Arriving>);
 struct Arriving {
     all: Part,
     basis: Option<Basis>,
-    /// When the first piece arrived. The ages in all pieces refer to this time.
+    /// When the copy's first piece arrived. The ages of topics and idempotency keys in all its
+    /// pieces are taken to be as of this time.
     since: Time,
 }
 
 impl Incoming {
-    /// Adds a piece. If one before it is missing, the copy is dropped, and its sender repeats it.
+    /// Adds a piece to the copy that is arriving from a peer. If an earlier piece is missing, drops
+    /// the whole copy, which the peer will resend.
     pub(super) fn add(&mut self, from: Instance, basis: Option<Basis>, mut piece: Part, now: Time) {
         piece.contents.topics.iter_mut().for_each(detach);
         let key = (from, piece.partition);
@@ -180,8 +187,8 @@ impl Incoming {
         }
     }
 
-    /// Takes a copy out after its last piece. Returns `None` if a piece is missing, or the copy's
-    /// numbers are invalid.
+    /// Removes and returns a peer's assembled copy, after its last piece has arrived. Returns
+    /// `None` if a piece is missing, or the copy has invalid partition ids or sequence numbers.
     pub(super) fn finish(
         &mut self,
         from: Instance,
@@ -220,7 +227,8 @@ impl Incoming {
         });
     }
 
-    /// Drops the partly received replicas that their owner has moved to another node.
+    /// Drops the partly received copies of these partitions from `owner`, which has chosen another
+    /// node as their replica.
     pub(super) fn forget_replicas(&mut self, owner: Instance, partitions: &PartitionSet) {
         self.0.retain(|(from, partition), it| {
             *from != owner || it.all.offer.is_some() || !partitions.contains(*partition)
@@ -232,7 +240,8 @@ impl Incoming {
     }
 }
 
-/// Whether the numbers in a copy are consistent. Another node sent them, so they can be anything.
+/// Whether the partition ids and sequence numbers in a received copy are valid. A peer has sent
+/// them, so they can be anything.
 fn is_sound(all: &Part, end: &End) -> bool {
     let mut records = all.unfinished.iter().map(|it| &it.logged);
     let is_partition = all.partition.is_valid();

@@ -1,12 +1,12 @@
-//! How far the moves of this node's copies have come.
+//! Reports how many of this node's last values still have to be handed off or replicated.
 
 use super::LastValues;
 use crate::copies::{Amount, Moving};
 use crate::mesh::Coverage;
 
 impl LastValues {
-    /// Counts the topics, including deleted ones, that are not yet at their owner and its replica.
-    /// The cost depends only on the number of partitions.
+    /// Counts this node's topics, including deleted ones, that have yet to reach their owner or its
+    /// replica. The running time depends on the number of partitions, not of topics.
     pub fn moving(&self) -> Moving {
         let (mut moving, context) = (Moving::default(), &self.context);
         let values = self.copies.values();
@@ -18,7 +18,8 @@ impl LastValues {
                 true => log.replica.is_some_and(|it| !it.is_complete),
                 false => is_mine && context.replica_of(partition).is_some(),
             };
-            // Count merged topics as unreplicated until they are on this node's disk.
+            // Count topics that came in a peer's copy as unreplicated until they are on this node's
+            // disk, because a restart would lose them here.
             let mut lacking = values.backlog_in(partition).min(items);
             if is_mine {
                 lacking = if lacks_replica { items } else { lacking };
@@ -36,7 +37,8 @@ impl LastValues {
         moving
     }
 
-    /// A counter that rises while other nodes write the copies that this node has handed off.
+    /// A counter that rises while peers write this node's handed-off copies to their disks. It
+    /// shows that a slow hand-off still makes progress.
     pub(crate) fn progress_reports(&self) -> u64 {
         self.progress_reports
     }
@@ -51,7 +53,8 @@ impl LastValues {
         is_replicated && is_handed_off && !must_wait || self.context.mesh.live().is_empty()
     }
 
-    /// Topics whose last values are not yet at two nodes that stay.
+    /// How many topics a drain still waits for, because their last values are not yet at two nodes
+    /// that stay in the mesh.
     pub fn topics_left(&self) -> usize {
         if self.context.mesh.stops_on_disk() {
             return 0;
@@ -60,8 +63,8 @@ impl LastValues {
             return self.stats().topics;
         }
         if self.context.mesh.live().is_empty() || !self.context.mesh.has_successor() {
-            // No live node can take the topics. Report them as left only if absent members might
-            // still return and take them.
+            // No live peer can take over this node's topics. Count them as still to be handed off
+            // only if absent members might return and take them.
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
             return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
         }
@@ -76,7 +79,8 @@ impl LastValues {
         partitions.iter().map(|it| values.topics_in(it)).sum()
     }
 
-    /// Topics whose last values end with this node, because it has no disk and no other node stays.
+    /// How many topics lose their last values when this node stops, because it has no intact disk
+    /// and no other node stays in the mesh.
     pub fn topics_abandoned(&self) -> usize {
         let mesh = &self.context.mesh;
         usize::from(!mesh.has_successor() && !mesh.has_intact_disk()) * self.stats().topics

@@ -1,8 +1,9 @@
-//! Topics with `when-full = refuse`: their values stay, and new ones are refused while a node is
-//! full.
+//! Protects the topics with `when-full = refuse`. Their values are never evicted. Instead, new
+//! messages on them are refused while these values fill the `kept-size` of any node.
 //!
-//! The protected prefixes travel with the rules, and each member announces when it is full. So one
-//! rule protects the values at all nodes, and a message is refused before any subscriber gets it.
+//! The members share the prefixes of these topics with their rules, and each announces when it is
+//! full. So one rule protects the values at all nodes, and a message is refused before any
+//! subscriber gets it.
 
 use std::borrow::Cow;
 
@@ -19,16 +20,18 @@ const FULL: &str = "values full";
 pub(crate) const REFUSAL: &str = "the protected last values fill the kept-size of a node: \
                                   delete some, raise kept-size, or add nodes";
 
-/// Decides whether messages on topics with `when-full = refuse` are refused.
+/// Refuses messages on topics with `when-full = refuse` while the values of such topics fill the
+/// `kept-size` of any live member.
 ///
-/// Invariant: this node announces that it is full exactly while `is_full` holds.
+/// Invariant: this node announces to its peers that it is full exactly while `is_full` is true.
 #[derive(Debug, Default)]
 pub(crate) struct Protection {
-    /// The protected prefixes in the rules of all members.
+    /// The topic prefixes with `when-full = refuse`, from the rules of all members.
     prefixes: Vec<Vec<u8>>,
     /// The version of the merged rules from which `prefixes` were taken.
     rules_version: u64,
-    /// The version of the members' announcements that was last checked.
+    /// The version of the members' announcements when this node last checked which members have no
+    /// room for last values.
     version: u64,
     is_full: bool,
     is_any_full: bool,
@@ -40,7 +43,8 @@ impl Protection {
         self.refused
     }
 
-    /// The merged rules have this version, and protect these prefixes.
+    /// Updates the topic prefixes with `when-full = refuse`. Calls `protected` to get them only if
+    /// the `version` of the mesh's topic rules has changed.
     pub(crate) fn handle_rules(
         &mut self,
         (router, values): (&Router, &mut LastValues),
@@ -59,8 +63,8 @@ impl Protection {
         }
     }
 
-    /// Announces whether this node is full, and checks the other members' announcements. The call
-    /// is cheap if nothing has changed.
+    /// Tells the peers whether topics with `when-full = refuse` fill this node's `kept-size`, and
+    /// checks whether a peer says so of itself. The call is cheap if nothing has changed.
     pub(crate) fn update(&mut self, router: &mut Router, values: &LastValues, mesh: &Mesh) {
         if self.is_full != values.is_full() {
             self.is_full = !self.is_full;
@@ -77,23 +81,27 @@ impl Protection {
         }
     }
 
-    /// Checks again whether any live member is full, for example after a member has died.
+    /// Checks again whether topics with `when-full = refuse` fill the `kept-size` of any live
+    /// member, for example after a member has died.
     pub(crate) fn review(&mut self, router: &Router, mesh: &Mesh) {
         let is_other_full = || router.announcers_of(FULL).any(|it| mesh.is_live(it));
         self.is_any_full = !self.prefixes.is_empty() && (self.is_full || is_other_full());
     }
 
-    /// Whether an acked message is refused. `rest` are its encoded frames after the topic.
+    /// Whether `when-full = refuse` rejects a message whose publisher wants an ack. `rest` has the
+    /// message's encoded frames after the topic.
     pub(crate) fn refuses(&mut self, router: &Router, topic: &[u8], rest: &[u8]) -> bool {
-        // Let deletions pass: one frame with nothing after the topic, or only empty frames after
-        // it. An empty frame is a byte of flags and the length 0.
+        // Never refuse a deletion, because it frees memory. A deletion is either a single frame
+        // with only the topic, or a topic followed by empty frames. An empty frame is encoded as a
+        // byte of flags and the length 0.
         self.refuses_unless(router, topic, || match rest.is_empty() {
             true => topic.len() <= stem(topic).len() + 1,
             false => rest.chunks(2).all(|it| matches!(it, [0 | 1, 0])),
         })
     }
 
-    /// Removes the refused messages of a publisher. Returns whether there were any.
+    /// Removes from `spans` the published messages that `when-full = refuse` rejects. Returns
+    /// whether there were any.
     pub(crate) fn filter(
         &mut self,
         router: &Router,

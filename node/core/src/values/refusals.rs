@@ -1,8 +1,8 @@
 //! Which records an owner refuses, so that their origin sends them again.
 //!
-//! After a refusal, the origin resends all records that are not done, in order. That keeps their
-//! order, and weeds out old records: another owner may have acked such a record long ago, so it
-//! must not overwrite a value that was acked since.
+//! After a refusal, the origin resends all its unacked records in order. So a delayed record that
+//! another owner has already acked does not come again, and cannot overwrite a value that was acked
+//! since.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use crate::wire::{MessageSeq, PartitionId};
 /// Invariant: the origin is notified of each refusal that is noted here.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// The number of the last refused record of each origin in a partition. If the origin sends
-    /// more before it knows this, they are refused, too.
+    /// For each origin and partition, the sequence number of the last record that this node has
+    /// refused. The origin's later records are refused, too, until it begins to resend.
     last: BTreeMap<(Instance, PartitionId), MessageSeq>,
 }
 
@@ -33,9 +33,9 @@ impl Refusals {
         self.last.remove(&(record.origin, record.partition()));
     }
 
-    /// Whether earlier records of the same origin may be missing before this record. There is no
-    /// gap if the origin begins its resend with this record, because another owner has then
-    /// finished the earlier ones.
+    /// Whether the log may lack records that the same origin has sent before this one. The first
+    /// record that an origin resends after a refusal never follows a gap, because an owner has
+    /// acked all earlier ones.
     pub(super) fn follows_a_gap(&self, record: &Record, known: Option<&Log>) -> bool {
         let next = known.and_then(|log| log.next_of(record.origin));
         let is_first = || !self.last.contains_key(&(record.origin, record.partition()));

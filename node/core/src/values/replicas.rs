@@ -1,4 +1,4 @@
-//! This node as a replica: it stores or refuses the changes of owners, and acks them.
+//! This node as a replica: it stores or refuses the records and copies from owners, and acks them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,17 @@ use crate::mesh::Instance;
 use crate::wire::values::{Message, Stamped};
 use crate::wire::{PartitionId, PartitionSet, ReplicationSeq, SyncSeq};
 
-/// This node's state as a replica: the stream of changes from each owner.
+/// This node's state as a replica, for each owner that sends it changes (records and copies).
 ///
-/// Invariant: an ack counts all received changes, even refused ones, so the refusals are sent
-/// first. A request to sync is answered only after a disk batch that was taken after the request.
+/// Invariant: an ack counts all received changes, even refused ones, so refusals are sent before
+/// the ack. An owner's request to sync the disk is answered only after writing a batch that was
+/// built after the request.
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
     receiving: BTreeMap<Instance, Receiving>,
-    /// Owners that an ack is due for.
+    /// The owners to which this replica must send an ack of their records and copies.
     unacked: BTreeSet<Instance>,
-    /// The last request to sync of each owner.
+    /// For each owner that waits for this node to sync its disk, the number of its latest request.
     asked: SyncWaiters<BTreeMap<Instance, SyncSeq>>,
 }
 
@@ -28,13 +29,14 @@ pub(super) struct Replicas {
 struct Receiving {
     stream: ReplicationSeq,
     count: u64,
-    /// The partitions in which this node has refused a change, and has not accepted a new copy
-    /// since.
+    /// The partitions for which this replica has refused a record or copy from the owner, and has
+    /// not accepted a new copy since.
     refused: BTreeSet<PartitionId>,
 }
 
 impl Replicas {
-    /// An owner begins a new stream.
+    /// Handles an owner's restart of its replication to this node. Acks to that owner then carry
+    /// the id `stream`, and count its records and copies from zero.
     pub(super) fn handle_begin(&mut self, from: Instance, stream: ReplicationSeq) {
         let receiving = Receiving {
             stream,
@@ -54,8 +56,9 @@ impl Replicas {
         is_claimed: bool,
     ) {
         let (from, partition) = (whole.from, whole.partition);
-        // Refuse a copy with an old term, unless this node is taking the partition over. In that
-        // case, the sender is about to stop publishing anyway.
+        // Refuse a copy with an old term, so that its sender stops acting as the owner. That is
+        // needless if this node is claiming the partition, because the claim stops the sender
+        // anyway.
         let is_outdated = !is_claimed && copies.term(partition) > Some(whole.end.term);
         if copies.owns(partition) || is_outdated {
             self.refuse(context, from, partition, superseded(copies, partition));
@@ -69,7 +72,8 @@ impl Replicas {
         self.note_stored(context, from, 1);
     }
 
-    /// Whether this node has stored all changes that an owner has sent before a copy.
+    /// Whether this replica has stored everything of a partition that the owner has sent before the
+    /// copy `whole`. Only then may that copy leave out unchanged topics.
     pub(super) fn is_current(&self, copies: &Copies, whole: &Whole) -> bool {
         let (stream, end) = (self.receiving.get(&whole.from), &whole.end);
         let log = copies
@@ -135,7 +139,8 @@ impl Replicas {
         self.receiving.entry(owner).or_default()
     }
 
-    /// Counts an owner's changes as received, whether stored or refused, and schedules the ack.
+    /// Counts records or copies from an owner as received, whether this replica has stored or
+    /// refused them. Schedules the ack to that owner.
     fn note_stored(&mut self, context: &mut Context, from: Instance, count: usize) {
         self.stream(from).count += count as u64;
         self.schedule_ack(context, from);
@@ -147,7 +152,7 @@ impl Replicas {
         }
     }
 
-    /// The ack for an owner, if one is due. One ack replaces all earlier ones.
+    /// Takes this replica's cumulative ack of an owner's records and copies, if one is due.
     pub(super) fn take_ack(&mut self, to: Instance) -> Option<Message> {
         if !self.unacked.remove(&to) {
             return None;
@@ -178,7 +183,8 @@ impl Replicas {
         }
     }
 
-    /// An owner asks this node to sync.
+    /// Handles an owner's request to sync this node's disk. The answer follows the next disk batch,
+    /// or is sent at once if there is no disk.
     pub(super) fn handle_sync(&mut self, context: &mut Context, from: Instance, request: SyncSeq) {
         if !context.mesh.has_disk(context.me) {
             return context.reply(from, Message::Synced(request));
@@ -186,29 +192,33 @@ impl Replicas {
         self.asked.next_mut().insert(from, request);
     }
 
-    /// Whether an owner waits for the next batch.
+    /// Whether an owner waits for this node to write and sync its next disk batch.
     pub(super) fn awaits_batch(&self) -> bool {
         !self.asked.next().is_empty()
     }
 
-    /// Whether the next batch must have all changes, because a waiting owner runs a version that
-    /// cannot be told which partitions were left out.
+    /// Whether the next disk batch must have all changed values, whatever its size. It must if an
+    /// owner waits for the sync, and its protocol version is too old to be told which partitions
+    /// were left out.
     pub(super) fn awaits_all(&self, context: &Context) -> bool {
         let mut owners = self.asked.next().keys();
         owners.any(|it| context.mesh.live().contains(it) && !context.knows_deltas(*it))
     }
 
-    /// The disk takes the next batch, whose sync will answer all requests so far.
+    /// Notes that a batch goes to the disk. The owners that have asked for a sync so far are
+    /// answered once that batch is synced.
     pub(super) fn note_batch(&mut self) {
         self.asked.note_batch();
     }
 
-    /// Answers the owners' requests after a sync. The batch lacked changes of `lagging` partitions.
+    /// Tells the waiting owners that this node has synced its disk. The answer excludes the
+    /// `lagging` partitions, whose changes did not all fit into the batch.
     pub(super) fn handle_synced(&mut self, context: &mut Context, lagging: &PartitionSet) {
         for (owner, request) in self.asked.take_synced() {
             let answer = match lagging.is_empty() {
                 true => Message::Synced(request),
-                // Do not answer an owner whose version lacks `SyncedExcept`. It will ask again.
+                // Some partitions are not synced yet, and this owner's protocol version cannot
+                // express that. So send no answer; the owner will ask again.
                 false if !context.knows_deltas(owner) => continue,
                 false => Message::SyncedExcept(request, lagging.clone()),
             };
@@ -218,8 +228,9 @@ impl Replicas {
 }
 
 impl Receiving {
-    /// Repeats the refusals, which may have been dropped. The owner must get them before the next
-    /// ack, or it would count the refused changes as stored.
+    /// Tells an owner again in which partitions this replica has refused changes, because the
+    /// earlier notices may be lost. The owner must know before the next ack, or it would count
+    /// those changes as stored.
     fn repeat_refusals(&self, context: &mut Context, owner: Instance) {
         for partition in &self.refused {
             context.reply(owner, Message::Incomplete(*partition));
@@ -227,7 +238,8 @@ impl Receiving {
     }
 }
 
-/// The refusal for a node that no longer owns a partition.
+/// The message with which this node refuses to be the replica of a partition's former owner. It has
+/// the term of the current owner.
 fn superseded(copies: &Copies, partition: PartitionId) -> Message {
     let term = copies.term(partition).unwrap_or_default();
     Message::Superseded(vec![(partition, term)])

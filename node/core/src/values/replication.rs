@@ -1,5 +1,5 @@
-//! The streams of changes from an owner to its replicas. The owner publishes a message only when
-//! the replica has acked it.
+//! Tracks the records and copies that an owner sends to its replicas, until they are acked. The
+//! owner publishes a message only when the replica has acked it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,9 +15,11 @@ use crate::wire::{LogSeq, PartitionId, PartitionSet, ReplicationSeq};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Change {
     pub(super) partition: PartitionId,
-    /// The last number of the log after the change.
+    /// The position of the last message in the partition's log, once the replica has applied this
+    /// change.
     pub(super) last: LogSeq,
-    /// The value of [`Replica::copy`] when this change was sent, to recognise outdated acks.
+    /// The number of the partition's latest copy for the replica when this change was sent. The
+    /// change's ack is ignored if a newer copy has been queued since.
     pub(super) copy: ReplicationSeq,
 }
 
@@ -25,40 +27,47 @@ pub(super) struct Change {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replica {
     pub(super) node: Instance,
-    /// The number of the last copy that was queued for the replica. Acks of changes before that
-    /// copy are ignored. They may cover refused changes, because each refusal leads to a new copy.
+    /// The number of the partition's last copy that was queued for the replica. Acks of anything
+    /// sent before that copy are ignored. A replica also acks changes that it has refused, and only
+    /// the new copy makes up for those.
     pub(super) copy: ReplicationSeq,
-    /// Whether the replica has acked the last queued copy.
+    /// Whether the replica has acked the latest copy of the partition that the owner has queued for
+    /// it.
     pub(super) is_complete: bool,
 }
 
-/// The streams of changes from this node, as an owner, to its replicas.
+/// The changes (records and copies) that this owner has sent to its replicas. The changes for one
+/// peer form a *replication stream*.
 ///
-/// Invariant: a stream lists its unacked changes in the order in which they were sent, because an
-/// ack only counts them. No two streams or copies have the same number.
+/// Invariant: a stream lists its unacked changes in the order of sending, because an ack has only
+/// their count. No two streams or copies have the same id.
 #[derive(Debug, Default)]
 pub(super) struct Replication {
-    /// The number of the last stream or copy.
+    /// The last id given out. Each restart of the replication to a peer takes a new id, and so does
+    /// each copy for a replica.
     last: ReplicationSeq,
     sending: BTreeMap<Instance, Sending>,
-    /// For each peer, the partitions whose replica it no longer has, until it is told so.
+    /// For each peer, the partitions for which it has yet to be told that it is no longer the
+    /// replica.
     dismissed: BTreeMap<Instance, PartitionSet>,
 }
 
 #[derive(Debug)]
 struct Sending {
     stream: ReplicationSeq,
-    /// How many changes were acked.
+    /// How many records and copies the replica has acked since the replication to it last
+    /// restarted.
     acked: u64,
     unacked: VecDeque<Change>,
-    /// The start of the ack timeout. It restarts with each ack, with the first unacked change, and
-    /// whenever the link takes a message.
+    /// The start of the timeout for the replica's ack. It restarts with each ack, when a change is
+    /// queued while none is unacked, and whenever a queued message is sent to the replica.
     progress_at: Time,
 }
 
 impl Replication {
-    /// Begins a new stream of changes to a peer, because earlier messages may be lost. For the same
-    /// reason, repeats the ack and the refusals that this node has sent as that peer's replica.
+    /// Restarts the replication to a peer under a new id, because earlier messages to it may be
+    /// lost. This node may also be that peer's replica, so it repeats its own ack and refusals of
+    /// the peer's changes.
     pub(super) fn begin(&mut self, context: &mut Context, replicas: &mut Replicas, to: Instance) {
         self.last += 1;
         let stream = self.last;
@@ -73,7 +82,8 @@ impl Replication {
         replicas.repeat_answers(context, to);
     }
 
-    /// Numbers a copy that is about to be sent to a replica.
+    /// Gives an id to a partition's copy that is about to be sent to the replica `node`. Returns
+    /// the state of a replica that has yet to ack that copy.
     pub(super) fn begin_copy(
         &mut self,
         context: &mut Context,
@@ -107,14 +117,15 @@ impl Replication {
         stalled.map(|(node, _)| *node).collect()
     }
 
-    /// Restarts the timeout for a replica's ack, because the link to it has taken a message.
+    /// Restarts the timeout for a replica's ack. Call it when a queued message is sent to that
+    /// node.
     pub(super) fn note_taken(&mut self, to: Instance, now: Time) {
         if let Some(sending) = self.sending.get_mut(&to) {
             sending.progress_at = now;
         }
     }
 
-    /// A change was sent to a replica.
+    /// Remembers a record or copy that was sent to a replica, until the replica acks it.
     pub(super) fn note_sent(&mut self, to: Instance, change: Change, now: Time) {
         if let Some(sending) = self.sending.get_mut(&to) {
             if sending.unacked.is_empty() {
@@ -124,7 +135,9 @@ impl Replication {
         }
     }
 
-    /// A replica has acked `count` changes of a stream in total. Returns the newly acked changes.
+    /// Handles a replica's cumulative ack, and returns the newly acked changes. `count` is the
+    /// number of records and copies that it has received since the replication with the id `stream`
+    /// began.
     pub(super) fn handle_ack(
         &mut self,
         from: Instance,
@@ -142,7 +155,7 @@ impl Replication {
         sending.unacked.drain(..new).collect()
     }
 
-    /// The replica of a partition has moved away from a node.
+    /// Schedules a message that tells `node` that it is no longer the partition's replica.
     pub(super) fn dismiss(&mut self, node: Instance, partition: PartitionId) {
         self.dismissed.entry(node).or_default().insert(partition);
     }
@@ -163,7 +176,7 @@ impl Replication {
         unacked.map(|it| it.partition).collect()
     }
 
-    /// Whether replicas have everything.
+    /// Whether the replicas have acked all records and copies that this node has sent them.
     pub(super) fn is_complete(&self) -> bool {
         self.sending.values().all(|it| it.unacked.is_empty())
     }

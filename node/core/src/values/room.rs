@@ -1,7 +1,9 @@
-//! Leaves values at other nodes if this node lacks the memory to take them over.
+//! Discards the values in a received copy if this node lacks the memory for them. They stay at the
+//! sender.
 //!
-//! The node still takes the log, so that new messages continue. As a replica, it leaves the owner
-//! with the only copy. As the owner, it sends no receipt, so the sender keeps offering its copy.
+//! This node still accepts the partition's log, so that new messages can be published. If it is the
+//! replica, the owner then has the only copy of the values. If it is the owner, it does not confirm
+//! the copy, so the sender keeps resending it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +19,16 @@ use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 use crate::wire::{OfferSeq, PartitionId};
 
-/// The partitions whose values this node has skipped for lack of memory.
+/// The partitions whose values this node could not accept from a peer, for lack of memory.
 ///
-/// Invariant: `Ownership::lacking` has exactly these partitions, and hides them from readers.
+/// Invariant: `Ownership::lacking` has exactly these partitions, and makes their readers wait.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     /// The memory limit of the process, if it has one.
     memory: Option<usize>,
     skipped: BTreeMap<PartitionId, Skipped>,
-    /// The number of the last offered copy that did fit, by partition and sender, to recognise
-    /// repeats. The map is cleared at `merged_until`.
+    /// For each partition and sender, the number of the last copy that this owner had the memory to
+    /// merge. It serves to recognise resends. The map is cleared at `merged_until`.
     merged: BTreeMap<(PartitionId, Instance), OfferSeq>,
     merged_until: Awake,
     has_evicted: bool,
@@ -35,13 +37,16 @@ pub(super) struct Room {
 #[derive(Debug, Default)]
 struct Skipped {
     bytes: usize,
-    /// The sender of the last copy that did not fit.
+    /// The peer that last sent a copy of the partition that did not fit into this node's memory.
     from: Option<Instance>,
-    /// When a copy last did not fit, or this node last asked for the values.
+    /// When a copy of the partition last did not fit into memory, or this node last asked the owner
+    /// to resend it.
     at: Awake,
-    /// The live nodes whose offers did not fit. Any of them can have the newest values.
+    /// The live peers whose copies of the partition did not fit into this owner's memory. Any of
+    /// them can have the newest values.
     holders: BTreeSet<Instance>,
-    /// Whether the skipped values have since arrived in a copy that did fit.
+    /// Whether the values that this node had no memory for have since been merged from a later
+    /// copy, or were given up as lost.
     has_fitted: bool,
 }
 
@@ -50,7 +55,8 @@ impl Skipped {
         self.has_fitted && self.holders.is_empty()
     }
 
-    /// The peer that has the skipped values, or `None` if several peers have offered them.
+    /// The peer with the values that this node had no memory for, or `None` if several peers have
+    /// sent such values.
     fn only_source(&self) -> Option<Instance> {
         self.holders
             .first()
@@ -59,8 +65,8 @@ impl Skipped {
             .filter(|_| self.holders.len() <= 1)
     }
 
-    /// Stops waiting for the skipped values of the last sender, if it has gone. The values of live
-    /// peers in `holders` are still awaited.
+    /// Stops waiting for the values that did not fit into memory, if the peer that last sent them
+    /// has gone. The copies of the live peers in `holders` are still awaited.
     fn give_up(&mut self, context: &Context) {
         self.has_fitted |= self
             .from
@@ -95,21 +101,25 @@ impl Room {
         self.skipped.values().map(|it| it.bytes).sum()
     }
 
-    /// How many more bytes the values may take. Replicas get less, to leave room for owned copies.
+    /// How many more bytes of values this node can accept from peers' copies. It accepts less as a
+    /// replica, to leave memory for the partitions that it owns.
     fn free(&self, copies: &Copies, is_replica: bool) -> usize {
         let (stats, share) = (copies.values().stats(), if is_replica { 4 } else { 3 });
         let most = self.memory.map_or(usize::MAX, |it| it / share);
         most.max(stats.limit).saturating_sub(stats.bytes)
     }
 
-    /// Whether a partial copy can be merged: it fits, and no values of its partition were skipped.
+    /// Whether this node can merge a copy that leaves out values which it should already have. The
+    /// copy must fit into memory, and no earlier values of the partition may be missing for lack of
+    /// memory.
     pub(super) fn takes_delta(&self, copies: &Copies, whole: &Whole) -> bool {
         let bytes: usize = whole.contents.topics.iter().map(cost_of).sum();
         !self.skipped.contains_key(&whole.partition) && bytes <= self.free(copies, true)
     }
 
     /// Removes the values from a received copy if they do not fit into memory, and returns whether
-    /// it has done so. `offer` is the offer's number, if the copy is for this node as the owner.
+    /// it has done so. `offer` is the sender's number for the copy, if this node gets it as the
+    /// owner.
     pub(super) fn skip(
         &mut self,
         copies: &mut Copies,
@@ -133,8 +143,9 @@ impl Room {
         }
         if !fits {
             whole.contents = Contents::default();
-            // Do not make readers wait for a repeat of an offer that was already merged. Its values
-            // have since been overwritten or evicted, and the sender will stop repeating it.
+            // If this is a resend of a copy that was already merged, do not note its values as
+            // missing. They have since been overwritten or evicted, so readers would wait for them
+            // in vain.
             if offer.is_some() && self.merged.get(&source) == offer.as_ref() {
                 return true;
             }
@@ -143,8 +154,9 @@ impl Room {
             it.from = Some(whole.from);
             it.holders.extend((!whole.is_replica).then_some(whole.from));
         } else if let Some(it) = self.skipped.get_mut(&partition) {
-            // Check whether this copy has the values that were skipped earlier. A smaller offer
-            // from another peer does not count, because that peer may have skipped them, too.
+            // Note whether this copy brings the values that did not fit into memory earlier. At an
+            // owner, a smaller copy from a different peer does not count, because that peer may
+            // lack those values, too.
             it.has_fitted |= whole.is_replica || bytes >= it.bytes || it.from == Some(whole.from);
             it.holders.remove(&whole.from);
             if it.is_merged() {
@@ -155,15 +167,15 @@ impl Room {
         !fits
     }
 
-    /// Reports the first eviction.
+    /// Returns [`Output::Evicting`] once, after this node has first evicted a last value.
     pub(super) fn poll_output(&mut self, copies: &Copies) -> Option<Output> {
         let is_first = !self.has_evicted && copies.values().stats().evicted > 0;
         self.has_evicted |= is_first;
         is_first.then_some(Output::Evicting)
     }
 
-    /// Asks for the skipped replicas that fit by now, and stops waiting for values that cannot
-    /// come.
+    /// Reviews the partitions whose values did not fit into memory. As their replica, asks the
+    /// owner to resend those that fit by now. Stops waiting for values that can no longer arrive.
     pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies, parked: &Parked) {
         if !self.skipped.is_empty() {
             copies.values_mut().trim(Time::MAX);
@@ -173,18 +185,19 @@ impl Room {
             self.merged.clear();
         }
         self.skipped.retain(|partition, it| {
-            // Wait only for live peers, and only while the ring assigns the partition to this node.
-            // Otherwise, they will not offer their copies here again.
+            // Stop waiting for a peer's copy if the peer has gone, or the ring no longer assigns
+            // the partition to this node. In both cases, the copy will not be resent here.
             let is_mine = context.mine.contains(*partition);
             it.holders
                 .retain(|node| is_mine && context.mesh.live().contains(node));
-            // If data may be missing anyway, stop waiting for a sender that has gone. Readers then
-            // get the available values and an error.
+            // If the mesh already reports that data may be missing, stop waiting for values whose
+            // sender has gone. Readers then get the available values and an error.
             if context.mesh.coverage() == Coverage::Partial {
                 it.give_up(context);
             }
             let is_gone = copies.owns(*partition) && now >= it.at + SKIPPED_VALUES_TIMEOUT;
-            // Stop waiting for the values of a parked copy. It is handed off, so nobody sends them.
+            // Stop waiting for the missing values if this node has handed the partition off and
+            // only parks its copy. No peer will send them here.
             let is_needless = !is_mine && parked.contains(*partition);
             let Some(log) = copies
                 .log(*partition)

@@ -1,4 +1,4 @@
-//! Builds the queued copies when their window has room, and sends them piece by piece.
+//! Sends the queued copies of partitions piece by piece, while the peer's send window has room.
 
 use super::LastValues;
 use super::copies::Scope;
@@ -7,7 +7,8 @@ use super::transfers::{Purpose, Transfer};
 use crate::mesh::Instance;
 use crate::wire::{OfferSeq, PartitionId, PartitionSet, SyncSeq};
 
-/// A copy below this size is sent whole. A digest would save too little to risk another round trip.
+/// A partition's copy below this size is sent whole, without first sending a digest to see whether
+/// the peer already has it. The saving would not be worth the risk of another round trip.
 const LEAST_COMPARED_BYTES: usize = 1 << 10;
 
 impl LastValues {
@@ -27,8 +28,8 @@ impl LastValues {
     }
 
     /// Whether this node has given up the partitions that the ring assigns to `to`, and has sent
-    /// their copies or queued them on the link. Copies that `to` has claimed may still be unsent,
-    /// because it does not serve those partitions without them.
+    /// their copies or queued them on the link. Unsent copies that `to` has claimed are ignored,
+    /// because `to` waits for them anyway before it serves those partitions.
     pub fn has_handed_off(&mut self, to: Instance) -> bool {
         self.send_copies();
         let is_theirs = |it: &PartitionId| self.context.owner_of(*it) == Some(to);
@@ -76,7 +77,7 @@ impl LastValues {
         }
     }
 
-    /// Whether a queued copy still belongs at a node.
+    /// Whether a queued copy of a partition must still be sent to `to`, as its replica or owner.
     fn is_needed(&self, to: Instance, purpose: Purpose) -> bool {
         match purpose {
             Purpose::Replica(it) => self.copies.replica(it).is_some_and(|it| it.node == to),
@@ -93,8 +94,9 @@ impl LastValues {
         let partition = purpose.partition();
         let (offer, least) = match purpose {
             Purpose::Offer(_) => (Some(self.offers.open(partition, to)), LEAST_COMPARED_BYTES),
-            // If operations wait, try a digest only for a large copy. After a mismatch, the replica
-            // would also refuse all records that follow the digest.
+            // Reads or writes wait for this copy, so send a digest in its place only if it is
+            // large. If the digest did not match, the replica would also refuse all records sent
+            // after it.
             Purpose::Replica(_) if transfer.is_hurried => (None, PIECE_BYTES),
             Purpose::Replica(_) => (None, LEAST_COMPARED_BYTES),
         };
@@ -107,15 +109,17 @@ impl LastValues {
         (self.copies).snapshot(partition, offer, scope, self.context.now)
     }
 
-    /// Lets the new owner take a partition over, and starts the wait for its confirmation. Call it
-    /// when the copy is completely queued on the link, or the owner has equal data.
+    /// Lets the new owner `to` take a partition over, and starts waiting for it to confirm this
+    /// node's copy. Call it when that copy is completely queued on the link, or the owner has
+    /// reported that its own copy is equal.
     fn note_delivered(&mut self, to: Instance, partition: PartitionId) {
         self.offers
             .note_delivered(&self.context, &self.copies, partition);
         self.answers.grant(to, partition);
     }
 
-    /// An owner has compared the digest of an offer with its own copy.
+    /// Handles an owner's reply to the digest of this node's copy of a partition. If the owner's
+    /// copy is equal, this node's copy counts as sent. If not, it is queued in full.
     pub(super) fn handle_compared(
         &mut self,
         from: Instance,
@@ -126,8 +130,9 @@ impl LastValues {
         let (context, purpose) = (&mut self.context, Purpose::Offer(partition));
         let is_open = self.offers.is_open(partition, from, offer);
         if self.answers.is_hurried(from, partition) {
-            // Operations wait for this copy. Give it priority, in case a repeated offer has queued
-            // it again while its digest was on the way.
+            // Give this copy priority, because reads or writes wait for it at the owner. A retry
+            // may have queued it again without priority, while this node waited for the reply to
+            // its digest.
             context.transfers.hurry(from, purpose);
         }
         if context.transfers.contains(from, purpose) || !context.mesh.live().contains(&from) {
@@ -144,7 +149,8 @@ impl LastValues {
         }
     }
 
-    /// A node has synced everything before a request, except the `lagging` partitions.
+    /// Handles a peer's answer to a request to sync its disk. All that this node sent before the
+    /// request is on that disk, except for changes of the `lagging` partitions.
     pub(super) fn handle_peer_synced(
         &mut self,
         from: Instance,
@@ -158,8 +164,8 @@ impl LastValues {
         syncs.handle_replica_synced(context, &self.copies, from, request, lagging);
     }
 
-    /// Lets more copies go to peers whose answers to requests to sync are overdue. Skips peers for
-    /// which pieces still wait on the link.
+    /// Reopens the send window for copies to each peer that has not confirmed a disk sync in time.
+    /// Skips peers for which pieces of copies are still queued on the link.
     pub(super) fn check_windows(&mut self) {
         let context = &self.context;
         for (node, window) in &mut self.windows {

@@ -1,9 +1,11 @@
-//! Which stamp a record has in the log of its owner.
+//! Chooses the stamp that a record gets in its owner's log.
 //!
 //! The origin stamps a record when it enters the mesh. The owner raises that stamp above all
-//! earlier ones, so that the order of the log decides. But an acked message that has waited while
-//! nodes were apart may have been resent and acked elsewhere, and must not replace a newer value.
-//! So that message fails instead, and a publisher that still waits for the ack sends it again.
+//! earlier ones, so that the last write in the log wins.
+//!
+//! The exception is a message that asks for an ack, and was delayed while nodes were apart. It may
+//! have been resent and acked elsewhere, so it must not replace a newer value. It fails instead,
+//! and a publisher that still waits for the ack sends it again.
 
 mod edges;
 mod guarded;
@@ -30,7 +32,8 @@ pub(super) struct Arrival {
     pub(super) record: Record,
     /// The stamp that the origin has given the record, if any.
     pub(super) stamp: Option<Stamp>,
-    /// Whether the record has waited for an owner, at its origin or at this node.
+    /// Whether the record was delayed because no owner was ready for it: its origin has resent it,
+    /// or this node has held it back.
     pub(super) has_waited: bool,
 }
 
@@ -45,9 +48,9 @@ impl Arrival {
         }
     }
 
-    /// Whether this record is a resend of a write that this partition has refused: the log knows
-    /// its sequence number, but the store lacks its idempotency key. The origin has missed the
-    /// failure, and must not get an ack instead.
+    /// Whether this record is a resend of a write that an owner has already rejected. That is so if
+    /// the log knows its sequence number, but the store lacks its idempotency key. The origin must
+    /// then be told of the failure again, and not get an ack.
     pub(super) fn has_failed(&self, values: &mut Store, log: &Log) -> bool {
         let record = &self.record;
         log.next_of(record.origin) > Some(record.header.last())
@@ -76,8 +79,8 @@ impl Arrival {
             && !was_whole
             && log.next_of(record.origin) <= Some(record.header.first);
         let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
-            // A merge has already stored this record. It keeps its stamp, so that subscribers do
-            // not take it for a new value.
+            // Do not raise the stamp of a record that is already stored, as after a merge. With a
+            // higher stamp, subscribers would take it for a new value.
             if self.stamp.is_some() && values.has_seen(&record) {
                 return (record, entered);
             }
@@ -85,8 +88,8 @@ impl Arrival {
             return (record, stamp);
         };
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
-        // Fail the write if the topic has a newer value. An earlier message of the same origin is
-        // never newer, even if an owner has raised its stamp.
+        // Fail this delayed write if it would replace a newer value. A value that the same origin
+        // has sent earlier never counts as newer, even if an owner has raised its stamp.
         let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
         if last > entered && !is_earlier {
             return (record.emptied(), entered);
@@ -102,9 +105,9 @@ pub(super) fn is_of_edge(record: &Record) -> bool {
     ClientId(record.header.publisher).is_internal()
 }
 
-/// The last stamp and id of the latest unpublished record with the topic `name`. Records before
-/// `stamp` may be ignored. After `most` messages, the search gives up and returns the highest
-/// stamp.
+/// Finds the log's latest unpublished record with the topic `name`, and returns the stamp and id of
+/// its last message. Records older than `stamp` may be ignored. After `most` messages, the search
+/// gives up and returns `Stamp::MAX`.
 fn last_since(stamp: Stamp, name: &[u8], log: &Log, most: u32) -> (Stamp, Option<Id>) {
     let (entries, mut searched) = (log.unfinished.iter().rev(), 0_u32);
     for entry in entries.take_while(|it| it.logged.first > log.stored) {

@@ -51,11 +51,12 @@ fn clock(now: Time) -> Time {
 #[derive(Debug, Default)]
 pub(super) struct Store {
     rules: Orders,
-    /// The memory that messages may take, once the rules are known.
+    /// The bytes of memory that last values may take (`kept-size`); `None` until the rules are set.
     limit: Option<usize>,
-    /// A temporary higher limit, so that a merge or a lowered `kept-size` evicts no acked value.
+    /// A memory limit that temporarily overrides a lower `limit`, so that merging a copy or
+    /// lowering `kept-size` evicts no acked value.
     taken_over: usize,
-    /// The wall clock, and the time at which it was read.
+    /// The last known time of the wall clock, and the node's monotonic time at that moment.
     wall: (Time, Time),
     stamps: StampClock,
     copies: PartitionMap<PartitionId, PartitionCopy>,
@@ -63,44 +64,47 @@ pub(super) struct Store {
     keys: Keys,
     /// A reused buffer for consecutive messages of one topic. It is empty between calls.
     run: Vec<Span>,
-    /// Topics that lost their messages to stay within the limit.
+    /// How many topics were evicted to stay within the memory limit.
     evicted: u64,
-    /// For each partition, the latest write to any topic that was since removed without a trace. A
-    /// disk from before that time could bring an older value back.
+    /// For each partition, the time of the latest write to a topic whose tombstone has since been
+    /// dropped. Merging a disk from before that time could bring an older value of the topic back.
     forgotten_at: BTreeMap<PartitionId, Time>,
-    /// When the messages beyond a lowered `keep` are forgotten.
+    /// When to drop the surplus messages of topics whose `keep` was lowered.
     trim_at: Option<Time>,
-    /// The partitions that may still have messages beyond a lowered `keep`.
+    /// The partitions whose topics may still have surplus messages after their `keep` was lowered.
     untrimmed: Vec<PartitionId>,
     /// The partitions that are still to be searched for expired topics.
     unsearched: BTreeSet<PartitionId>,
     /// The last partition that was searched for expired topics.
     searched: PartitionId,
-    /// The previous rules, and the partitions that may have topics which only those rules covered.
+    /// After a change of the topic rules: the previous rules, and the partitions that may still
+    /// store topics which have lost their rule.
     former: Option<(Orders, Vec<PartitionId>)>,
-    /// The partitions in which a `notify-expiry` value has gone, until subscribers are told.
+    /// The partitions in which a value with `notify-expiry` has expired or was evicted, and whose
+    /// subscribers have yet to be told.
     unannounced: PartitionSet,
-    /// The topics whose value a merge has restored after a resend had overwritten it, until the
-    /// router is told.
+    /// The values that a resend of an older message had overwritten, and that a merge has restored.
+    /// They wait here to be reported to the router.
     restored: Vec<Restored>,
 }
 
-/// What this node knows about one partition.
+/// This node's copy of one partition's last values.
 #[derive(Debug, Default)]
 struct PartitionCopy {
     topics: Topics,
-    /// The sequence numbers of each origin, up to the highest stored one. They identify records
-    /// that were seen before, but do not decide a merge.
+    /// For each origin, all sequence numbers up to the highest one stored in this partition. They
+    /// identify records that were seen before, but do not decide which value wins a merge.
     numbers: Ids,
-    /// The highest stamp that was seen or given out.
+    /// The highest stamp that this node has seen or assigned in this partition.
     latest: Stamp,
-    /// The highest stamp of the topics that were removed from this copy completely.
+    /// The highest stamp of the deleted, evicted or expired topics whose tombstones were dropped.
     forgotten: Stamp,
     /// When another copy was last merged into this copy.
     merged_at: Time,
-    /// No topic with `notify-expiry` expires before this time of [`clock`].
+    /// The earliest time, by [`clock`], at which a topic with `notify-expiry` may expire here.
     expires_at: Option<Time>,
-    /// Whether no topic of the partition can expire, so that the sweep can skip it.
+    /// Whether no topic of the partition can expire, so that the search for expired topics skips
+    /// it.
     is_lasting: bool,
 }
 
@@ -112,17 +116,18 @@ struct Run<'a> {
     origin: Instance,
     number: MessageSeq,
     stamp: Stamp,
-    /// Whether a merge may already have brought these messages, or later ones of their origin.
+    /// Whether the store may already have these messages or later ones of their origin, for example
+    /// from a peer's copy.
     may_be_seen: bool,
-    /// How many overwritten entries the topic may retain for a later merge.
+    /// How many overwritten messages the topic may retain, in case a merge must restore them.
     hidden: usize,
     clock: Time,
     /// For how long the messages have waited at an edge; zero for other messages.
     age: Time,
 }
 
-/// How many entries a topic stores. Without a rule it is the maximum, because a rule may yet
-/// arrive.
+/// How many messages a topic stores: its `keep`. Without such a rule, it is the highest allowed
+/// `keep`, because a rule may yet arrive from a peer.
 fn keep_of(rules: &mut Orders, name: &[u8]) -> usize {
     keep_in(rules.rule_of(name))
 }
@@ -148,9 +153,9 @@ pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
     }
 }
 
-/// The id under which a message with an idempotency key is stored. An edge's write gets a made-up
-/// id, so that only its stamp orders it. It can be older than messages to which its origin has
-/// given lower sequence numbers.
+/// The id (origin and sequence number) under which a message with an idempotency key is stored. An
+/// edge's write gets a made-up id, so that only its stamp orders it. Its real sequence number would
+/// put it behind newer messages that reached its origin first.
 fn id_of(record: &Record) -> Id {
     match is_of_edge(record) {
         true => stand_in(record.origin.0 ^ mix(record.header.first.get())),
@@ -163,12 +168,12 @@ pub(super) fn is_acked(record: &Record) -> bool {
     key_of(record).is_some()
 }
 
-/// The first attempt of a message that was resent.
+/// For a message that a publisher has resent: whether the original is still its topic's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstAttempt {
-    /// The first attempt is the last message of its topic, and has this stamp.
+    /// The original of the resent message is still its topic's last message, and has this stamp.
     Current(Stamp),
-    /// A later message has followed the first attempt.
+    /// The original of the resent message is no longer its topic's last message.
     Outdated,
 }
 
@@ -196,7 +201,8 @@ impl Store {
         self.stamps.read(now).max(latest.next())
     }
 
-    /// Advances the clock and the partition's highest stamp for a record. Returns `stamp`.
+    /// Notes that a record gets `stamp`, by advancing the stamp clock and the partition's highest
+    /// stamp. Returns `stamp` unchanged.
     pub(super) fn give_stamp(&mut self, record: &Record, stamp: Stamp, now: Time) -> Stamp {
         let copy = self.copies.get_or_default(record.partition());
         copy.latest = copy
@@ -216,8 +222,8 @@ impl Store {
         self.topic(name).map_or((Stamp::ZERO, None), last)
     }
 
-    /// Stores the last messages of each topic in a record. Returns `false` if later ones are
-    /// already here, so that subscribers who get this record do not have the last values.
+    /// Stores a record's messages as the last values of their topics. Returns `false` if a topic
+    /// already has a later message, so that the record would leave subscribers with an old value.
     pub(super) fn store(&mut self, record: &Record, stamp: Stamp, now: Time) -> bool {
         if record.is_empty() {
             self.hurry_rows(record.partition());
@@ -271,7 +277,7 @@ impl Store {
         is_last
     }
 
-    /// If a record is a publisher's resend, tells whether the first attempt is still the value.
+    /// If a record is a publisher's resend, tells whether the original is still its topic's value.
     pub(super) fn first_attempt(&self, record: &Record) -> Option<FirstAttempt> {
         let (key, name) = key_of(record)?;
         let first = self.keys.get(record.partition(), key).map(|it| it.id);
@@ -286,7 +292,7 @@ impl Store {
         key_of(record).is_some_and(|(key, _)| self.keys.get(record.partition(), key).is_none())
     }
 
-    /// Whether a record was stored, or a later one of its origin.
+    /// Whether this record, or a later record of the same origin and partition, was stored before.
     pub(super) fn has_seen(&self, record: &Record) -> bool {
         let copy = self.copies.get(&record.partition());
         copy.is_some_and(|it| {
@@ -335,7 +341,7 @@ impl Store {
         copy.is_some_and(|it| it.forgotten > Stamp::ZERO)
     }
 
-    /// The highest number of each origin that was stored in a partition.
+    /// For each origin, the highest sequence number that was stored in a partition.
     pub(super) fn last_seen(&self, partition: PartitionId) -> impl Iterator<Item = Id> {
         let copy = self.copies.get(&partition).into_iter();
         let highest = copy.flat_map(|it| it.numbers.highest());
@@ -347,7 +353,7 @@ impl Store {
         self.copies.get(&partition).map_or(0, |it| it.topics.len())
     }
 
-    /// The work of forgetting a partition, as the number of small topics that would take as long.
+    /// The work of dropping a partition from memory, as a number of topics for the work budget.
     pub(super) fn work_in(&self, partition: PartitionId) -> usize {
         self.topics_in(partition) + self.bytes_in(partition) / (16 << 10)
     }
@@ -417,7 +423,8 @@ impl PartitionCopy {
         id != attempt.id || self.store_plain(&run, &message, rules, index)
     }
 
-    /// Stores consecutive messages from `body` that carry no idempotency key or trace mark.
+    /// Stores consecutive messages of one topic that carry no idempotency key and are no traces.
+    /// Returns `false` if the topic has a later message.
     fn store_plain(
         &mut self,
         run: &Run,

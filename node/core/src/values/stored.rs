@@ -1,4 +1,5 @@
-//! Passes the inputs about disks and backups to the parts of [`LastValues`].
+//! The methods of [`LastValues`] that load values from the disk, collect changes for it, and make
+//! or restore backups.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ impl LastValues {
         Time::from_nanos(self.copies.values().wall(now))
     }
 
-    /// The messages of all copies at this node.
+    /// All messages that this node stores as last values, in any partition.
     pub fn stored_messages(&self) -> Vec<Bytes> {
         let (values, now) = (self.copies.values(), self.context.now);
         let partitions = self.copies.partitions();
@@ -25,8 +26,8 @@ impl LastValues {
         entries.map(|it| it.message.0).collect()
     }
 
-    /// Begins to note changes for a disk. New owners get no copies from this node until that disk
-    /// is merged.
+    /// Begins to track which values must be written to the disk. Until the disk's data has been
+    /// loaded, this node delays its answers to the claims of new owners.
     pub(crate) fn open_disk(&mut self) {
         self.copies.values_mut().note_changes();
         self.is_restoring = true;
@@ -41,13 +42,16 @@ impl LastValues {
         }
     }
 
-    /// For each partition, the age of the youngest deletion that was forgotten since the last call.
+    /// Returns the partitions in which tombstones of topics were dropped since the last call, each
+    /// with the time since the last write to such a topic. A disk from before that write could
+    /// bring an outdated value back.
     pub(crate) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
         self.copies.values_mut().take_forgotten(now)
     }
 
-    /// Frees space on a full disk: applies a lowered `keep` at once, and lets the next batch take
-    /// all changes, so that it has all erasures.
+    /// Frees space on a full disk. Begins at once to erase the surplus messages of topics whose
+    /// `keep` was lowered. Also lifts the size limit of the next disk batch, so that it includes
+    /// all pending erasures.
     pub(crate) fn handle_full(&mut self) {
         self.copies.values_mut().trim(Time::MAX);
         self.copies.values_mut().lift_batch_limit();
@@ -58,7 +62,8 @@ impl LastValues {
         super::topic::is_deletion(message)
     }
 
-    /// Merges a partition from this node's disk.
+    /// Merges a partition's rows from this node's disk into the copy in memory, and passes the
+    /// result on to the partition's replica or owner.
     pub(crate) fn restore(
         &mut self,
         partition: PartitionId,
@@ -76,8 +81,8 @@ impl LastValues {
         }
     }
 
-    /// Passes on values that were merged into a copy: to the replica if this node is the owner, and
-    /// otherwise to the owner.
+    /// Arranges to send this node's copy of a partition after a merge has added values to it. If
+    /// this node is the owner, the copy goes to the replica. If not, it goes to the owner.
     pub(super) fn spread(&mut self, partition: PartitionId) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         copies.note_merged(partition, true);
@@ -89,7 +94,9 @@ impl LastValues {
         }
     }
 
-    /// Whether there are changes for the disk, and if so, whether someone waits for them.
+    /// Returns `None` if the values need no disk batch, and else whether that batch is urgent. It
+    /// is urgent if an ack or a peer waits for it, or if changes did not fit into the previous
+    /// batch.
     pub(crate) fn unsynced(&self) -> Option<bool> {
         let is_urgent = self.owner.syncs().awaits_batch()
             || self.replicas.awaits_batch()
@@ -97,12 +104,14 @@ impl LastValues {
         (is_urgent || self.copies.values().has_changes()).then_some(is_urgent)
     }
 
-    /// Whether changes did not fit into the last batch.
+    /// Whether some changed values did not fit into the last disk batch, and still have to be
+    /// written.
     pub(crate) fn has_left_rows(&self) -> bool {
         self.copies.values().has_left_rows()
     }
 
-    /// Adds the next changes to a batch.
+    /// Moves changed values into the disk `batch`, as many as fit, and their new idempotency keys
+    /// into `recent`.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let values = self.copies.values_mut();
         if self.replicas.awaits_all(&self.context) {
@@ -115,12 +124,14 @@ impl LastValues {
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
     }
 
-    /// Whether the disk must keep old idempotency keys, because nodes are or were recently apart.
+    /// Whether expired idempotency keys must stay on the disk. During and shortly after a network
+    /// partition, they are needed to recognize messages that were published on both sides.
     pub(crate) fn holds_keys(&self) -> bool {
         self.copies.values().holds_keys()
     }
 
-    /// The disk takes the next batch. It must have synced the previous batch.
+    /// Notes that a batch has gone to the disk, so that the acks held back so far wait for its
+    /// sync. The previous batch must already be synced.
     pub(crate) fn note_batch(&mut self) {
         self.owner.syncs_mut().note_batch();
         self.replicas.note_batch();
@@ -135,7 +146,8 @@ impl LastValues {
         syncs.handle_own_synced(&mut self.context, &self.copies, lagging);
     }
 
-    /// Whether this node has the current values of all its partitions, and no others to hand off.
+    /// Whether no values have to move to or from this node: it can serve all partitions that the
+    /// ring assigns to it, and has no copy left to hand off.
     pub(crate) fn is_settled(&self) -> bool {
         let is_placed = |partition| {
             let is_replica = self.copies.log(partition).is_some_and(|it| it.is_replica);
@@ -156,14 +168,14 @@ impl LastValues {
         !self.is_active() || self.context.mine.is_subset(self.owned())
     }
 
-    /// The number of topics that this node owns, with deleted ones.
+    /// The number of topics in the partitions that this node owns, including tombstones.
     pub(crate) fn owned_topics(&self) -> usize {
         let owned = self.copies.partitions().filter(|it| self.copies.owns(*it));
         owned.map(|it| self.copies.values().topics_in(it)).sum()
     }
 
-    /// Adds the topics of this node after a name to a page, up to these bytes. Returns the last
-    /// name that was read, unless these were all.
+    /// Fills `page` of a backup with about `bytes` of the topics that this node owns, starting
+    /// after the name `after`. Returns the `after` for the next page, or `None` at the end.
     pub(crate) fn read_backup(
         &self,
         after: Option<&[u8]>,
@@ -174,7 +186,9 @@ impl LastValues {
         backup::read(self.copies.values(), self.owned(), after, bytes, page, now)
     }
 
-    /// Adds the topics of a backup that this node owns, and returns their partitions.
+    /// Restores those topics of a backup whose partitions this node owns, and returns these
+    /// partitions. With `again`, it also restores topics that have since been deleted, evicted or
+    /// expired.
     pub(crate) fn add_backup(
         &mut self,
         partitions: impl IntoIterator<Item = (PartitionId, PartitionRows)>,
@@ -198,7 +212,8 @@ impl LastValues {
         added.touched
     }
 
-    /// Whether the restored topics of these partitions are replicated and synced.
+    /// Whether the topics that were restored from a backup into these partitions have reached the
+    /// replicas and the disks.
     pub(crate) fn has_synced(&self, partitions: &PartitionSet) -> bool {
         let withheld = self.copies.ownership().withheld();
         let is_open =

@@ -1,9 +1,9 @@
-//! Holds back the acks of messages and offers until the disks of the owner and the replica have
-//! them, and with `min-copies = 2` until there is a replica. Subscribers get a message before that,
-//! so a slow disk delays only acks.
+//! Holds back an owner's acks for messages and for copies from peers, until its own disk and the
+//! replica's disk have the data. With `min-copies = 2`, acks also wait until there is a replica.
+//! Subscribers do not wait, so a slow disk delays only acks.
 //!
-//! The owner asks its replica to sync everything that it has received so far. One such request
-//! covers all waiting acks, except those of *lagging* partitions, which did not fit into the batch.
+//! The owner asks its replica to sync all data received so far. The answer covers all waiting acks,
+//! except those of *lagging* partitions, whose changes did not fit into the disk batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,48 +16,57 @@ use crate::pubsub::MISSED;
 use crate::wire::values::{Id, LastRecord, Message, Receipt};
 use crate::wire::{MessageSeq, OfferSeq, PartitionId, PartitionSet, ReplicationSeq, SyncSeq};
 
-/// An ack that may have to wait for disks or a replica.
+/// An ack that a partition's owner may have to hold back until the disks or the replica have the
+/// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Ack {
-    /// A record of this origin is done: its last number, and how many nodes have it.
+    /// Tells an origin that its record is done. The fields are the origin, the sequence number of
+    /// the record's last message, and how many nodes have received the record.
     Done(Instance, MessageSeq, u32),
-    /// The receipt for an offer: the offering node, and the number of its offer.
+    /// Tells a peer that the owner has merged the copy of a partition that the peer has offered.
+    /// The fields are the peer and the sequence number of its offer.
     Receipt(Instance, OfferSeq),
-    /// Topics of a backup were added.
+    /// Stands for topics that were restored from a backup. Nothing is sent: the restore only checks
+    /// whether this ack still waits.
     Restored,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    /// The ack's serial number, which `Syncs::synced` must reach before it is sent. It is 0 if the
-    /// ack does not wait for this node's disk.
+    /// The ack's position among all acks that have waited for this node's disk. The ack is held
+    /// back until `Syncs::synced` reaches this number. It is 0 if the ack does not wait for that
+    /// disk.
     number: u64,
-    /// The wait for the replica's disk: the current `Replica::copy`, and the number of the request
-    /// to sync that the replica must answer. The second number is 0 after the answer.
+    /// What the ack needs from the replica's disk. The first number identifies the copy that was
+    /// sent to the replica, because a new copy restarts the wait. The second is the sync request
+    /// that the replica must answer, or 0 once it has.
     request: Option<(ReplicationSeq, SyncSeq)>,
 }
 
-/// The numbers of the last requests to sync that are needed from, sent to and answered by a
-/// replica.
+/// Tracks the numbered requests that ask one replica to sync its disk: the highest that an ack
+/// needs, the last sent, and the last answered.
 #[derive(Debug, Default)]
 struct Requests {
     needed: SyncSeq,
     sent: SyncSeq,
     answered: SyncSeq,
-    /// The partitions that the replica's last sync has left out.
+    /// The partitions whose changes did not fit into the last batch that the replica has synced to
+    /// its disk.
     lagging: PartitionSet,
-    /// The partitions that the replica must write first, because acks of messages wait for them.
+    /// The partitions that the replica will be asked to write to its disk first, because publishers
+    /// wait for acks in them.
     hurried: BTreeSet<PartitionId>,
 }
 
-/// The acks that an owner holds back until the disks have the data.
+/// The acks that an owner holds back until its own disk and the replica's disk have the data.
 ///
-/// Invariant: if this node or the replica has a disk, an ack is sent only after that disk has
-/// synced a batch that was taken after the ack was added, and did not leave out its partition.
+/// Invariant: an ack is sent only after each such disk has synced a batch that was built after the
+/// ack began to wait, and that has all changes of the ack's partition.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(PartitionId, Ack), Wait>,
-    /// The number of the last ack that waits for each batch of this node's disk.
+    /// For the disk batch being written and for the next one: the highest `Wait::number` among the
+    /// acks that wait for that batch.
     batches: SyncWaiters<Option<u64>>,
     last_ack: u64,
     synced: u64,
@@ -66,9 +75,9 @@ pub(super) struct Syncs {
     lagging: PartitionSet,
     replicas: BTreeMap<Instance, Requests>,
     last_request: SyncSeq,
-    /// For each peer, the unsent confirmations of its offered copies, and whether it must park
-    /// those copies. Both are sent together, so that a new session cannot drop only the order to
-    /// park.
+    /// For each peer that has sent copies of partitions to this owner: the acks for them that are
+    /// ready to send, and whether the peer must park the copies instead of erasing them. Both are
+    /// sent together, so that the peer cannot get the acks without the order to park.
     receipts: BTreeMap<Instance, (Vec<Receipt>, bool)>,
 }
 
@@ -81,13 +90,13 @@ impl Syncs {
         self.waiting.contains_key(&(partition, ack))
     }
 
-    /// Whether the ack of this message waits for a disk.
+    /// Whether the ack of this message is being held back for a disk or the replica.
     pub(super) fn holds_ack(&self, partition: PartitionId, (origin, number): Id) -> bool {
         let key = |receivers| (partition, Ack::Done(origin, number, receivers));
         self.waiting.range(key(0)..=key(u32::MAX)).next().is_some()
     }
 
-    /// Whether the ack of any message in a partition waits for a disk.
+    /// Whether the ack of any message in `partition` is being held back for a disk or the replica.
     pub(super) fn holds_any_ack(&self, partition: PartitionId) -> bool {
         let [first, end] = [
             Ack::Done(Instance(0), MessageSeq::ZERO, 0),
@@ -99,7 +108,8 @@ impl Syncs {
             .is_some()
     }
 
-    /// The partitions that this node's last batch has left out, although acks of messages wait.
+    /// The partitions in which publishers wait for acks, and whose changes did not fit into this
+    /// node's last disk batch.
     pub(super) fn delayed(&self) -> impl Iterator<Item = PartitionId> {
         let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
         let done = all
@@ -113,7 +123,8 @@ impl Syncs {
         self.batches.next().is_some() || !self.lagging.is_empty()
     }
 
-    /// The disk takes the next batch, whose sync will cover the acks so far.
+    /// Notes that a batch has gone to this node's disk. The acks held back so far now wait for the
+    /// sync of that batch.
     pub(super) fn note_batch(&mut self) {
         self.batches.note_batch();
     }
@@ -135,7 +146,8 @@ impl Syncs {
             number: self.last_ack,
             request: None,
         };
-        // If the same ack already waits, do not restart its wait.
+        // Send the ack now if possible, or else hold it back. A repeated ack of a record or a copy
+        // is ignored while the first one waits, so that the wait does not restart.
         let is_repeated = ack != Ack::Restored && self.is_waiting(partition, ack);
         if !is_repeated && !self.try_ack(context, copies, partition, ack, &mut wait) {
             *self.batches.next_mut() = has_disk.then_some(wait.number);
@@ -143,8 +155,9 @@ impl Syncs {
         }
     }
 
-    /// Answers the origins of records that were skipped instead of published, such as outdated
-    /// resends. These answers wait for the disks like other acks.
+    /// Acks the records that the owner has skipped instead of publishing them, such as resends of
+    /// an overwritten value. Like other acks, these go to the origins only after the disks have
+    /// synced.
     pub(super) fn ack_skipped(
         &mut self,
         context: &mut Context,
@@ -157,7 +170,7 @@ impl Syncs {
         }
     }
 
-    /// Sends the acks that need not wait any longer.
+    /// Sends each held-back ack whose data has now reached the replica and the disks.
     pub(super) fn check_acks(&mut self, context: &mut Context, copies: &Copies) {
         let mut waiting = std::mem::take(&mut self.waiting);
         waiting.retain(|(partition, ack), wait| {
@@ -166,7 +179,8 @@ impl Syncs {
         self.waiting = waiting;
     }
 
-    /// Sends the acks of one partition that need not wait any longer.
+    /// Sends each held-back ack of `partition` whose data has now reached the replica and the
+    /// disks.
     pub(super) fn check_acks_of(
         &mut self,
         context: &mut Context,
@@ -184,7 +198,8 @@ impl Syncs {
         }
     }
 
-    /// Sends an ack if its disks and its replica are ready. Returns `false` if it must still wait.
+    /// Sends `ack` if its data has reached the replica and the disks, or drops it if this node no
+    /// longer owns the partition. Returns `false` if the ack must still wait.
     fn try_ack(
         &mut self,
         context: &mut Context,
@@ -195,8 +210,9 @@ impl Syncs {
     ) -> bool {
         let log = copies.log(partition);
         let Some(log) = log.filter(|_| copies.owns(partition)) else {
-            // Drop the ack, because this node is no longer the owner. Tell an origin to resend its
-            // record. A peer that has offered a copy repeats the offer unasked.
+            // Drop the ack, because this node no longer owns the partition. If the ack is for a
+            // record, tell the origin to resend that record. If it is for a peer's copy of the
+            // partition, the peer resends the copy by itself.
             if let Ack::Done(origin, ..) = ack {
                 context.send_elsewhere(origin, partition);
             }
@@ -210,8 +226,8 @@ impl Syncs {
                 mesh.is_stopping(origin)
             }
             (None, _) => true,
-            // Wait until the replica has acked its copy. Only then is it known whether that node
-            // has a disk.
+            // Hold the ack back until the replica has confirmed the whole copy of the partition.
+            // Only then does this node know whether the replica has a disk to wait for.
             (Some(replica), _) if !replica.is_complete => false,
             (Some(replica), _) if !mesh.has_disk(replica.node) => true,
             (Some(replica), _) => {
@@ -275,7 +291,8 @@ impl Syncs {
         }
     }
 
-    /// Asks a node to sync at once, and returns the number of the request.
+    /// Sends `node` a request to sync its disk, even if an earlier request is unanswered. Returns
+    /// the new request's sequence number.
     pub(super) fn request(&mut self, context: &mut Context, node: Instance) -> SyncSeq {
         self.last_request += 1;
         let requests = self.replicas.entry(node).or_default();
@@ -284,8 +301,8 @@ impl Syncs {
         self.last_request
     }
 
-    /// Sends the needed requests to sync. A replica gets no new request while one is unanswered,
-    /// except with `again`, which repeats requests that may be lost.
+    /// Asks replicas to sync their disks, if acks wait for that. A replica with an unanswered
+    /// request is asked only if `again` is set, in case that request was lost.
     pub(super) fn send_requests(&mut self, context: &mut Context, again: bool) {
         if again {
             self.replicas
@@ -305,8 +322,9 @@ impl Syncs {
         }
     }
 
-    /// Confirms the copies that peers have offered, so that they can forget them. A peer that is
-    /// considered dead gets no confirmation, because it may stay and have the only second copy.
+    /// Sends the pending acks for the copies of partitions that peers have offered to this owner,
+    /// so that the peers can forget those copies. A peer that is considered dead gets no ack,
+    /// because it may be alive and have the only other copy.
     pub(super) fn send_receipts(&mut self, context: &mut Context) {
         while let Some((to, (receipts, must_park))) = self.receipts.pop_first() {
             if must_park {
@@ -316,7 +334,8 @@ impl Syncs {
         }
     }
 
-    /// A replica has synced everything before a request, except the `lagging` partitions.
+    /// Notes that the replica `from` has synced to its disk all that it received before `request`,
+    /// except in the `lagging` partitions. Sends the acks that have waited for this.
     pub(super) fn handle_replica_synced(
         &mut self,
         context: &mut Context,
@@ -336,9 +355,9 @@ impl Syncs {
         }
     }
 
-    /// Sends an empty list of receipts, as a sign of progress, to the peers whose offered copies
-    /// did not fit into the last synced batch. Their real receipts may come only when all is
-    /// written.
+    /// Queues an empty list of acks for each peer that waits for the ack of its copy of a `lagging`
+    /// partition, which did not fit into the last disk batch. This shows the peer that the owner
+    /// makes progress, as the real ack may come only when everything is written.
     fn report_progress(&mut self, lagging: &PartitionSet) {
         if lagging.is_empty() {
             return;
@@ -350,7 +369,8 @@ impl Syncs {
         }
     }
 
-    /// This node's disk has synced the last batch.
+    /// Notes that this node's disk has synced a batch, and sends the acks that have waited for it.
+    /// `lagging` has the partitions whose changes did not fit into that batch.
     pub(super) fn handle_own_synced(
         &mut self,
         context: &mut Context,

@@ -1,4 +1,5 @@
-//! The work of [`LastValues`] that time causes. `timers` lists the times.
+//! The periodic work and the timeouts of [`LastValues`]. The module `timers` defines their
+//! durations.
 
 use super::timers::TICK;
 use super::{LastValues, clock};

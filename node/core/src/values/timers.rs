@@ -39,40 +39,45 @@
 use crate::mesh::Time;
 use crate::settings::RULES_REMEMBERED_FOR;
 
-// The tick, and long work
+// The tick, and work that is divided into steps
 
-/// The time between two ticks. A node begins to tick when it first meets a rule, a record or a
-/// request for last values.
+/// The interval of the periodic checks for last values. They begin when the node first sees a topic
+/// rule, a message or a request that concerns last values.
 pub(super) const TICK: Time = Time::from_millis(250);
 
-/// When a step of long work has used up its budget, the next step follows after this time. In
-/// between, the node serves its clients.
+/// The pause between two steps of long work, such as reading or expiring many topics. During the
+/// pause, the node serves its clients.
 pub(super) const STEP_PAUSE: Time = Time::from_millis(1);
 
-/// This long after a step has begun, its budget is renewed even if no timeout has ended the step.
+/// Long work runs in steps, each of which may visit a limited number of topics. This long after a
+/// step has begun, the next may begin, even if the timer that normally starts it has not fired.
 pub(super) const LONGEST_STEP: Time = Time::from_millis(50);
 
 // Expiry and forgetting
 
-/// A deleted, evicted or expired topic is remembered for this much running time, so that an
-/// outdated copy cannot bring an older value back. Deletions beyond their share of the memory are
-/// forgotten after 2 minutes, unless nodes were recently apart.
+/// How long the tombstone of a deleted, evicted or expired topic stays, not counting downtime. It
+/// stops an outdated copy from bringing an older value back. If tombstones exceed their memory
+/// limit, they can go after 2 minutes, unless nodes were recently cut off from each other.
 pub(super) const DELETION_LIFETIME: Time = Time::from_secs(7 * 24 * 3600);
 
-/// Messages that no rule covers are erased this long after they arrived, or after `keep` was
-/// lowered. The member with the rule may be absent, or the change may be a mistake.
+/// The grace period before stored messages are erased because of the topic rules. If the topic has
+/// no rule with `keep`, it counts from their arrival, because the node with the rule may be absent.
+/// If `keep` was lowered, it counts from that change, which may be a mistake.
 pub(super) const RULE_GRACE: Time = RULES_REMEMBERED_FOR;
 
-/// When a node has been gone for this long, its streams, its partly received copies and its numbers
-/// in the logs are forgotten. Until then, it may only be cut off, and resend its records.
+/// When a peer has been gone for this long, this node forgets the state of replication from it, its
+/// partly received copies, and the sequence numbers of its last records. Until then, the peer may
+/// merely be cut off, and may still resend records.
 pub(super) const NODE_FORGOTTEN_AFTER: Time = Time::from_secs(600);
 
-/// Answers to readers list a departed origin for this long after its last message, because the
-/// subscribers' nodes may still compare its sequence numbers.
+/// A partition remembers the highest sequence number of a departed origin for this long after the
+/// origin's last message. Pages of last values list the origin until then, because subscribers'
+/// nodes may still compare its sequence numbers with those that they have received.
 pub(super) const ORIGIN_LISTED_FOR: Time = Time::from_secs(3600);
 
-/// How often a node with parked copies asks their owners for deleted, evicted and expired topics.
-/// This must be far below [`DELETION_LIFETIME`].
+/// How often a node with parked copies of partitions asks the owners which topics were deleted,
+/// evicted or expired. This must be far below [`DELETION_LIFETIME`], after which the owners forget
+/// those topics.
 pub(super) const ASK_ENDED_TOPICS_EVERY: Time = Time::from_secs(600);
 
 // Claims of a new owner
@@ -81,101 +86,113 @@ pub(super) const ASK_ENDED_TOPICS_EVERY: Time = Time::from_secs(600);
 /// claim can be lost with a session.
 pub(super) const CLAIM_RETRY_AFTER: Time = Time::from_secs(1);
 
-/// While copies keep arriving, a new owner repeats its claim only after this time, which then
-/// doubles. The answer may just be queued behind the copies. But the claim may also be lost,
-/// because peers offer copies unasked, too.
+/// While a peer keeps sending copies of partitions, a new owner repeats its unanswered claim only
+/// after this time, which then doubles. The answer is probably queued behind the copies. But the
+/// copies do not prove that the claim has arrived, because peers also send them unasked.
 pub(super) const BUSY_CLAIM_RETRY_AFTER: Time = Time::from_secs(5);
 
-/// Refused partitions are claimed again after this time, because the refusing node usually learns
-/// of the new ring a moment later.
+/// If a peer refuses a new owner's claim for partitions, the owner repeats the claim after this
+/// time. The peer usually learns of the new ring a moment later.
 pub(super) const REFUSED_CLAIM_RETRY_AFTER: Time = Time::from_millis(50);
 
-/// If no awaited node has sent any part of its answer for this much `Awake` time, the new owner
-/// takes the partitions over without the answers, and reports that data may be missing.
+/// If no part of any outstanding answer to its claim arrives for this much `Awake` time, a new
+/// owner takes the partitions over anyway, and reports that data may be missing.
 pub(super) const CLAIM_TIMEOUT: Time = Time::from_secs(20);
 
-// Offers and replicas
+// Sending copies of partitions to their owners and replicas
 
-/// After a change of the mesh, a node waits this long before it offers a copy to the owner. The
-/// owner's claim or copy usually arrives first, and makes the offer unnecessary.
+/// After a change of the mesh, a node waits this long before it sends its copy of a partition to
+/// the owner unasked. Usually that becomes unnecessary, because the owner first claims the
+/// partition or makes this node its replica.
 pub(super) const OFFER_DELAY: Time = Time::from_millis(500);
 
-/// An offer is repeated after this time without any receipt from the owner. The wait doubles,
-/// because the owner may be waiting for other nodes, and grows with the size of the store.
+/// A node offers its copy of a partition to the owner again if the owner has acked no copy for this
+/// long. The wait doubles each time, because the owner may be waiting for other nodes. It is also
+/// longer if this node stores many values.
 pub(super) const OFFER_RETRY_AFTER: Time = Time::from_secs(2);
 
-/// The limit up to which the wait between repeated offers doubles.
+/// A node that gets no ack for its copy of a partition offers it to the owner again, at intervals
+/// that double up to this limit.
 pub(super) const MAX_OFFER_BACKOFF: Time = Time::from_secs(16);
 
-/// If no peer can connect to this node, no confirmations reach it, so it offers its copies again
-/// only after this time. The offers still help if this node has the only copy.
+/// How often this node resends its copies of partitions to their owners while no peer can connect
+/// to it. The interval is long, because no ack can arrive. Sending still helps if no other node has
+/// the values.
 pub(super) const UNREACHABLE_OFFER_RETRY_AFTER: Time = Time::from_secs(60);
 
-/// If a replica acks nothing for this long after all changes were sent, the owner begins a new
-/// stream, and sends its copies again.
+/// If a replica acks nothing for this long after the owner has sent all changes, the owner restarts
+/// the replication to that node, and sends it the copies of the partitions again.
 pub(super) const REPLICA_ACK_TIMEOUT: Time = Time::from_secs(5);
 
-/// If the receiver of copies answers no request to sync for this long, the sender continues anyway.
-/// A receiver whose disk is stuck or full can still serve from memory.
+/// A node that sends copies of partitions pauses until the receiver confirms that it has synced
+/// earlier ones to its disk. After this long without a confirmation, the sender continues anyway,
+/// because a receiver with a stuck or full disk can still serve from memory.
 pub(super) const WINDOW_TIMEOUT: Time = Time::from_secs(3);
 
 // Lack of memory
 
-/// If an owner had no memory for a copy, and no node has offered that copy for this much `Awake`
-/// time, the owner serves the partition without those values.
+/// An owner that had no memory for a peer's copy of a partition waits for that copy to be offered
+/// again. After this much `Awake` time without an offer, it serves the partition without the values
+/// of that copy.
 pub(super) const SKIPPED_VALUES_TIMEOUT: Time = Time::from_secs(600);
 
-/// How often a replica that has memory again asks the owner for the values that it had to skip.
+/// How often a replica asks the owner for the values that it has skipped for lack of memory, once
+/// it has room again.
 pub(super) const ASK_SKIPPED_VALUES_EVERY: Time = Time::from_secs(5);
 
-// The stamp clock
+// The shared clock that stamps values
 
-/// A new node waits this long for a peer's time of the stamp clock before it sends its own. Nodes
-/// that start together need longer than this to join, so they agree on the clock before their first
-/// value.
+/// A new node waits this long before it first sends its reading of the shared clock that stamps
+/// values, so that it can adopt a peer's reading before. Nodes that start together take longer than
+/// this to join, so they agree on the clock before they stamp a value.
 pub(super) const FIRST_READING_AFTER: Time = Time::from_secs(1);
 
-/// How often a node sends its peers the time of its stamp clock. Clocks drift by about a
-/// millisecond in this time.
+/// How often a node sends its peers its reading of the shared clock that stamps values. The nodes'
+/// clocks drift apart by about a millisecond in this time.
 pub(super) const READING_EVERY: Time = Time::from_secs(10);
 
-/// If the clock jumps forward by more than this, the peers get a reading at the next tick.
+/// If this node's clock for stamps jumps forward by more than this, the node sends its peers the
+/// new time at the next tick.
 pub(super) const ANNOUNCED_CLOCK_JUMP: Time = Time::from_millis(100);
 
-/// A new node drops its own estimate of the clock if the first reading of a peer is behind by more
-/// than this. A smaller difference can be the reading's time in transit.
+/// A new node begins with its own estimate of the shared clock that stamps values. It drops the
+/// estimate if the first time that a peer reports is earlier by more than this. A smaller
+/// difference can be due to network delay.
 pub(super) const READING_TOLERANCE: Time = Time::from_secs(1);
 
 // Values that cross an uplink
 
-/// If a topic has a `keep` above 1, an edge's write that reaches the hub within this time is
-/// appended even after a later value. An older write loses against that value.
+/// Applies to topics with a `keep` above 1, when the hub already has a newer value than an edge's
+/// write. If the write has reached the hub within this time, it counts as concurrent and is still
+/// appended. If it took longer, it is dropped.
 pub(super) const CONCURRENT_EDGE_WRITE: Time = Time::from_secs(2);
 
-/// A value from the hub names the value that it expects to replace at the edge. If the edge's value
-/// is newer than the hub's record by more than this, it counts as a new write and stays, even if it
-/// has the expected bytes.
+/// An edge stores a value from its hub by compare-and-swap. If the edge's current value was stamped
+/// more than this long after the hub's value entered the edge, it is a new write and stays, even if
+/// it has the expected bytes. This margin allows for clock error.
 pub(super) const GUARD_CLOCK_ERROR: Time = Time::from_millis(10);
 
-/// A value from the hub replaces an edge's value of this age, even if it expects a different one.
-/// By then, the node that publishes the hub's values has seen the edge's value, and may have
-/// forgotten it.
+/// An edge stores a value from its hub by compare-and-swap, to protect local writes that are still
+/// unknown to its node that receives the hub's values. A local value of this age is replaced even
+/// if the comparison fails: that node has seen it by then, and may have forgotten it.
 pub(super) const GUARD_WAIVED_AFTER: Time = Time::from_secs(5);
 
-// The measurement of ages
+// Measuring the age of values
 
-/// The store adds this to the node's time, so that it can date values that are older than this
-/// process.
+/// The store of last values adds this offset to the node's time, so that the time of a write from
+/// before the start of this process is not negative.
 pub(super) const AGE_CLOCK_OFFSET: Time = Time::from_secs(10 * 365 * 24 * 3600);
 
-/// A new message moves its topic in the order of eviction only if the last move was this long ago,
-/// so that busy topics cost less.
+/// Topics are sorted for eviction by their last write. A new message re-sorts its topic at most
+/// once in this time, to save work for busy topics.
 pub(super) const EVICTION_ORDER_PRECISION: Time = Time::from_secs(1);
 
-/// A merge corrects the age of a value only if the other copy's age is lower by more than this,
-/// because an age is always too low by its time in transit.
+/// If two copies have the same value, a merge adopts the received copy's age for it only if that
+/// age is lower by more than this. A received age is always a little too low, because it omits the
+/// time in transit.
 pub(super) const AGE_ERROR: Time = Time::from_secs(5);
 
-/// The stamps and ages in a backup come from different clocks. A restore allows for this much
-/// difference before it concludes that the stamps are ahead of this mesh's clock.
+/// A restore lowers the stamps of a backup's topic if its last stamp plus its age is ahead of this
+/// mesh's clock by more than this. The margin is needed because stamps and ages come from different
+/// clocks.
 pub(super) const BACKUP_CLOCK_TOLERANCE: Time = Time::from_secs(60);

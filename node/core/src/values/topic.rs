@@ -12,26 +12,29 @@ use crate::names::{deletes, name_of};
 use crate::wire::values::{Id, StoredEntry, TopicEntries};
 use crate::wire::{MessageSeq, Stamp};
 
-/// The estimated memory of a stored message, without its bytes.
+/// The estimated memory overhead of each stored message, in addition to its length.
 pub(super) const MESSAGE_BYTES: usize = 64;
 /// The estimated memory of a topic, without its name and messages.
 pub(super) const TOPIC_BYTES: usize = 256;
 
-/// How many overwritten entries a topic retains, and so how many successive resends can be undone.
+/// The most overwritten messages that a topic retains. A merge restores them if the messages that
+/// overwrote them turn out to be a publisher's resends.
 pub(super) const MOST_HIDDEN: usize = 16;
 
-/// Longer messages are copied out of the read buffer when their piece arrives, so that the later
-/// merge of the whole copy takes little time.
+/// When another node's copy of a partition arrives in pieces, messages above this size are copied
+/// out of the read buffer at once. Only the shorter ones are left to copy when all pieces are
+/// merged, so the merge is quick.
 const DETACHED_BYTES: usize = 512;
 
-/// A message of a topic, or its deletion.
+/// A stored message of a topic. It is either a value or a tombstone that deletes the topic's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     /// The node that received the message from the publisher.
     pub(crate) origin: Instance,
     /// The message's sequence number in the origin's stream for the partition.
     pub(crate) number: MessageSeq,
-    /// Orders the entries of a topic: a reading of the [clock](super::clock) of the mesh.
+    /// The time of the write by the [clock](super::clock) that the nodes share. It orders the
+    /// entries of a topic.
     pub(crate) stamp: Stamp,
     pub(crate) message: Bytes,
 }
@@ -47,7 +50,7 @@ impl Entry {
         (self.origin, self.number)
     }
 
-    /// Of two entries, the one with the higher rank is the later one.
+    /// The sort key of the entry within its topic. A higher key means a later entry.
     pub(super) fn rank(&self) -> (Stamp, Id) {
         (self.stamp, self.id())
     }
@@ -62,7 +65,7 @@ impl Entry {
     }
 }
 
-/// The memory that a topic of another copy would take.
+/// The bytes of memory that a received topic would take if this node stored it.
 pub(super) fn cost_of(topic: &TopicEntries) -> usize {
     let entries = topic
         .entries
@@ -71,7 +74,8 @@ pub(super) fn cost_of(topic: &TopicEntries) -> usize {
     entries.sum::<usize>() + TOPIC_BYTES + topic.name.len()
 }
 
-/// Copies the long messages of a topic out of their buffer. It must precede a merge.
+/// Copies the long messages of a received topic out of the read buffer, so that they do not keep
+/// that buffer alive. Call it before merging the topic, because a merge copies only short messages.
 pub(super) fn detach(topic: &mut TopicEntries) {
     for entry in &mut topic.entries {
         if entry.message.len() > DETACHED_BYTES {
@@ -80,40 +84,45 @@ pub(super) fn detach(topic: &mut TopicEntries) {
     }
 }
 
-/// The last entries of a topic.
+/// The last messages of one topic, as a node stores them.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) name: Bytes,
-    /// The visible entries, oldest first. Only the first can be a deletion.
+    /// The messages that have not been overwritten, oldest first. Only the first can be a deletion.
     entries: VecDeque<Entry>,
     has_deletion: bool,
-    /// Overwritten entries. They become visible again if a merge finds that later ones are resends.
+    /// Overwritten messages, which readers do not get. A merge restores them if the messages that
+    /// overwrote them turn out to be a publisher's resends.
     hidden: Vec<Entry>,
-    /// The memory of the entries, without the hidden ones.
+    /// The memory that `entries` takes. The overwritten messages in `hidden` do not count.
     bytes: usize,
-    /// The stamp of the last evicted or expired entry, or 0. No older entry can become the value.
+    /// The stamp of the topic's last evicted or expired message, or 0. A message with a lower stamp
+    /// can no longer become the topic's value.
     pub(super) forgotten: Stamp,
-    /// When the last entry arrived, or was forgotten.
+    /// When the topic's last message arrived, or when its messages were evicted or expired.
     pub(super) touched: Time,
-    /// The time under which the topic is sorted for eviction. It follows `touched` in coarse steps.
+    /// The topic's sort key in the eviction order: a copy of `touched`, the time of its last write.
+    /// To save work, the copy is not updated for every message.
     pub(super) listed: Time,
-    /// Counts the changes after which the topic's rows on the disk must be rewritten. Additions at
-    /// the end and removals at the start do not count.
+    /// Counts the changes after which all of the topic's rows on the disk must be rewritten.
+    /// Appending new messages and dropping the oldest ones do not count.
     edits: u32,
 }
 
-/// How many entries a topic shows, and how many overwritten entries it retains for a merge.
+/// The limits for a topic's messages: `keep` for those that readers get, and `hidden` for
+/// overwritten ones that a merge may restore.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Length {
     pub(super) keep: usize,
     pub(super) hidden: usize,
 }
 
-/// Enough of a topic to see whether it has changed, and how.
+/// A summary of a topic's state. Comparing it before and after a change tells what must be written
+/// to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Outline {
     pub(super) entries: usize,
-    /// The stamp of the last entry.
+    /// The stamp of the topic's newest message, if it has any.
     pub(super) last: Option<Stamp>,
     pub(super) forgotten: Stamp,
     pub(super) edits: u32,
@@ -124,7 +133,7 @@ impl Topic {
     pub(super) fn new(name: Bytes) -> Self {
         Self {
             name,
-            // Most topics never have more than one entry.
+            // Allocate room for one message only, because most topics never have more.
             entries: VecDeque::with_capacity(1),
             has_deletion: false,
             hidden: Vec::new(),
@@ -145,17 +154,19 @@ impl Topic {
         }
     }
 
-    /// The visible entries, oldest first.
+    /// The topic's messages that have not been overwritten, oldest first. The first can be a
+    /// deletion.
     pub(super) fn entries(&self) -> &VecDeque<Entry> {
         &self.entries
     }
 
-    /// The hidden entries and then the visible ones, oldest first.
+    /// All stored messages of the topic, oldest first, including the overwritten ones that it
+    /// retains for a merge.
     pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.hidden.iter().chain(&self.entries)
     }
 
-    /// The number of visible entries, without a deletion.
+    /// The number of the topic's messages, not counting overwritten ones or a tombstone.
     pub(super) fn messages(&self) -> usize {
         self.entries.len() - usize::from(self.has_deletion)
     }
@@ -171,22 +182,25 @@ impl Topic {
         self.entries.is_empty() && self.forgotten == Stamp::ZERO
     }
 
-    /// The memory of the topic, without its hidden entries.
+    /// The bytes of memory that the topic takes, not counting the overwritten messages that it
+    /// retains.
     pub(super) fn cost(&self) -> usize {
         self.bytes + TOPIC_BYTES + self.name.len()
     }
 
-    /// The number of overwritten entries that the topic retains for a merge.
+    /// The number of overwritten messages that the topic retains, so that a merge of copies can
+    /// restore them.
     pub(super) fn hidden(&self) -> usize {
         self.hidden.len()
     }
 
-    /// The memory of the hidden entries.
+    /// The bytes of memory taken by the overwritten messages that the topic retains.
     pub(super) fn hidden_cost(&self) -> usize {
         self.hidden.iter().map(Entry::cost).sum()
     }
 
-    /// The stamp of the latest entry that a new one displaces, or 0.
+    /// The stamp of the newest message that one more write would push out of the topic, or 0 if
+    /// there is none. A deletion pushes out all messages, and another write those beyond `keep`.
     pub(super) fn displaced(&self, is_deletion: bool, keep: usize) -> Stamp {
         let staying = if is_deletion { 0 } else { keep - 1 };
         self.entries
@@ -195,7 +209,8 @@ impl Topic {
             .map_or(Stamp::ZERO, |it| it.stamp)
     }
 
-    /// Adds a new entry with the highest stamp.
+    /// Appends `entry`, whose stamp must be the topic's highest. It overwrites the oldest entries
+    /// beyond `length.keep`, or all entries if it is a deletion.
     pub(super) fn push(&mut self, entry: Entry, is_deletion: bool, length: Length) {
         let staying = if is_deletion { 0 } else { length.keep - 1 };
         self.cut(staying, length.hidden);
@@ -207,7 +222,8 @@ impl Topic {
         self.entries.push_back(entry);
     }
 
-    /// Adds entries in the order of their stamps. Entries that the topic already has are ignored.
+    /// Inserts `entries` among the topic's entries, sorted by stamp, and applies the limits in
+    /// `length`. Entries that the topic already has are ignored.
     pub(super) fn insert(&mut self, entries: impl Iterator<Item = Entry>, mut length: Length) {
         let known = BTreeSet::from_iter(self.all().map(Entry::id));
         let new = entries.filter(|it| !known.contains(&it.id()));
@@ -215,11 +231,12 @@ impl Topic {
         self.set(self.all().cloned().chain(new).collect(), length);
     }
 
-    /// Replaces the topic's entries with the latest of `entries`. None before a deletion is
-    /// visible.
+    /// Replaces the topic's entries with the newest of `entries`, up to the limits in `length`. All
+    /// entries before a deletion count as overwritten.
     pub(super) fn set(&mut self, mut entries: Vec<Entry>, mut length: Length) {
-        // If sorting lowers a stamp, retain overwritten entries. The replica may still have the
-        // higher stamp, and must get the corrected entry with the next copy.
+        // Sort the entries, which can also lower their stamps. If it does, retain overwritten
+        // entries too, so that the next copy for the replica includes the corrected entry. The
+        // replica may still have it with the higher stamp.
         if rank(&mut entries) {
             length.hidden = MOST_HIDDEN;
         }
@@ -241,7 +258,8 @@ impl Topic {
         self.entries = entries.into();
     }
 
-    /// Whether `entries` are some of the topic's last entries, followed by later ones.
+    /// Whether replacing the topic's entries with `entries` would append newer ones, and change
+    /// nothing else except for dropping the oldest.
     fn is_continued_by(&self, entries: &[Entry]) -> bool {
         let last = self.entries.back().map(|it| it.stamp);
         let known = entries.partition_point(|it| Some(it.stamp) <= last);
@@ -249,12 +267,14 @@ impl Topic {
         known < entries.len() && ranks.eq(self.all().rev().take(known).map(Entry::rank))
     }
 
-    /// Corrects the time of the topic's last write, and makes the disk rewrite the topic.
+    /// Sets the time of the topic's last write to `touched`, and marks the topic to be written to
+    /// the disk again.
     pub(super) fn correct_age(&mut self, touched: Time) {
         (self.touched, self.edits) = (touched, self.edits.wrapping_add(1));
     }
 
-    /// Shows only the last `keep` entries, and retains at most `hidden` entries before them.
+    /// Shortens the topic to its newest `keep` entries. Up to `hidden` of the older entries are
+    /// retained, invisible to readers, so that a merge can restore them.
     pub(super) fn cut(&mut self, keep: usize, hidden: usize) {
         while self.entries.len() > keep
             && let Some(oldest) = self.entries.pop_front()
@@ -270,7 +290,8 @@ impl Topic {
         }
     }
 
-    /// Removes all entries. Another copy can bring them back, but no earlier value.
+    /// Removes all entries, but remembers their highest stamp. So a merge with another copy can
+    /// bring the removed value back, but cannot make an older value current.
     pub(super) fn forget(&mut self) {
         self.forgotten = self.stamp();
         self.cut(0, 0);
@@ -309,7 +330,8 @@ pub(super) fn is_deletion(message: &[u8]) -> bool {
     matches!(item_at(message, 0, WIDEST), Ok(Item::Message(span)) if deletes(&span, message))
 }
 
-/// A deletion of a message's topic, with one frame if the message has one.
+/// Builds a message that deletes the value of the topic of `message`. It has a single frame if
+/// `message` has a single frame, and else two.
 pub(super) fn deletion_of(message: &[u8]) -> Bytes {
     let name = name_in(message).unwrap_or_default();
     match item_at(message, 0, WIDEST) {
@@ -319,7 +341,7 @@ pub(super) fn deletion_of(message: &[u8]) -> Bytes {
     .into()
 }
 
-/// The name of a topic, if these bytes are exactly one message of it.
+/// The topic name of an encoded message, or `None` if the bytes are not exactly one whole message.
 pub(super) fn name_in(message: &[u8]) -> Option<&[u8]> {
     match item_at(message, 0, WIDEST) {
         Ok(Item::Message(span)) if span.end as usize == message.len() => {
@@ -349,7 +371,8 @@ impl From<Entry> for StoredEntry {
 }
 
 impl From<&StoredEntry> for Entry {
-    /// Copies a short message, so that it does not keep the link's buffer alive. See [`detach`].
+    /// Converts a received entry. A short message is copied, so that it does not keep the read
+    /// buffer alive. A long message was already copied by [`detach`].
     fn from(entry: &StoredEntry) -> Self {
         Self {
             origin: entry.origin,
@@ -368,7 +391,8 @@ mod tests {
     use super::*;
     use zmesh_zmtp::frames::message;
 
-    /// Frames, the name that their value belongs to, and whether they delete it.
+    /// A test case: the frames of a message, its expected topic name, and whether the message is a
+    /// deletion.
     type Case = (&'static [&'static [u8]], &'static [u8], bool);
 
     #[test]

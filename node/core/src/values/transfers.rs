@@ -1,4 +1,5 @@
-//! The copies that wait for their turn on the link to each node. Until then, they take no memory.
+//! Queues the copies of partitions that are to be sent to each peer. A copy is built only when its
+//! turn on the link comes, so it takes no memory while it waits.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,36 +8,39 @@ use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::PartitionId;
 
-/// Why a partition's copy is sent: as an offer to its owner, or to its replica. Offers go first,
-/// because the owner may lack values.
+/// Why a partition's copy is sent: another node offers it to the owner, or the owner sends it to
+/// the replica. Offers are sent first, because the owner may lack their values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
     Offer(PartitionId),
     Replica(PartitionId),
 }
 
-/// A copy that is not completely sent.
+/// The state of a partition's copy that is queued for a peer, or partly sent.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// Whether the receiver's copy is known to differ, so that a digest would not help.
+    /// Whether the receiver's copy of the partition is known to differ from this node's. The values
+    /// are then sent without first comparing a digest.
     pub(super) differs: bool,
-    /// Whether an operation waits for the copy, so that it goes first.
+    /// Whether a client's read or write waits for this copy of a partition. Such a copy is sent
+    /// before the others.
     pub(super) is_hurried: bool,
-    /// The remaining pieces, once the first one is sent.
+    /// The unsent pieces of the partition's copy. `None` until the first piece is sent.
     pub(super) rest: Option<Box<Snapshot>>,
 }
 
-/// The copies that wait to be sent, in one queue (`Lane`) for each receiving node.
+/// The copies of partitions that wait to be sent, in one queue (`Lane`) for each receiving node.
 ///
-/// Invariant: no lane is empty, and each transfer with `is_hurried` is listed in its
-/// `Lane::hurried`.
+/// Invariant: no such queue is empty, and each transfer with priority (`is_hurried`) is listed in
+/// its queue's `hurried`.
 #[derive(Debug, Default)]
 pub(super) struct Transfers(BTreeMap<Instance, Lane>);
 
 #[derive(Debug, Default)]
 struct Lane {
     all: BTreeMap<Purpose, Transfer>,
-    /// The copies that operations wait for. They take turns, so a large copy delays no others.
+    /// The copies of partitions that are sent first, because a client's read or write waits for
+    /// them. They take turns piece by piece, so that a large copy does not block the rest.
     hurried: VecDeque<Purpose>,
 }
 
@@ -60,21 +64,23 @@ impl Transfers {
         (self.0.get(&to)).is_some_and(|it| it.all.contains_key(&purpose))
     }
 
-    /// Queues a copy. If it is already on its way, it begins again.
+    /// Queues a partition's copy for the node `to`. If that copy is already partly sent, it starts
+    /// again from the beginning.
     pub(super) fn add(&mut self, to: Instance, purpose: Purpose) {
         let lane = self.0.entry(to).or_default();
         lane.all.entry(purpose).or_default().rest = None;
     }
 
-    /// Notes that the receiver's copy differs, so that the queued copy is sent whole, not as a
-    /// digest.
+    /// Notes that the node `to` has a different copy of the partition. The queued transfer then
+    /// sends the values, and not just a digest to compare.
     pub(super) fn note_difference(&mut self, to: Instance, purpose: Purpose) {
         if let Some(transfer) = self.0.get_mut(&to).and_then(|it| it.all.get_mut(&purpose)) {
             transfer.differs = true;
         }
     }
 
-    /// Lets a copy go first. Returns whether it is queued.
+    /// Gives a partition's copy priority over the other copies that are queued for the node `to`.
+    /// Returns `false` if that copy is not queued.
     pub(super) fn hurry(&mut self, to: Instance, purpose: Purpose) -> bool {
         let Some(Lane { all, hurried }) = self.0.get_mut(&to) else {
             return false;
@@ -92,7 +98,8 @@ impl Transfers {
         self.0.get(&to).is_some_and(|it| !it.hurried.is_empty())
     }
 
-    /// Removes the copy whose turn it is.
+    /// Dequeues the next copy of a partition to send to the node `to`. Copies with priority come
+    /// first.
     pub(super) fn take(&mut self, to: Instance) -> Option<(Purpose, Transfer)> {
         let lane = self.0.get_mut(&to)?;
         let next = match lane.hurried.pop_front() {
@@ -108,7 +115,8 @@ impl Transfers {
         next
     }
 
-    /// Queues a copy again that has further pieces.
+    /// Returns a partly sent copy of a partition to the queue for the node `to`, so that its
+    /// remaining pieces are sent later.
     pub(super) fn put_back(&mut self, to: Instance, purpose: Purpose, transfer: Transfer) {
         let lane = self.0.entry(to).or_default();
         lane.hurried.extend(transfer.is_hurried.then_some(purpose));

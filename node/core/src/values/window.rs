@@ -1,27 +1,30 @@
-//! Limits the copies that are on their way to one node. Each batch of its disk makes room for more.
+//! Flow control for the copies of partitions that this node sends to one peer. More may be sent
+//! each time that the peer has synced a batch to its disk.
 
 use super::timers::WINDOW_TIMEOUT;
 use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::SyncSeq;
 
-/// How many bytes of copies may be on their way to one node: about 5000 small values. Copies for
-/// which an operation waits may use as much again.
+/// How many bytes of partition copies this node may send to a peer before the peer confirms a sync:
+/// about 5000 small values. The limit is doubled for copies for which a client's read or write
+/// waits.
 const WINDOW_BYTES: usize = 2 << 20;
 
-/// The receiver is asked to sync after this many bytes, so that its disk writes while further
-/// pieces arrive.
+/// Each time that this many bytes of partition copies are sent, the receiver is asked to sync its
+/// disk. So the disk already writes while more data arrives.
 const SPAN_BYTES: usize = WINDOW_BYTES / 4;
 
-/// The flow control for copies to one node. It only sets the pace: safety rests on receipts and
-/// acks.
+/// Limits the bytes of partition copies that this node has sent to one peer, and that the peer has
+/// not yet synced. It only sets the pace: separate acks tell when the data is safe.
 #[derive(Debug, Default)]
 pub(super) struct Window {
-    /// Each unanswered request to sync, with the bytes sent between the previous request and it.
+    /// The unanswered requests that ask the peer to sync its disk. Each comes with the bytes of
+    /// partition copies that were sent since the request before it.
     closed: Vec<(SyncSeq, usize)>,
-    /// The bytes sent since the last request to sync.
+    /// The bytes of partition copies sent to the peer since it was last asked to sync its disk.
     open: usize,
-    /// When a request to sync was last sent or answered.
+    /// When the peer was last asked to sync its disk, or last answered such a request.
     active_at: Time,
 }
 
@@ -31,13 +34,15 @@ impl Window {
         closed + self.open < WINDOW_BYTES * (1 + usize::from(is_hurried))
     }
 
-    /// A piece was sent. `sync` sends a request to sync, and returns its number.
+    /// Counts the `bytes` of a sent piece of a copy against the window. After every [`SPAN_BYTES`],
+    /// it calls `sync`, which must ask the peer to sync its disk and return the number of that
+    /// request.
     pub(super) fn add(&mut self, bytes: usize, now: Time, sync: impl FnOnce() -> SyncSeq) {
         invariant("a piece is sent only into an open window", || {
             self.has_room(true)
         });
-        // Count a piece as half a window at most, so that one large message leaves room for the
-        // copies that operations wait for.
+        // Count the piece as half a window at most. So even a huge message leaves room for urgent
+        // copies of partitions, for which a client's read or write waits.
         self.open += bytes.min(WINDOW_BYTES / 2);
         if self.open >= SPAN_BYTES {
             self.closed.push((sync(), std::mem::take(&mut self.open)));
@@ -45,15 +50,16 @@ impl Window {
         }
     }
 
-    /// Frees the room of the pieces sent before this request to sync, which the receiver has
-    /// answered.
+    /// Notes that the peer has answered `request` to sync its disk. The bytes sent before that
+    /// request no longer count against the window.
     pub(super) fn handle_synced(&mut self, request: SyncSeq, now: Time) {
         self.active_at = now;
         self.closed.retain(|it| it.0 > request);
     }
 
-    /// Stops waiting for the answers to requests to sync, so that more pieces can go. Does so if
-    /// they are overdue, or if no peer can reach this node (`is_unreachable`).
+    /// Reopens the window without the peer's confirmation that it has synced the sent data. Does so
+    /// only if that confirmation is overdue, or cannot arrive because no peer can reach this node
+    /// (`is_unreachable`).
     pub(super) fn check(&mut self, is_unreachable: bool, now: Time) {
         if is_unreachable || now >= self.active_at + WINDOW_TIMEOUT {
             self.closed.clear();

@@ -1,4 +1,5 @@
-//! Records for one node, gathered into one link message. Neighbouring bytes stay one slice.
+//! A batch of published messages for one node, which is sent as one link message. Messages that are
+//! adjacent in their read buffer are sent as one slice of it.
 
 use std::ops::Range;
 
@@ -14,33 +15,37 @@ use crate::memory::compact;
 use crate::mesh::Instance;
 use crate::wire::{MessageSeq, StreamId};
 
-/// A batch with this many bytes is full. Larger writes gain nothing, and a broken link would repeat
-/// more.
+/// A batch of published messages is full at this many bytes. Larger writes to the socket gain
+/// nothing, and more would have to be resent after a link breaks.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_RECORDS: usize = 4096;
 
-/// The bit of [`Header::publisher`] that marks a resent record. No client's number has this bit.
+/// The bit of [`Header::publisher`] that flags a record as resent. The other bits have the id of
+/// the publisher's connection, which never uses this bit.
 const RESENT: u32 = 1 << 31;
 
-/// Describes a record: consecutive messages of one publisher, with the same `partition`.
+/// Describes a record: consecutive messages of one publisher in one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Header {
     /// The stream in which the origin has numbered the messages.
     pub stream: StreamId,
-    /// The publisher's connection at the origin.
+    /// The id of the publisher's connection at the origin. The highest bit flags the record as
+    /// resent.
     pub publisher: u32,
     /// Sequence number of the first message: 1, 2, 3 … for each origin and stream.
     pub first: MessageSeq,
-    /// How many sequence numbers the record uses.
+    /// How many sequence numbers the record covers, including those of messages that are left out
+    /// for this receiver.
     pub count: u32,
-    /// Messages in the body: fewer than `count` if the receiver wants only some of them.
+    /// How many messages of the record are actually sent. It is below `count` if the receiver
+    /// subscribes to only some of them.
     pub messages: u32,
-    /// Length of the messages in bytes.
+    /// The total bytes of the record's messages in the batch's body.
     pub length: u32,
 }
 
 impl Header {
-    /// Sequence number of the last message.
+    /// The last sequence number that the record covers.
     pub fn last(&self) -> MessageSeq {
         self.first + u64::from(self.count) - 1
     }
@@ -50,9 +55,9 @@ impl Header {
         self.publisher & !RESENT
     }
 
-    /// Whether the record has the resend flag, whose meaning depends on the sender. An owner sets
-    /// it if a publisher has resent the message that is its topic's current value. An origin sets
-    /// it if a write that needs an ack has had to wait for an owner.
+    /// Whether the record has the resend flag, which has two meanings. From an owner: a publisher
+    /// has repeated the message that is already the topic's current value. From an origin: this
+    /// write asks for an ack, and was delayed while the origin waited for an owner.
     pub(crate) fn is_resent(&self) -> bool {
         self.publisher & RESENT != 0
     }
@@ -61,7 +66,8 @@ impl Header {
         self.publisher = self.connection() | if is_resent { RESENT } else { 0 };
     }
 
-    /// Whether the numbers are consistent. Another node sent them, so they can be anything.
+    /// Whether the header's sequence numbers and message counts are consistent. They come from
+    /// another node, so they cannot be trusted.
     fn is_sound(&self) -> bool {
         let is_numbered =
             self.first > MessageSeq::ZERO && self.count > 0 && self.messages <= self.count;
@@ -69,23 +75,24 @@ impl Header {
     }
 }
 
-/// Records of one origin, and their messages in one body.
+/// Published messages of one origin that travel in one link message: a header for each record, and
+/// one body with all messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// The node that took the messages from its clients.
+    /// The node to which the publishers of these messages are connected.
     pub origin: Instance,
-    /// The records, in order.
+    /// The header of each record, in the order of the messages in `body`.
     pub headers: Vec<Header>,
     /// The messages of all records, in order.
     pub body: Vec<Bytes>,
     bytes: usize,
-    /// The last range of the source buffer, which is not in `body` yet because the next record may
-    /// extend it.
+    /// Where the most recently added messages lie in their read buffer. They are not in `body` yet,
+    /// so that adjacent messages of the next record can join the same slice.
     open: Option<Range<usize>>,
     compacted: bool,
 }
 
-/// Encodes the headers only: the messages are a frame of their own.
+/// Encodes only the origin and the records' headers. The messages are sent in a separate frame.
 impl Encode for Batch {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         self.origin.encode(encoder)?;
@@ -135,7 +142,8 @@ impl Batch {
         self.body.first().cloned().unwrap_or_default()
     }
 
-    /// Calls `each` for every record of a received batch, with the range of its messages.
+    /// Calls `each` for every record of a received batch, with its header, the batch's buffer, and
+    /// the byte range of its messages. Fails if the headers do not match the messages.
     pub(crate) fn for_each_record(
         &self,
         mut each: impl FnMut(Header, &Bytes, Range<usize>) -> Result<(), FrameError>,
@@ -158,7 +166,8 @@ impl Batch {
         Self { origin, ..self }
     }
 
-    /// Adds the messages, which arrive in the frame after the headers.
+    /// Completes a batch whose headers were decoded from the first frame of a link message. `body`
+    /// is the second frame, with the published messages.
     pub(crate) fn with_body(self, body: Bytes) -> Self {
         Self::received(self.origin, self.headers, body)
     }
@@ -173,19 +182,20 @@ impl Batch {
         }
     }
 
-    /// Puts the messages into one buffer, as a link would.
+    /// Concatenates the messages into one buffer, so that a locally built batch can be read like
+    /// one that was received over a link.
     pub(crate) fn join(&mut self) {
         if self.body.len() > 1 {
             self.body = vec![self.body.concat().into()];
         }
     }
 
-    /// Bytes of all messages.
+    /// The total size of the batch's messages in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Messages of all records.
+    /// The number of messages in the batch.
     pub fn messages(&self) -> u64 {
         self.headers
             .iter()
@@ -213,7 +223,8 @@ impl Batch {
         }
     }
 
-    /// Copies the messages out of their buffers, because the batch waits for a slow link.
+    /// Copies the messages out of their read buffers, so that a batch that waits for a slow link
+    /// does not keep those large buffers alive.
     pub(crate) fn compact(&mut self) {
         if !std::mem::replace(&mut self.compacted, true) {
             self.body.iter_mut().for_each(|part| *part = compact(part));

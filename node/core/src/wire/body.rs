@@ -1,8 +1,7 @@
-//! The second frame of messages about requests and work queues. It contains clients' messages,
-//! unchanged.
+//! The second frame of a link message, which carries payloads such as requests and tasks unchanged.
 //!
-//! Message types derive their encoding where they are defined. For a [`Body`], this only includes
-//! the length, so that large bodies are never copied.
+//! Each payload is a [`Body`] field of the message. The derived encoding puts only its length into
+//! the first frame, so that large payloads are never copied.
 
 use std::ops::Deref;
 
@@ -15,17 +14,19 @@ use zmesh_zmtp::frames::{header_bytes, put_header};
 
 use super::{WireError, encode_head, encode_with_spare};
 
-/// Bodies up to this size are copied after the bytes before them, so that one write has fewer
-/// slices.
+/// When a link message is encoded, payloads up to this size are copied into one buffer, so that the
+/// write to the socket has fewer slices. Each larger payload is a slice of its own.
 const COPIED_BYTES: usize = 4 << 10;
 
-/// The error if a body is not in the second frame.
+/// The decoding error for a link message whose first frame announces more payload than its second
+/// frame has.
 const MISSING: &str = "the second frame is missing or too short";
 
-/// The second frame of a link message, if any. During decoding, only its unread part.
+/// The second frame of a link message, which has the payloads, or `None` if there is none. The
+/// decoder removes each payload from its front.
 pub type Frame = Option<Bytes>;
 
-/// A client's message: its frames with their headers.
+/// A payload in a link message, usually a client's message as ZMTP frames with their headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Body(pub Bytes);
 
@@ -69,20 +70,22 @@ pub(super) fn error(error: DecodeError) -> WireError {
     }
 }
 
-/// Whether these bodies make up the whole second frame. Without bodies, there is no second frame.
+/// Whether the lengths of `bodies` add up to exactly that of `frame`, the second frame of their
+/// link message. If there are no bodies, `frame` must be `None`.
 pub(super) fn fill<'a>(bodies: impl Iterator<Item = &'a Body>, frame: &Frame) -> bool {
     let whole = bodies.map(|body| body.len()).reduce(|sum, it| sum + it);
     whole == frame.as_ref().map(Bytes::len)
 }
 
-/// Encodes a message with these bodies, and passes its slices to `put` in order. Returns the number
-/// of bodies.
+/// Encodes a link message with `head` as its first frame and `bodies` as its second. Passes the
+/// bytes to `put` slice by slice, and returns the number of bodies.
 pub(super) fn encode<'a>(
     head: &impl Encode,
     bodies: impl Iterator<Item = &'a Body> + Clone,
     mut put: impl FnMut(Bytes),
 ) -> usize {
-    // Skips the empty slices that arise between two large bodies and after the last body.
+    // Wrap `put` so that it gets no empty slices. The code below produces one between two large
+    // bodies, and after a large body at the end.
     let mut put = |slice: Bytes| {
         if !slice.is_empty() {
             put(slice);

@@ -27,36 +27,40 @@ use crate::wire::{MessageSeq, StreamId};
 /// The newest version of the protocol between an edge and its hub.
 pub const UPLINK_PROTOCOL: u16 = 3;
 
-/// A special byte count in [`Frame::Delivered`], which tells the hub that a group's member has
-/// asked for notices. Older hubs ignore this count, whereas a new kind of frame would end their
-/// uplink session.
+/// An edge sends this byte count in [`Frame::Delivered`] to tell the hub that a client which joins
+/// a group has asked for notices. Older hubs ignore this count, whereas a new kind of frame would
+/// make them end the uplink session.
 pub(crate) const HAS_NOTICES: u64 = 0;
 
-/// The most items in a decoded list. The limit is needed because an item can take far more memory
-/// than its encoding.
+/// The most items that a list in a message of the uplink protocol may have. The limit is needed
+/// because a decoded item can take far more memory than its encoding.
 pub(crate) const MAX_ITEMS: usize = 8192;
 
-/// The error code that replaces `timeout` for an edge's write while the hub's data may be missing.
-/// The edge resends the write later.
+/// The error code with which a hub postpones an edge's write of a value, because absent hub nodes
+/// may have a newer value. It is sent instead of `timeout`, and the edge resends the write later.
 pub(crate) const DEFERRED: &str = "deferred";
 
-/// The messages that reach a hub's node in the order of their sequence numbers.
+/// Identifies a series of published messages that reach a hub's node in order. So one sequence
+/// number tells how much of the series the node has forwarded to an edge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Source {
     pub(crate) origin: u64,
     pub(crate) stream: StreamId,
-    /// The publisher's connection in the direct stream, and 0 in other streams.
+    /// The id of the publisher's connection at the origin, if the messages are sent directly. It is
+    /// 0 if they pass through a partition's owner.
     pub(crate) publisher: u32,
 }
 
-/// The last message of a source that a leaving hub node has forwarded.
+/// A source of published messages, and the sequence number of its last message that a draining hub
+/// node has forwarded to the edge.
 pub(crate) type Passed = (Source, MessageSeq);
 
-/// An edge learns at most this many groups of its hub.
+/// A hub tells an edge about at most this many of the consumer groups that want the edge's
+/// messages.
 pub(crate) const MAX_GROUPS: usize = 256;
 
-/// How many bytes of stored messages an edge may send before the hub answers, as counted by
-/// `cost_of`.
+/// How many bytes of published messages from its outbox an edge may have sent without an answer
+/// from the hub. `cost_of` gives the size of each message.
 pub(crate) const MESSAGE_WINDOW: usize = 1 << 20;
 
 pub(crate) fn cost_of(message: &[u8]) -> usize {
@@ -76,36 +80,42 @@ pub(crate) enum Packet {
         version: String,
     },
     Refused(String),
-    /// Hub → edge: accepts the uplink. The hub repeats this packet when its rules change.
+    /// Hub → edge: accepts the uplink, and states the hub's rules and limits for the edge. The hub
+    /// repeats this packet when they change.
     Welcome(Terms),
-    /// The edge's clock, and its backlog if that has changed.
+    /// Edge → hub: a heartbeat with the time of the edge's clock. It also has the counts of the
+    /// data that waits for the hub, if they have changed.
     Ping(u64, Option<Backlog>),
-    /// Hub → edge: the clock from the ping, the hub's clock, and the milliseconds since the hub's
-    /// clock last jumped.
+    /// Hub → edge: answers a `Ping`. The fields are the edge's time from that ping, the hub's
+    /// current time, and the milliseconds since the hub's clock started or last jumped.
     Pong(u64, u64, u64),
     /// Edge → hub: the edge's node with this instance has gone, so its uplink sessions end.
     Gone(u64),
-    /// Opens, continues or closes an uplink session. The fields are the instance of the edge's
-    /// node, the session's number there, and the action.
+    /// Opens, resumes or closes an uplink session, or carries its data or acks. The fields are the
+    /// instance of the edge's node, the number that this node has given the session, and the
+    /// action.
     Session(u64, u64, Step),
-    /// Edge → hub: the names under which the edge's other nodes would connect.
+    /// Edge → hub: the names that the edge would have if another of its nodes held the uplink. The
+    /// hub does not list these names as separate edges.
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
-    /// The time between the edge's pings, if that is not the default.
+    /// Edge → hub: the interval between the edge's pings. Sent only if it is not the default.
     Pings(Time),
-    /// The hub's node drains, and the edge should connect to another one.
+    /// Hub → edge: this node of the hub is draining, so the edge should connect to another node.
     Leaving,
-    /// Edge → hub: answers `Leaving` with whether another hub node has accepted the edge. Work in
-    /// progress is finished on this connection.
+    /// Edge → hub: tells a draining hub node, which has sent `Leaving`, whether another hub node
+    /// has accepted the edge. Requests and tasks in progress still finish on the old connection.
     Moved(bool),
-    /// Statistics on the data that waits for the uplink at the sender. Sent when they change.
+    /// Statistics on the data that waits at the sender to cross the uplink. The edge and the hub
+    /// both send them when they change.
     Waits(#[serde(deserialize_with = "list")] Vec<Wait>),
     /// Edge → hub: whether the edge may have data that the hub lacks. Sent before the first uplink
-    /// session and after each change, from version 3 on.
+    /// session opens and whenever the statement changes, since uplink version 3.
     Custody(Custody),
 }
 
 impl Packet {
-    /// Decodes a packet without copying the data of a session.
+    /// Decodes a packet. The payload of an uplink session is not copied, but shares the buffer
+    /// `encoded`.
     pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
         const SESSION: u8 = 6;
         const DATA: u8 = 3;
@@ -126,14 +136,14 @@ impl Packet {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Step {
-    /// Opens an uplink session. The edge never repeats this step, so that the session's data cannot
-    /// reach two nodes of the hub.
+    /// Opens an uplink session. The edge never resends this, even on a new connection, so that two
+    /// nodes of the hub cannot both get the session's data.
     Open(Kind),
     /// Continues an uplink session on a new connection. The hub answers with `Resume` or `Close`.
     Resume,
     Close,
-    /// Bytes of the session's stream. If `unpacked` is set, they are an LZ4 block that expands to
-    /// that length.
+    /// The bytes at `offset` in the byte stream of an uplink session. If `unpacked` is set, they
+    /// are an LZ4 block that expands to that length.
     Data {
         offset: u64,
         unpacked: Option<u32>,
@@ -143,8 +153,8 @@ pub(crate) enum Step {
     /// Hub → edge: the hub has detached the uplink session from this connection, which the edge
     /// seems to have given up. If the edge still uses the connection, it sends `Resume`.
     Moved,
-    /// Closes several uplink sessions of an edge's node: from this number up to the session number
-    /// in the packet.
+    /// Closes a range of the uplink sessions of one edge node. This field is the first session
+    /// number, and the enclosing [`Packet::Session`] has the last.
     CloseFrom(u64),
 }
 
@@ -159,17 +169,18 @@ pub(crate) enum Kind {
     Dealer,
     Req,
     Puller(Bytes),
-    /// Continues the published messages of the `Topics` session with this epoch, whose hub node is
-    /// leaving.
+    /// An uplink session for published messages that takes over from one whose hub node is
+    /// draining. The field identifies that former `Topics` session.
     NextTopics(Epoch),
     Messages,
 }
 
-/// Orders the successive uplink sessions that carry one edge's published messages, even if they
-/// connect different nodes.
+/// Identifies an uplink session that carries an edge's published messages. Each new such session of
+/// the edge has a higher epoch, whichever nodes it connects, so late messages of a former one can
+/// be dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Epoch {
-    /// A random id, which the nodes of the edge share.
+    /// The random id of the edge, which is the same at all its nodes.
     pub(crate) edge: u64,
     pub(crate) number: u64,
 }
@@ -177,8 +188,8 @@ pub(crate) struct Epoch {
 /// The internal client that publishes the messages which arrive in an uplink session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Carrier {
-    /// At a hub: the name of the edge's client rule, so that an edge cannot displace the session of
-    /// an edge with other rights.
+    /// At a hub: the name of the edge's `[[client]]` rule. A newer uplink session replaces an older
+    /// one only under the same rule, so that an edge cannot displace an edge with other rights.
     pub(crate) rule: String,
     pub(crate) epoch: Epoch,
     pub(crate) node: u64,
@@ -188,7 +199,7 @@ pub(crate) struct Carrier {
 /// One length-prefixed unit in the byte stream of an uplink session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Frame {
-    /// Whole messages of clients, or for them.
+    /// One or more whole ZMTP messages that clients have sent or are to receive.
     Messages(Bytes),
     /// Changes the sender's subscriptions. The sender waits for `Subscribed` before the next
     /// change.
@@ -198,24 +209,26 @@ pub(crate) enum Frame {
         #[serde(deserialize_with = "list")]
         removed: Vec<Bytes>,
     },
-    /// Confirms a `Subscribe`, after the last values of the new prefixes. The flag says whether
-    /// those values are complete.
+    /// Confirms a `Subscribe`. It follows the last values that match the added prefixes. The flag
+    /// is false if some of those values may be missing.
     Subscribed(bool),
-    /// Published messages were dropped at this point of the uplink session. Before a client's get,
-    /// the frame instead says that the hub still lacks earlier writes of the edge.
+    /// In an uplink session for topics: published messages were dropped at this point. In the
+    /// uplink session of a client: the following get must end with an error, because the hub still
+    /// lacks earlier writes of the edge.
     Gap,
-    /// Edge → hub: a value that was written at the edge, with its id and its stamp in the hub's
-    /// time.
+    /// Edge → hub: a value that was written at the edge. The fields are its id in the outbox, the
+    /// time of the write by the hub's clock, and the message.
     Write(OutboxId, WriteStamp, Bytes),
-    /// Hub → edge: stands for the edge's own write with this id in the sequence of values, so that
-    /// the message need not be sent back.
+    /// Hub → edge: the next value for the edge is the edge's own write with this id. The hub sends
+    /// only the id, because the edge already has the message.
     Echo(OutboxId),
     Written(OutboxId, Result<(), Failure>),
-    /// Hub → edge: the time of the hub's clock. Before values, it is an upper bound for their
-    /// stamps. Before a change of the hub's groups, it lets the edge see whether that news was
-    /// delayed.
+    /// Hub → edge: the time of the hub's clock. If values follow, their stamps are at most this
+    /// time. If news of an added group follows, the edge uses the time to see whether that news has
+    /// arrived late.
     Clock(u64),
-    /// Edge → hub: all services that the sending node offers, each with its credit.
+    /// Edge → hub: all services that the sending node offers to the hub, each with the number of
+    /// requests that it accepts at a time.
     Serve(#[serde(deserialize_with = "list")] Vec<(Bytes, u32)>),
     Request {
         id: Bytes,
@@ -225,49 +238,55 @@ pub(crate) enum Frame {
     Reply(Bytes, Result<Bytes, Failure>),
     Push(Bytes, #[serde(deserialize_with = "list")] Vec<OutboxTask>),
     Pushed(#[serde(deserialize_with = "list")] Vec<OutboxId>),
-    /// Tasks for a worker at the edge. The edge confirms their bytes with `Delivered`.
+    /// Hub → edge: tasks for a worker at the edge. The edge reports with `Delivered` how many of
+    /// these bytes it has passed to the worker.
     Tasks(Bytes),
     Delivered(u64),
-    /// The client takes no more tasks of these queues. `Idle` follows when the client has finished.
+    /// Edge → hub: the worker of this uplink session takes no more tasks from these queues. The hub
+    /// answers `Idle` once the worker has no open work.
     Retire(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Idle,
-    /// The milliseconds since the hub's clock last jumped. The edge must not stamp writes with an
-    /// older measurement of that clock.
+    /// Hub → edge: the milliseconds since the hub's clock started or last jumped. The edge stamps
+    /// its writes by that clock, and must not use a measurement of it from before then.
     Steady(u64),
-    /// The uplink version of the sending edge node, because the nodes of one edge may run different
-    /// versions. It is the first frame of each uplink session from version 2 on.
+    /// The uplink protocol version of the edge node that has opened this uplink session. It is
+    /// needed because the nodes of one edge may run different versions. Since version 2, it is each
+    /// session's first frame.
     Version(u16),
-    /// The next bytes of a long frame. Frames of other lanes (queues or services) can come in
-    /// between.
+    /// A piece of a long frame, which is split so that frames of other queues or services can be
+    /// sent in between. `lane` identifies the queue or service, and `missing` is the number of
+    /// bytes still to come.
     Part {
         lane: u64,
         missing: u32,
         bytes: Bytes,
     },
     Compare(Compare),
-    /// Edge → hub: a value that the hub stores only if it has lost the topic, with the time of the
-    /// original write.
+    /// Edge → hub: a value that the edge sends again, with the time of its original write. The hub
+    /// stores it only if the hub has lost all trace of the topic.
     Offer(OutboxId, WriteStamp, Bytes),
-    /// Edge → hub: another hub node gets the new work. This uplink session ends when its work in
-    /// progress is done.
+    /// Edge → draining hub node: the edge now uses another hub node for new traffic. This uplink
+    /// session ends once its open requests, tasks or messages are finished.
     Move,
-    /// Answers `Move` in a worker's session: the tasks that the worker has, with their queues. No
-    /// further tasks follow.
+    /// Draining hub node → edge: answers `Move` in a worker's uplink session. Lists the id and the
+    /// queue of each task that the worker still has. This hub node sends the worker no more tasks.
     Holding(#[serde(deserialize_with = "list")] Vec<((u64, u64), Bytes)>),
-    /// Answers `Move` in a session for published messages: the last forwarded sequence number of
-    /// each publisher, and whether this frame ends the list. The edge passes the list to the next
-    /// hub node.
+    /// Draining hub node → edge: answers `Move` with the sequence number of the last message that
+    /// it has forwarded from each source. The edge passes the list to its next hub node, which
+    /// skips the messages up to these numbers. The flag marks the list's last frame.
     Passed(#[serde(deserialize_with = "list")] Vec<Passed>, bool),
     /// The id, the service, the deadline and the body of a request that has a deadline.
     TimedRequest(Bytes, Bytes, Deadline, Bytes),
-    /// `Push`, with the hub's time when it was sent, and the age of each task in milliseconds.
+    /// Edge → hub: tasks for a queue, like `Push` but with their ages. The fields are the queue,
+    /// the time of sending by the hub's clock if known, and each task with its age in milliseconds.
     AgedPush(
         Bytes,
         Option<u64>,
         #[serde(deserialize_with = "list")] Vec<(OutboxTask, u64)>,
     ),
-    /// Edge → hub: a message that the edge has stored and acked. The fields are its id, the number
-    /// of the [previous](OutboxTask::previous) stored message of its origin, and the message.
+    /// Edge → hub: a message from the edge's outbox, which the edge has already acked to its
+    /// publisher. The fields are its id, the number of the same origin's
+    /// [previous](OutboxTask::previous) message in the outbox, and the message.
     Publish(OutboxId, u64, Bytes),
 }
 
@@ -282,7 +301,8 @@ impl Frame {
     }
 }
 
-/// The time that a request had left when it was sent, and the hub's time then.
+/// The deadline of a request that crosses an uplink: the milliseconds left when it was sent, and
+/// the time of sending by the hub's clock. So the receiver can subtract the time in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Deadline {
     pub(crate) sent: Option<u64>,
@@ -295,11 +315,12 @@ pub(crate) type Failure = (String, String);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OutboxTask {
     pub(crate) id: OutboxId,
-    /// The number of the origin's previous task in this outbox: see
+    /// The sequence number of the previous task that the same node has pushed into this outbox: see
     /// [`Entry::previous`](super::queues::Entry::previous).
     pub(crate) previous: u64,
     pub(crate) delay_ms: u64,
-    /// The time since the task was first due. Only [`Frame::AgedPush`] carries it.
+    /// The milliseconds since the task was pushed, or since its initial delay ended. It crosses the
+    /// uplink only in [`Frame::AgedPush`].
     #[serde(skip)]
     pub(crate) age_ms: u64,
     pub(crate) body: Bytes,
@@ -313,14 +334,14 @@ pub(crate) struct Terms {
     pub(crate) message_bytes: usize,
     pub(crate) frames: usize,
     pub(crate) subscriptions: usize,
-    /// The permitted prefixes for each right, in the order of
-    /// [`Right::ALL`](crate::settings::Right::ALL).
+    /// For each right, such as publishing or subscribing, the prefixes of the names for which the
+    /// edge has it. The order is that of [`Right::ALL`](crate::settings::Right::ALL).
     pub(crate) rights: [Prefixes; 6],
     pub(crate) topics: Vec<HubRule>,
 }
 
-/// A topic rule of the hub. The option `notify-expiry` is encoded by listing the rule twice,
-/// because a new field would break stored lists and older edges.
+/// A topic rule of the hub, as sent to an edge. A rule with `notify-expiry` is listed twice,
+/// because a new field would break older edges and the rules that edges have on their disks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HubRule {
     pub(crate) prefix: String,
@@ -333,11 +354,11 @@ pub(crate) struct HubRule {
 /// Counts of the data that an edge has not yet moved to its hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
-    /// The number of tasks that wait at the edge.
+    /// The number of tasks that wait at the edge to go to the hub.
     pub tasks: u64,
-    /// The number of written values that wait at the edge.
+    /// The number of writes of last values that wait at the edge to go to the hub.
     pub values: u64,
-    /// Tasks and writes that the hub does not accept.
+    /// The number of the edge's tasks and writes that the hub does not accept.
     pub refused: u64,
 }
 
@@ -348,20 +369,20 @@ pub struct KnownEdge {
     pub name: String,
     /// The name of the edge's `[[client]]` rule. Empty if it has none.
     pub client: String,
-    /// The version of the edge's program.
+    /// The version of zmesh that the edge runs.
     pub version: String,
     /// The name of the hub's node that the edge was last connected to.
     pub node: String,
-    /// The process of the hub to which the edge was last connected.
+    /// The instance of the hub's node that the edge was last connected to.
     pub instance: u64,
     /// Whether the edge is connected now.
     pub is_online: bool,
-    /// The time since the last contact.
+    /// The time since the hub last heard from the edge.
     pub silence: Time,
-    /// The edge's backlog at the last contact.
+    /// How much data waited at the edge to go to the hub, as last reported by the edge.
     pub backlog: Backlog,
-    /// The names under which the edge's other nodes would connect. This entry replaces entries with
-    /// those names.
+    /// The names that the edge would have if another of its nodes held the uplink. The hub removes
+    /// edges with these names from its list, because they are the same edge.
     pub aliases: Vec<String>,
 }
 
@@ -369,7 +390,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("its lengths are known")
 }
 
-/// Encodes a value at the end of a buffer.
+/// Serializes `value` with postcard, and appends the bytes to `buffer`.
 pub(crate) fn encode_into(buffer: &mut impl BufMut, value: &impl Serialize) {
     struct Append<B>(B);
 

@@ -1,4 +1,5 @@
-//! The messages between nodes that belong to no pattern: rules, disks, barriers and partners.
+//! The messages between nodes that belong to no messaging pattern. They concern topic rules, disks,
+//! barriers, and which nodes have copies of whose data.
 
 use bincode::{Decode, Encode};
 
@@ -9,72 +10,88 @@ use crate::mesh::{Attestation, History, Record};
 /// A message about the state of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The rules of the sender, or of other members.
+    /// The rules for topics and queues that the sender or other nodes have in their settings.
     Rules(Vec<MemberRules>, RuleNotes),
-    /// The state of the sender's disk, and the running time of the mesh.
+    /// The state of the sender's disk, and the sender's reading of the shared clock that counts how
+    /// long the mesh has run.
     Disk(DiskStatus),
-    /// Further facts about the sender's data, sent before a [`Message::Disk`].
+    /// The sender's wall clock, the size of its data, and up to when finished ids are forgotten.
+    /// Sent before a [`Message::Disk`], which it extends.
     DiskNews(Box<DiskNews>),
-    /// Sent instead of [`Message::Disk`] if the mesh's running time includes periods in which no
-    /// member is known to have run.
+    /// The state of the sender's disk. It replaces [`Message::Disk`] if the shared clock that
+    /// counts how long the mesh has run includes pauses, in which no node is known to have been
+    /// active.
     DiskWithPauses {
         /// The state of the sender's disk, as in [`Message::Disk`].
         status: DiskStatus,
-        /// The part of the running time in which no member is known to have run.
+        /// How many milliseconds of `status.mesh_ms`, the total time that the mesh has run, were
+        /// pauses in which no node is known to have been active.
         paused_ms: u64,
     },
     /// A barrier: asks the receiver to answer [`Message::CaughtUp`] after all messages that it has
     /// queued for the sender, in all patterns.
     CatchUp {
-        /// Rises with each barrier of the sender.
+        /// Identifies the barrier, and is repeated in the answer. It rises with each barrier of the
+        /// sender.
         number: u64,
-        /// The digest of the sender's ring.
+        /// A hash of the sender's ring, from which the receiver sees whether it has the same ring.
         ring: u64,
     },
     /// Answers a barrier, behind all messages that the sender had queued for the receiver.
     CaughtUp {
         /// The number of the barrier that this message answers.
         number: u64,
-        /// Whether the sender has the same ring, and has sent the copies and worker registrations
-        /// that belong at the receiver. If not, it answers again once that is so.
+        /// Whether the sender has the same ring as the receiver, and has sent all copies of data
+        /// and registrations of workers that this ring assigns to the receiver. If not, the sender
+        /// answers the barrier again once both are true.
         agrees: bool,
     },
-    /// States which nodes have copies of the sender's data, and of absent processes' data. Each
-    /// statement comes with the milliseconds since its process went. Older nodes neither send nor
-    /// read the [`Attestation`], which has further facts about the sender.
+    /// Statements of the sender and of absent processes on which nodes have copies of their data.
+    /// Each comes with the milliseconds for which its process has been absent. The [`Attestation`]
+    /// adds evidence for judging whether data may be missing; older releases neither send nor read
+    /// it.
     Partners(Vec<(Record, u64)>, Trailing<Attestation>),
 }
 
-/// Facts about a node's clock and data, which it sends before its [`DiskStatus`].
+/// Extends a node's [`DiskStatus`], and is sent to peers just before it: the node's wall clock, the
+/// size of its data, and up to when finished ids are forgotten.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct DiskNews {
-    /// The sender's wall clock, unless it is earlier than the time stored on the sender's disk.
+    /// The sender's wall clock, in milliseconds since 1970. `None` if that clock is behind the time
+    /// stored on the sender's disk.
     pub wall_ms: Option<u64>,
-    /// The bytes of the sender's tasks and values.
+    /// The total size of the tasks and last values that the sender stores.
     pub held_bytes: u64,
-    /// The sender's disk is or was full, so it asks for the receiver's `held_bytes`.
+    /// Whether the sender's disk is or was full. If so, the receiver is asked to report how many
+    /// bytes of data it stores (`held_bytes`).
     pub lacks_room: bool,
-    /// In any queue or partition, ids that were finished up to this running time of the mesh may be
-    /// forgotten.
+    /// Any queue or partition may have forgotten the tasks that were finished and the topics that
+    /// were deleted up to this time. The time counts the milliseconds that the mesh has run.
     pub floor_ms: u64,
-    /// The partitions and queues (by hash) that have forgotten finished ids beyond `floor_ms`, each
-    /// with its time. A session carries each entry once.
+    /// The partitions and queues that have forgotten deletions or finished tasks from after the
+    /// time `floor_ms`. Each entry has the partition or the hash of the queue's name, and the time
+    /// up to which it has forgotten them. An entry is sent once in each session.
     pub horizons: Vec<(u64, u64)>,
-    /// The sender's knowledge of earlier members and their data.
+    /// Whether the sender's disk has survived its restart, and which present and former nodes of
+    /// the mesh it remembers.
     pub history: History,
 }
 
-/// The state of a node's disk. Nodes exchange it once any member has a disk.
+/// The state of a node's disk. All nodes send it to their peers as soon as any node of the mesh has
+/// a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct DiskStatus {
     /// Whether the sender has a disk.
     pub has_disk: bool,
     /// Whether the sender has yet to merge the data from its disk after its start.
     pub is_restoring: bool,
-    /// The running time of the mesh.
+    /// For how many milliseconds the mesh has run. This shared clock advances while any node runs,
+    /// and each node adopts the highest reading.
     pub mesh_ms: u64,
-    /// Ids that were finished up to this running time may be forgotten.
+    /// Nodes may have forgotten the tasks that were finished and the topics that were deleted up to
+    /// this time. Like `mesh_ms`, the time counts the milliseconds that the mesh has run.
     pub forgotten_ms: u64,
-    /// For how long groups without members keep their messages, because the mesh has restarted.
+    /// After a restart of the whole mesh: for how many more milliseconds a group keeps its messages
+    /// although none of its clients is connected.
     pub keeps_groups_ms: u64,
 }

@@ -1,8 +1,8 @@
-//! The encoding of link messages of kind 2.
+//! Encodes and decodes the link messages about sessions, the mesh and publish/subscribe.
 //!
-//! Sessions, the mesh and publish/subscribe share this kind, and their variant numbers are
-//! interleaved. So the encoding cannot be derived. A message is its variant number, followed by its
-//! fields. Number 22 is retired.
+//! On the wire, these three enums form a single one (message kind 2), in which their variant
+//! numbers are interleaved. So the encoding cannot be derived. A message is its variant number,
+//! followed by its fields. Variant 22 is no longer used.
 
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
@@ -11,18 +11,19 @@ use bincode::{Decode, Encode};
 
 use super::{mesh, pubsub, sessions};
 
-/// The variant numbers that are taken. A new message gets the next number.
+/// The variant numbers that the messages in [`Mixed`] use on the wire. A new type of message gets
+/// the next higher number.
 const VARIANTS: AllowedEnumVariants = AllowedEnumVariants::Range { min: 0, max: 30 };
 
-/// A link message about sessions, the mesh or publish/subscribe. These share the kind 2 on the
-/// wire.
+/// A link message about sessions, the mesh or publish/subscribe. On the wire, all three begin with
+/// the same tag (2), and share one range of variant numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mixed {
-    /// Numbers or acks other messages.
+    /// A message that sets a session's next sequence number, or acks the session's messages.
     Session(sessions::Message),
-    /// About rules, disks, barriers or partners.
+    /// A message about topic rules, disks, barriers, or which nodes have copies of whose data.
     Mesh(mesh::Message),
-    /// About subscriptions or published messages.
+    /// A message about subscriptions or published messages.
     PubSub(pubsub::Message),
 }
 
@@ -68,7 +69,8 @@ impl Encode for sessions::Message {
 }
 
 impl sessions::Message {
-    /// Decodes the fields of a variant. Returns `None` if the number belongs to another enum.
+    /// Decodes the message whose number on the wire is `variant`. Returns `None` if that is not a
+    /// message about sessions.
     fn read<D: Decoder>(variant: u32, from: &mut D) -> Result<Option<Self>, DecodeError> {
         Ok(Some(match variant {
             0 => Self::Begin {
@@ -99,7 +101,8 @@ impl Encode for mesh::Message {
 }
 
 impl mesh::Message {
-    /// Decodes the fields of a variant. Returns `None` if the number belongs to another enum.
+    /// Decodes the message whose number on the wire is `variant`. Returns `None` if that is not a
+    /// message about the mesh.
     fn read<D: Decoder>(variant: u32, from: &mut D) -> Result<Option<Self>, DecodeError> {
         Ok(Some(match variant {
             12 => Self::Rules(field(from)?, field(from)?),
@@ -165,7 +168,8 @@ impl Encode for pubsub::Message {
 }
 
 impl pubsub::Message {
-    /// Decodes the fields of a variant. Returns `None` if the number belongs to another enum.
+    /// Decodes the message whose number on the wire is `variant`. Returns `None` if that is not a
+    /// message of publish/subscribe.
     fn read<D: Decoder>(variant: u32, from: &mut D) -> Result<Option<Self>, DecodeError> {
         Ok(Some(match variant {
             2 => Self::Greeting {

@@ -13,15 +13,15 @@ use crate::wire::PartitionId;
 
 const WORDS: usize = PARTITIONS as usize / 64;
 
-/// This bit of the encoded length says that a list of partitions follows instead of a bitmap. Small
-/// sets are shorter as a list.
+/// An encoded set of partitions begins with a length. If this bit of the length is set, a list of
+/// partition ids follows instead of a bitmap. Small sets are shorter as a list.
 const LIST: u64 = 1 << 63;
 
 /// A set of partitions, as one bit for each.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PartitionSet {
-    /// The bitmap. Words after the last partition can be zero or missing.
+    /// One bit for each partition. Trailing words without a set bit can be present or left out.
     words: Vec<u64>,
 }
 
@@ -35,7 +35,7 @@ impl PartitionSet {
         Self::of_words(vec![u64::MAX; WORDS])
     }
 
-    /// The bits as bytes, for a client.
+    /// The set's bitmap as little-endian bytes, in which form it is sent to a client.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         self.words
             .iter()
@@ -114,7 +114,7 @@ impl PartitionSet {
         }
     }
 
-    /// The partitions that another set lacks.
+    /// The partitions of this set that are not in `other`.
     pub(crate) fn without(&self, other: &Self) -> Self {
         let mut rest = self.clone();
         rest.subtract(other);

@@ -20,38 +20,40 @@ use super::{Body, Frame, Retired, Trailing};
 use crate::memory::compact;
 use crate::mesh::{ClientId, WorkerId};
 
-/// The first link version in which replicas keep incomplete copies, and pieces can omit bodies.
+/// The first link protocol version in which a replica keeps a partly received queue when the
+/// transfer restarts, and in which a transfer can omit the task bodies that the receiver already
+/// has.
 pub(crate) const BACKLOG_PROTOCOL: u16 = 15;
 
-/// The most tasks in one message.
+/// The most tasks in one link message.
 const BATCH_TASKS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The most task ids in one message that has no bodies.
+/// The most task ids in one link message that lists only ids, without the tasks' bodies.
 pub(crate) const BATCH_IDS: usize = 16_384;
 
-/// A worker of a queue, in messages from its node to the owner.
+/// The state of one worker of a queue, which the worker's node sends to the queue's owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Registration {
     /// The name of the queue.
     #[bincode(with_serde)]
     pub queue: Bytes,
-    /// The worker, a client of the sender.
+    /// The id of the worker's connection at the node that sends this registration.
     pub worker: ClientId,
     /// The worker's credit: how many tasks it can have at a time, or 0 if it takes no more.
     pub credit: u32,
-    /// Whether all messages of a topic go to the same member. Only for groups.
+    /// Only for groups: whether all messages of one topic go to the same worker of the group.
     pub sticky: bool,
-    /// Whether the worker sends no outcomes. A task then counts as done once it is written to the
-    /// worker's connection.
+    /// Whether the worker never reports tasks as done or failed. A task then counts as done once it
+    /// is written to the worker's connection.
     pub silent: bool,
-    /// The worker takes no tasks at the moment, because its node is about to stop or it has too
-    /// much to read.
+    /// Whether the worker takes no new tasks for now, because its node is about to stop, or because
+    /// the worker has not yet read many earlier tasks.
     pub leaves: bool,
-    /// Tasks of the queue that the worker has.
+    /// The tasks of this queue that the worker has been given and has not finished.
     pub holding: Vec<TaskId>,
-    /// The number of the last [`Message::Give`] that the worker's node has received from this
-    /// owner.
+    /// The `seq` of the last [`Message::Give`] for this worker that its node has received from the
+    /// owner. From it, the owner can tell which tasks are still in transit.
     pub heard: u64,
 }
 
@@ -76,47 +78,55 @@ impl Registration {
 pub enum FailureKind {
     /// The worker had gone before it got the task. So the task was not delivered.
     Unseen,
-    /// The task is not to blame: it waited behind other tasks at the worker, or a node died. It is
-    /// marked as redelivered, but no failure is counted.
+    /// The task is not the cause of the failure: its worker timed out on an older task, or a node
+    /// died. The task is marked as redelivered, but no failure is counted.
     Unlucky,
-    /// The worker has timed out. This was its oldest task, and so may have blocked it.
+    /// The worker has timed out, and this was its oldest task. So this task may have blocked the
+    /// worker.
     Stuck,
-    /// The worker has failed the task.
+    /// The worker has reported the task as failed.
     Failed,
     /// The worker has rejected the task, so it becomes a dead letter.
     Rejected,
-    /// The worker disconnected with several tasks. Any of them may be the cause.
+    /// The worker disconnected while it had several unfinished tasks. Any of them may have crashed
+    /// it.
     Crashed,
-    /// The worker disconnected with only this task.
+    /// The worker disconnected while this was its only unfinished task, so the task may have
+    /// crashed it.
     CrashedAlone,
-    /// The worker has failed the task, and asks for a delay of this many milliseconds.
+    /// The worker has reported the task as failed, and asks to delay the retry by this many
+    /// milliseconds.
     Deferred(u64),
-    /// The worker has ended a job after its time limit. That failure is already counted.
+    /// The worker has reported a failure of a task that had already exceeded its time limit. The
+    /// owner has counted a failure at that limit, so this only frees the worker's credit.
     Expired,
 }
 
-/// A change of a queue, for its replica.
+/// A change of a queue, which the owner sends to the queue's replica.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Change {
     /// A new transfer of the whole queue to the replica begins.
     Reset,
-    /// The replica has received the whole queue. The list is always empty.
+    /// Ends the transfer of the whole queue, so the replica is now complete. The field is unused,
+    /// and always empty.
     Seen(Vec<(u64, u64)>),
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Add(Retired),
     /// Tasks that the owner has dropped without finishing them.
     Gone(Vec<TaskId>),
-    /// The attempts of a task have changed.
+    /// A task's count of failed deliveries, its redelivery flag or its status as a dead letter has
+    /// changed.
     Attempt {
-        /// The task.
+        /// The id of the changed task.
         id: TaskId,
-        /// The task's new [`Carried::attempt`].
+        /// The task's new count of failed deliveries and its redelivery flag, as in
+        /// [`Carried::attempt`].
         attempt: Attempts,
         /// Whether the task is a dead letter now.
         dead: bool,
     },
-    /// The replica is to be removed.
+    /// Tells the receiver to delete its replica of the queue.
     Forget,
     /// Adds new tasks, finished ids or idempotency keys to the replica.
     Merge(Piece),
@@ -124,31 +134,36 @@ pub enum Change {
     Done(Vec<TaskId>),
     /// Tasks that the owner has forgotten, because the next owner has them.
     HandedOff(Vec<TaskId>),
-    /// Like [`Change::Merge`], for older tasks that go before the newly pushed tasks. Since version
+    /// A piece of the queue's existing content for a new replica. Unlike with [`Change::Merge`],
+    /// its tasks are placed before those that were pushed during the transfer. Since link version
     /// 15.
     Backlog(Piece),
 }
 
-/// A message from one node to another. The wire format numbers the variants in this order.
+/// A message between two nodes about work queues. The wire format numbers the variants in this
+/// order.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Push(Retired),
-    /// Owner → pusher's node: tasks are missing. Asks for all uncommitted ones.
+    /// Owner → pusher's node: the owner has missed some of the tasks that the receiver has pushed.
+    /// Asks the receiver to resend all its uncommitted tasks of the queue.
     PushAgain {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
-    /// Owner → pusher's node: its tasks up to this number are committed.
+    /// Owner → pusher's node: the tasks that the receiver has pushed to the queue are committed, up
+    /// to the sequence number `number`.
     Committed {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the last committed task.
+        /// The sequence number that the pusher's node has given its last committed task.
         number: u64,
-        /// Has one entry if the queue is a group that has no room for the next tasks.
+        /// An optional flag, encoded as a list. It has one entry if the queue belongs to a group
+        /// and is full, and is empty if not.
         full: Trailing<bool>,
     },
     /// Owner → replica: the next change of a queue.
@@ -156,26 +171,30 @@ pub enum Message {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the queue's previous change, or 0 for a [`Change::Reset`].
+        /// The `seq` of this queue's previous change, from which the replica can detect a gap. It
+        /// is 0 for a [`Change::Reset`].
         after: u64,
-        /// Increases with every change of any queue, so that each has a different number.
+        /// The sequence number of this change. The owner uses one counter for all its queues.
         seq: u64,
         /// The change that the replica must apply.
         change: Change,
     },
-    /// Replica → owner: the replica includes everything up to this change.
+    /// Replica → owner: acks all changes of the queue up to the sequence number `seq`.
     Replicated {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the last applied change, or 0 if the sender has no replica.
+        /// The `seq` of the last [`Message::Replicate`] that the sender has applied. It is 0 if the
+        /// sender has no replica of the queue, and `u64::MAX` if it has deleted the replica.
         seq: u64,
     },
-    /// Worker's node → owner: all its workers for queues of this owner.
+    /// Worker's node → owner: the complete list of the sender's workers for the queues that the
+    /// receiver owns.
     Registrations(Vec<Registration>),
     /// Worker's node → owner: a worker was added, changed or removed.
     Registration(Registration),
-    /// Owner → worker's node: asks for [`Message::Registrations`].
+    /// Owner → worker's node: asks the node to list all its workers for this owner's queues, in
+    /// [`Message::Registrations`].
     TellRegistrations,
     /// Owner → worker's node: tasks for a worker.
     Give {
@@ -184,7 +203,8 @@ pub enum Message {
         queue: Bytes,
         /// The worker's connection at its node.
         worker: ClientId,
-        /// Increases with every message for this worker and queue.
+        /// The sequence number of this message, which rises with each `Give` for this worker and
+        /// queue.
         seq: u64,
         /// The tasks to deliver, in order.
         tasks: Vec<Carried>,
@@ -194,7 +214,8 @@ pub enum Message {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The worker. A former owner relays this, so it need not be a client of the sender.
+        /// The worker that has done the tasks. It need not be connected to the sender, because a
+        /// former owner forwards this message to the new owner.
         worker: WorkerId,
         /// The ids of the finished tasks.
         tasks: Vec<TaskId>,
@@ -204,39 +225,45 @@ pub enum Message {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The worker. A former owner relays this, so it need not be a client of the sender.
+        /// The worker that had the tasks. It need not be connected to the sender, because a former
+        /// owner forwards this message to the new owner.
         worker: WorkerId,
-        /// The ids of the returned tasks.
+        /// The ids of the tasks that the worker has not done.
         tasks: Vec<TaskId>,
-        /// The cause, which decides whether the attempt counts as a failure.
+        /// Why the tasks were not done. This decides whether their counts of failed deliveries
+        /// rise.
         why: FailureKind,
-        /// The reason that the worker gave, if any.
+        /// The text with which the worker has explained the failure. Empty if it gave none.
         #[bincode(with_serde)]
         reason: Bytes,
     },
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Move(Retired),
-    /// New owner → former owner: the new owner and its replica have a piece of a hand-off.
+    /// New owner → former owner: acks one piece of a queue's hand-off, which both the new owner and
+    /// its replica now have.
     Moved {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the confirmed piece.
+        /// The `seq` of the [`Message::Handoff`] that is acked.
         seq: u64,
     },
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Ids(Retired),
-    /// Owner → replica: all queues whose replica belongs to the receiver.
+    /// Owner → replica: the names of all queues of the sender for which the receiver is to hold the
+    /// replica.
     Replicas(Vec<Compat<Bytes>>),
-    /// A worker's command that was sent to another node than the one it concerns.
+    /// Forwards a command of a worker that is connected to several nodes. For example, the worker
+    /// may report a task to one node although another node has delivered it.
     Relayed(Relayed),
-    /// Pusher's node → owner: tasks in order.
+    /// Pusher's node → owner: newly pushed tasks for a queue, in the order of their pushes.
     Tasks {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the task before this batch, or 0 if the batch begins with the first
-        /// uncommitted task.
+        /// The sequence number of the last task that the sender has sent for this queue before,
+        /// from which the owner can detect a gap. It is 0 if this message begins with the sender's
+        /// first uncommitted task.
         after: u64,
         /// The new tasks, in order.
         tasks: Vec<NewEntry>,
@@ -248,74 +275,85 @@ pub enum Message {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Increases with every piece of any queue.
+        /// The sequence number of this piece, which the new owner repeats in its ack. The sender
+        /// uses one counter for all its queues.
         seq: u64,
-        /// Whether it is the last piece.
+        /// Whether this piece completes the hand-off of the queue.
         last: bool,
-        /// The tasks and ids that are handed off.
+        /// The tasks, ids of finished tasks and idempotency keys that this message hands off.
         piece: Piece,
     },
-    /// A message about long jobs: reports of progress, and the search for reported tasks.
+    /// A message about long-running tasks. For example, it passes on a worker's progress, or asks
+    /// the owners to find a task that a worker has reported but that its node does not know.
     Job(Job),
-    /// Node with parked tasks or a waiting hand-off → owner: asks for [`Message::FinishedIds`].
+    /// Asks a queue's owner which tasks are finished, so that the sender can drop them from a copy
+    /// that it has parked or is still handing off. The answer is [`Message::FinishedIds`].
     AskFinished {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
-    /// Answers [`Message::AskFinished`]. A long answer takes several messages.
+    /// The ids of a queue's finished tasks, with which the owner answers [`Message::AskFinished`].
+    /// A long answer takes several messages.
     FinishedIds {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Some of the queue's finished ids.
+        /// The ids of finished tasks of the queue, as ranges. More can follow in other messages.
         ids: Vec<FinishedIds>,
     },
-    /// Owner → draining node with a disk: the owner has no replica, so the receiver must leave the
-    /// tasks that it hands off on its disk.
+    /// Owner → draining node with a disk: the draining node must not erase the tasks that it hands
+    /// off from its disk, because the owner has no replica for them.
     Park,
-    /// Client's node → owner or any node: asks for a [`Message::Verdict`].
+    /// Client's node → owner or another node: a request about a queue, for example to cancel a
+    /// task. The answer is a [`Message::Verdict`].
     Inquire {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Increases with every inquiry of the sender.
+        /// Identifies this request, and is repeated in the answer. It rises with each `Inquire` of
+        /// the sender.
         ticket: u64,
         /// The question about the queue or one of its tasks.
         inquiry: Inquiry,
     },
-    /// Answers [`Message::Inquire`].
+    /// The answer to a [`Message::Inquire`], which is a request about a queue, for example to
+    /// cancel a task.
     Verdict {
-        /// The ticket of the inquiry that is answered.
+        /// The `ticket` (request id) of the [`Message::Inquire`] that is answered.
         ticket: u64,
-        /// The result of the inquiry.
+        /// The answer to the request, for example that the task was cancelled.
         verdict: Verdict,
     },
-    /// Owner → draining node: the owner has the receiver's tasks up to this number, but cannot
-    /// commit them without a replica.
+    /// Owner → draining node: the owner has stored the tasks that the receiver has pushed, up to
+    /// the sequence number `number`. But it cannot commit them, because it has no replica.
     Unreplicated {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the last task that the owner has.
+        /// The sequence number of the last task that the owner has received from the draining node.
         number: u64,
     },
-    /// Former owner → new owner: more pieces of a hand-off will follow. Since version 15.
+    /// Former owner → new owner: announces the size of a queue whose hand-off has more pieces to
+    /// come, so that the new owner reserves room. Since link version 15.
     Announce {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the queue's open tasks.
+        /// The number of unfinished tasks in the queue that is handed off.
         tasks: u64,
-        /// The bytes that the queue's open tasks count towards the limits.
+        /// The size of the unfinished tasks in the queue that is handed off, as counted against the
+        /// queue's size limit.
         bytes: u64,
     },
-    /// New owner or replica → sender of a copy: these tasks need no bodies. Since version 15.
+    /// New owner or replica → node that is sending it a queue: lists tasks that it already has or
+    /// knows to be finished, so that their bodies need not be sent. Since link version 15.
     Has {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Tasks that the node has, or knows to be finished.
+        /// The ids of the tasks that the sender of this message already stores, or knows to be
+        /// finished.
         ids: Vec<IdRange>,
     },
     /// New owner → former owner: asks for some more pieces of a hand-off, even if the limit of
@@ -325,19 +363,21 @@ pub enum Message {
         #[bincode(with_serde)]
         queue: Bytes,
     },
-    /// Draining node → owner: the sender is about to stop, so its pushed tasks up to this number
-    /// cannot wait for room in the queue. Since version 15.
+    /// Draining node → owner: asks to commit the sender's pushed tasks up to the sequence number
+    /// `number` even if the queue is full, because the sender is about to stop. Since link version
+    /// 15.
     LastTasks {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the draining node's last task.
+        /// The sequence number of the draining node's last pushed task that the owner is to commit.
         number: u64,
     },
 }
 
 impl Message {
-    /// The bodies of all tasks in order. They form the second frame.
+    /// The bodies of all tasks in this message, in order. On a link, they are sent together as the
+    /// message's second frame.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
         let (mut new, mut carried, mut entries): (&[NewEntry], &[Carried], &[Entry]) =
             Default::default();
@@ -356,8 +396,8 @@ impl Message {
         pushed.map(|it| &it.body).chain(carried.map(|it| &it.body))
     }
 
-    /// Copies the bodies of tasks that will wait at this node, so that they do not keep the link's
-    /// read buffer in memory.
+    /// Copies the bodies of pushed, replicated or handed-off tasks out of the link's read buffer.
+    /// Such tasks can stay at this node for long, and would keep the whole buffer in memory.
     pub(crate) fn compact(&mut self) {
         let compact = |body: &mut Body| *body = compact(body).into();
         match self {
@@ -372,7 +412,8 @@ impl Message {
     }
 }
 
-/// Splits tasks into messages of moderate size, so that other messages can be sent in between.
+/// Splits tasks into batches of limited count and size. Each batch becomes one link message, so
+/// that other messages can be sent in between.
 pub(crate) fn batches<T>(
     tasks: impl IntoIterator<Item = T>,
     bytes_of: impl Fn(&T) -> usize,

@@ -1,4 +1,5 @@
-//! The rules of a member, as nodes send them to each other.
+//! The topic and queue rules from a node's configuration, in the form in which nodes send them to
+//! each other.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::settings::{
 /// The longest name of a node that gossip allows.
 const MAX_NAME_BYTES: usize = 64;
 
-/// The rules of one member.
+/// The topic and queue rules that one node of the mesh has configured, with that node's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct MemberRules {
     /// The member's id, which stays the same after restarts.
@@ -25,44 +26,53 @@ pub struct MemberRules {
     pub name: String,
     /// The version of the rules. A higher version replaces a lower one.
     pub version: Version,
-    /// For how many milliseconds the member has been absent; 0 if it is present. Without this,
-    /// nodes that join one after the other would remember it for ever.
+    /// For how many milliseconds the member has been absent from the mesh, or 0 if it is present.
+    /// The rules of an absent member expire after a while. Without this field, each joining node
+    /// would restart that wait, and the rules might never expire.
     pub absent_ms: u32,
     /// The member's rules for topics and queues.
     pub settings: Settings,
 }
 
-/// Flags of a member's topic rules: the index of each rule with `when-full = refuse`, and 65536
-/// plus the index of each rule with `notify-expiry`.
+/// Lists which of a member's topic rules have certain boolean settings. A rule with `when-full =
+/// refuse` is listed as its index among these rules. A rule with `notify-expiry` is listed as its
+/// index plus 65536.
 pub type Positions = Vec<u32>;
 
-/// A setting of a topic rule that travels in [`Positions`], with its offset there.
+/// A boolean setting of a topic rule. Nodes send it as a number in a separate list, [`Positions`]:
+/// the rule's index plus the discriminant of this enum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RuleFlag {
     /// The rule has `when-full = refuse`.
     Protected = 0,
-    /// The rule has `notify-expiry`. Older nodes find no rule at this offset, and ignore the flag.
+    /// The rule has `notify-expiry`. The flag is sent as the rule's index plus this value. Nodes of
+    /// older releases take the sum for an index that is out of range, and ignore it.
     Notifying = 1 << 16,
 }
 
 impl RuleFlag {
-    /// The position that sets this flag for the rule at `index`.
+    /// Encodes that the topic rule at `index` has this flag, as a number for the list
+    /// [`Positions`].
     pub(crate) fn position(self, index: u32) -> u32 {
         self as u32 + index
     }
 
-    /// The index of the rule for which a position sets this flag. The index can be out of range.
+    /// Decodes a number from the list [`Positions`] to the index of the topic rule that has this
+    /// flag. If the number encodes another flag, the result is `None` or beyond the last rule.
     pub(crate) fn index_in(self, position: u32) -> Option<usize> {
         Some(position.checked_sub(self as u32)? as usize)
     }
 }
 
-/// Optional additions at the end of a message with rules.
+/// The optional fields at the end of the message in which a node sends the members' rules to a
+/// peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 pub struct RuleNotes {
-    /// The flags of each listed member's topic rules. Empty if no member has flags.
+    /// For each member whose rules are in the message: which of its topic rules have `when-full =
+    /// refuse` or `notify-expiry`. Empty if no rule has either setting.
     pub positions: Trailing<Positions>,
-    /// Earlier merged rules that the sender has applied until recently.
+    /// The mesh's topic rules as they were before each recent removal of a `keep` rule. Nodes go on
+    /// storing the affected last values for a while, in case the removal was a mistake.
     pub former: Trailing<FormerRules>,
 }
 
@@ -72,21 +82,23 @@ impl Encode for RuleNotes {
     }
 }
 
-/// An earlier version of the mesh's merged topic rules, in which some topics still had a `keep`
-/// that they have lost since.
+/// The mesh's merged topic rules as they were before a `keep` rule was removed. Nodes go on storing
+/// the affected last values for a while, in case the removal was a mistake.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FormerRules {
-    /// The topic rules of the earlier merge.
+    /// The merged topic rules of all members, as they were before they were replaced.
     pub topics: Vec<Topic>,
     /// How many milliseconds ago these rules were replaced.
     pub age_ms: u32,
 }
 
-/// The version of a member's rules. Versions from different processes of that member are ordered as
-/// gossip orders the processes.
+/// The version of a member's rules. Versions are compared first by the process that has published
+/// them, so the rules from after a restart replace those from before. Gossip orders a member's
+/// processes in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Version {
-    /// The epoch of the process.
+    /// The gossip epoch of the process that has published the rules. It is based on the start time,
+    /// so a later process of the same member has a higher epoch.
     pub epoch: u64,
     /// The process that has published the rules.
     pub instance: Instance,
@@ -94,7 +106,8 @@ pub struct Version {
     pub revision: u64,
 }
 
-/// The settings that members compare. Only the topic rules are merged.
+/// The settings that each node sends to the others, to detect differences between their
+/// configurations. The topic rules are also merged into one set for the whole mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Settings {
     /// The `[[topic]]` rules, sorted by prefix.
@@ -110,7 +123,8 @@ pub struct Settings {
 pub struct Topic {
     /// The prefix of the topics to which the rule applies.
     pub prefix: String,
-    /// Whether `order` is `topic`.
+    /// Whether the rule has `order = "topic"`, which gives a topic's messages one order across all
+    /// publishers.
     pub has_one_order: bool,
     /// The setting `keep`: how many last messages of each topic are stored.
     pub keep: u32,
@@ -118,7 +132,7 @@ pub struct Topic {
     pub keep_for_ms: Option<u64>,
 }
 
-/// A `[[work-queue]]` rule, without its port.
+/// The settings of a `[[work-queue]]` rule that nodes send to each other for comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Queue {
     /// The name or pattern of the queues to which the rule applies.
@@ -134,7 +148,8 @@ pub struct Queue {
 }
 
 impl MemberRules {
-    /// Empty rules for a process that does not know its member id and name yet.
+    /// An empty set of rules for a process that does not know its member id and name yet.
+    /// Placeholders for both are derived from `instance`.
     pub(crate) fn unnamed(instance: Instance) -> Self {
         Self {
             id: u128::from(instance.0).to_le_bytes(),
@@ -149,7 +164,8 @@ impl MemberRules {
         }
     }
 
-    /// Cuts received rules down to the limits that a valid configuration has.
+    /// Applies the limits of a valid configuration to rules that a peer has sent. Drops invalid and
+    /// surplus rules, caps `keep`, and replaces a member name that is too long.
     pub(crate) fn make_valid(&mut self) {
         if self.name.len() > MAX_NAME_BYTES {
             self.name = Self::unnamed(self.version.instance).name;
@@ -162,7 +178,8 @@ impl MemberRules {
     }
 }
 
-/// Cuts received topic rules down to the limits that a valid configuration has.
+/// Applies the limits of a valid configuration to topic rules that a peer has sent. Drops surplus
+/// rules and those with an invalid prefix, and caps `keep`.
 pub(crate) fn make_valid(topics: &mut Vec<Topic>) {
     topics.retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !is_reserved(it.prefix.as_bytes()));
     topics.truncate(MAX_RULES);

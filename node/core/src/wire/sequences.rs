@@ -17,25 +17,31 @@ pub type LogSeq = Seq<of::Log>;
 /// Numbers the link messages of one session between two nodes.
 pub type SessionSeq = Seq<of::Session>;
 
-/// Numbers the sessions that a process begins. A session with a higher epoch replaces the last.
+/// Numbers the sessions that a process begins with its peers. Between two processes, a session with
+/// a higher number replaces the previous session.
 pub type SessionEpoch = Seq<of::Epochs>;
 
 /// Numbers the successive owners of a partition of last values. The highest term wins.
 pub type Term = Seq<of::Terms>;
 
-/// Numbers the copies of partitions that a node offers to owners. Receipts repeat the number.
+/// Numbers a node's offers. In an offer, the node sends its copy of a partition's last values to
+/// the owner for merging. The owner's confirmation repeats the number.
 pub type OfferSeq = Seq<of::Offers>;
 
-/// Numbers an owner's requests that its replicas write their last values to the disk.
+/// Numbers the requests in which a node asks a peer, such as its replica, to write the received
+/// last values to disk.
 pub type SyncSeq = Seq<of::Syncs>;
 
-/// Numbers the streams of changes and the whole copies that an owner of values sends to replicas.
+/// A number that an owner of last values assigns whenever it starts replicating to a node anew, or
+/// sends a replica a whole partition. The owner uses it to ignore acks of changes from before that
+/// point.
 pub type ReplicationSeq = Seq<of::Replication>;
 
 /// Numbers the requests that the clients of one node send to services.
 pub type RequestSeq = Seq<of::Requests>;
 
-/// A number in the sequence `Of`, which counts from 1. It is encoded as a plain integer.
+/// A sequence number, counted from 1. The marker type `Of` says what is numbered, so that different
+/// sequences cannot be mixed up. It is encoded as a plain integer.
 #[derive(
     Clone,
     Copy,
@@ -83,7 +89,7 @@ impl<Of> Seq<Of> {
         Self::new(self.0.saturating_sub(count))
     }
 
-    /// How many steps this number is after `earlier`, or `None` if `earlier` is higher.
+    /// This number minus `earlier`, or `None` if `earlier` is higher.
     pub(crate) fn since(self, earlier: Self) -> Option<u64> {
         self.0.checked_sub(earlier.0)
     }
@@ -117,7 +123,8 @@ impl<Of> fmt::Debug for Seq<Of> {
     }
 }
 
-/// The markers that tell the sequences apart.
+/// The marker types for the parameter of `Seq`, which make each kind of sequence number a distinct
+/// type.
 mod of {
     #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
     pub struct Messages;

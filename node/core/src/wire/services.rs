@@ -22,7 +22,7 @@ use crate::names::id;
 use crate::settings::{MAX_DEADLINE, Scope};
 use crate::wire::RequestSeq;
 
-/// Memory that a message takes in addition to its body.
+/// The estimated memory that a queued request or other service message takes besides its body.
 pub(crate) const OVERHEAD_BYTES: usize = 256;
 
 /// A request id, unique in the mesh: the requester's process, and the request's number there.
@@ -30,7 +30,7 @@ pub(crate) const OVERHEAD_BYTES: usize = 256;
 pub struct RequestId {
     /// The instance of the requester's node.
     pub requester: u64,
-    /// The request's number at that node, from 1 on.
+    /// The sequence number that the requester's node has assigned to the request, from 1 on.
     pub number: RequestSeq,
     /// The number of earlier attempts of the request.
     pub attempt: u8,
@@ -43,12 +43,12 @@ impl std::fmt::Display for RequestId {
 }
 
 impl RequestId {
-    /// The id as workers get it.
+    /// Formats the id as the text that a worker gets with the request.
     pub(crate) fn show(self) -> String {
         id::show((self.requester, self.number.get(), self.attempt))
     }
 
-    /// Reads what `to_string` writes.
+    /// Parses a request id from its text form, which `to_string` produces.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let (requester, number, attempt) = id::parse(text)?;
         Some(Self {
@@ -59,7 +59,7 @@ impl RequestId {
     }
 }
 
-/// Tells the requesters of one node apart.
+/// Identifies the socket that has sent a request, among all requesters at the same node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Caller {
     /// The requester's connection at its node.
@@ -78,9 +78,9 @@ pub enum Code {
     Timeout,
     /// The worker or a node was lost. The request may have been executed.
     WorkerLost,
-    /// Too many requests or bytes are waiting.
+    /// The request was refused for now, usually because a limit on waiting requests was reached.
     Busy,
-    /// The message was not valid.
+    /// The client's request was not valid.
     BadRequest,
     /// The client has no permission.
     Denied,
@@ -89,7 +89,7 @@ pub enum Code {
 }
 
 impl Code {
-    /// Every code with its name.
+    /// Every error code, with the name that requesters see.
     pub const ALL: [(&'static str, Self); 7] = [
         ("no_worker", Self::NoWorker),
         ("timeout", Self::Timeout),
@@ -106,13 +106,13 @@ impl Code {
     }
 }
 
-/// A worker of a service, in messages from its node to the owner.
+/// Tells the owner of a service about one worker and its credit. The worker's node sends it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Registration {
     /// The name of the service.
     #[bincode(with_serde)]
     pub service: Bytes,
-    /// The worker, a client of the sender.
+    /// The worker's connection to the node that sends this registration.
     pub worker: ClientId,
     /// The worker's credit: how many requests it can have at a time, or 0 if it takes no more.
     pub credit: u32,
@@ -120,8 +120,8 @@ pub struct Registration {
     pub room: u32,
 }
 
-/// The time until a request's deadline, measured when this is sent. On a link, it is in whole
-/// milliseconds.
+/// The time left until a request's deadline, at the moment when a node sends the request on. It is
+/// encoded in whole milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience(pub Time);
 
@@ -148,8 +148,8 @@ impl<Context> Decode<Context> for Patience {
 
 bincode::impl_borrow_decode!(Patience);
 
-/// A message from one node to another. The wire format numbers the variants in this order. A body
-/// contains frames with their headers, as they came from a client.
+/// A message between nodes about services and requests. The wire format numbers the variants in
+/// this order. Each `body` holds a client's ZMTP frames unchanged, including the frame headers.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
@@ -157,7 +157,8 @@ pub enum Message {
     Ask {
         /// The id of the request.
         id: RequestId,
-        /// Whether another node has forwarded or returned the request.
+        /// Whether the request was forwarded by a node that does not own the service, or given back
+        /// by a worker's node.
         passed_on: bool,
         /// The time left until the request's deadline.
         patience: Patience,
@@ -173,7 +174,8 @@ pub enum Message {
         number: RequestSeq,
         /// Which attempt of the request is meant, counted from 0.
         attempt: u8,
-        /// The instance of the worker's node, or 0 if that node has returned the request.
+        /// The instance of the worker's node, or 0 if that node has given the request back to the
+        /// service's owner.
         node: u64,
     },
     /// Owner → worker's node: a request for the worker that the owner has picked.
@@ -197,7 +199,8 @@ pub enum Message {
         /// The frames of the reply.
         body: Body,
     },
-    /// Owner or worker's node → requester's node: an attempt has ended without a reply.
+    /// Owner or worker's node → requester's node: an attempt to run a request has ended with an
+    /// error, and without a reply from a worker.
     Fail {
         /// The number of the request at its requester's node.
         number: RequestSeq,
@@ -208,11 +211,12 @@ pub enum Message {
         /// The error text.
         text: String,
     },
-    /// Worker's node → owner: all its workers for services of this owner.
+    /// Worker's node → owner: lists all of the sender's workers for the services that the receiver
+    /// owns.
     Registrations(Vec<Registration>),
     /// Worker's node → owner: a worker was added, changed its credit or was removed.
     Registration(Registration),
-    /// Worker's node → owner: a worker has done requests, so their credit is free again.
+    /// Worker's node → owner: a worker has finished requests, and can take as many new ones.
     Room {
         /// The name of the service.
         #[bincode(with_serde)]
@@ -222,20 +226,21 @@ pub enum Message {
         /// The number of requests that the worker has finished.
         count: u32,
     },
-    /// Owner → worker's node: asks for [`Message::Registrations`].
+    /// Owner → worker's node: asks the node to list its workers in [`Message::Registrations`].
     TellRegistrations,
     /// Worker's node → requester's node: a part of the reply.
     Part {
         /// The number of the request at its requester's node.
         number: RequestSeq,
-        /// The frames of this part.
+        /// The frames of this partial reply.
         body: Body,
     },
-    /// Node → node: a message that a worker has sent to one node, but that concerns its connection
-    /// to the other.
+    /// Forwards a message of a worker that is connected to several nodes. The worker has sent it to
+    /// the forwarding node, but it concerns the worker's connection to the receiving node.
     Relayed(Relayed),
-    /// Like [`Message::Answer`] or [`Message::Part`], from a restricted client whose node does not
-    /// know the service of the request.
+    /// Worker's node → requester's node: a final or partial reply from a restricted client. The
+    /// worker's node does not know the request's service, so the receiver must check that the
+    /// client may answer for that service.
     AnswerWithin {
         /// The services that the client may answer for.
         scope: Arc<Scope>,
@@ -250,12 +255,14 @@ pub enum Message {
     Failed {
         /// The number of the request at its requester's node.
         number: RequestSeq,
-        /// The services that a restricted worker may answer for, if the receiver must check that.
+        /// The services that the worker may answer for. If set, the receiving node must check that
+        /// the request's service is among them.
         scope: Option<Arc<Scope>>,
         /// The reason that the worker gave.
         text: String,
     },
-    /// Requester's node → all nodes: asks for [`Message::Workers`].
+    /// Requester's node → all nodes: asks each node to list its workers of a service, for a request
+    /// that goes to all workers.
     ListWorkers {
         /// The number of the request at its requester's node.
         number: RequestSeq,
@@ -263,14 +270,15 @@ pub enum Message {
         #[bincode(with_serde)]
         service: Bytes,
     },
-    /// Answers [`Message::ListWorkers`].
+    /// Answers [`Message::ListWorkers`] with the sending node's workers of the service.
     Workers {
         /// The number of the request at its requester's node.
         number: RequestSeq,
-        /// The sender's clients that offer the service.
+        /// The clients of the sending node that are workers of the service.
         workers: Vec<ClientId>,
     },
-    /// Requester's node → worker's node: like [`Message::Work`], but no other worker may get it.
+    /// Requester's node → worker's node: one worker's copy of a request that goes to all workers of
+    /// a service. Only the named worker may get this copy.
     WorkFor {
         /// The id of the request.
         id: RequestId,
@@ -284,8 +292,8 @@ pub enum Message {
         /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Worker's node → owner: requests from the owner wait for this worker, because requests that
-    /// skipped the owner have used up its credit.
+    /// Worker's node → owner: requests that the owner has assigned to this worker have to wait. The
+    /// worker's credit is used up by requests that reached it without passing the owner.
     Overbooked {
         /// The name of the service.
         #[bincode(with_serde)]
@@ -293,17 +301,17 @@ pub enum Message {
         /// The worker's connection at its node.
         worker: ClientId,
     },
-    /// Owner → worker's node: asks to return the requests that wait for a worker without free
-    /// credit, because another worker is free.
+    /// Owner → worker's node: asks to give back the requests that wait for this busy worker, so
+    /// that the owner can assign them to a free one.
     Recall {
         /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// The worker for which the requests wait.
+        /// The busy worker whose waiting requests the service's owner wants back.
         worker: ClientId,
     },
-    /// Like [`Message::Ask`], but names the requesting socket. Only the requester's node sends this
-    /// form.
+    /// Requester's node → owner: a request that needs a worker. Unlike [`Message::Ask`], it names
+    /// the socket that has sent the request.
     AskBy {
         /// The id of the request.
         id: RequestId,
@@ -317,7 +325,8 @@ pub enum Message {
         /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Like [`Message::Work`], but names the requesting socket.
+    /// Owner → worker's node: a request for the worker that the owner has picked. Unlike
+    /// [`Message::Work`], it names the socket that has sent the request.
     WorkBy {
         /// The id of the request.
         id: RequestId,
@@ -333,27 +342,30 @@ pub enum Message {
         /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// About requests that have no deadline, or that a ROUTER socket leaves unanswered.
+    /// A message that keeps track of requests that can stay open for long: those without a
+    /// deadline, and those that a worker with a ROUTER socket has not answered.
     Waiting(Waiting),
     /// Owner → requester's node: grants or revokes the right to send requests directly to the
     /// workers' nodes.
     Shortcut(Shortcut),
     /// Requester's node → worker's node: a request that skips the owner.
     Direct(Direct),
-    /// Worker's node → requester's node: no worker takes this direct request.
+    /// Worker's node → requester's node: gives back a request that came over a shortcut, because no
+    /// worker can take it now. The requester's node then sends it to the service's owner.
     Declined {
         /// The id of the request.
         id: RequestId,
         /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// A marker that travels from the requester's node through the owner and the worker's node, in
-    /// either order, and back. Its return shows that earlier requests have arrived.
+    /// A marker that keeps requests in order when they switch to or from a shortcut. The
+    /// requester's node sends it along the old route, and holds back new requests until it returns.
     Fence(Fence),
 }
 
 impl Message {
-    /// A request that is forwarded, because this node is not its owner or has no worker for it.
+    /// Builds the message that forwards a request to its service's owner. A node uses it for a
+    /// request that it cannot serve, because it is not the owner or has no worker for it.
     pub(crate) fn passed_on(id: RequestId, patience: Patience, service: Bytes, body: Body) -> Self {
         Self::Ask {
             id,
@@ -404,7 +416,8 @@ impl Message {
         }
     }
 
-    /// Copies the body out of its buffer.
+    /// Copies the message's body out of the shared read buffer, so that the buffer can be freed
+    /// while the message waits.
     pub(crate) fn compact(mut self) -> Self {
         if let Self::Ask { body, .. }
         | Self::AskBy { body, .. }
@@ -422,7 +435,8 @@ impl Message {
         self
     }
 
-    /// The client's request or reply in this message, if any. It travels as the second frame.
+    /// The client's request or reply in this message, if any. On a link, it is sent in a frame of
+    /// its own, after the frame with the other fields.
     pub(crate) fn body(&self) -> Option<&Body> {
         match self {
             Self::Ask { body, .. }
@@ -439,7 +453,7 @@ impl Message {
         }
     }
 
-    /// The memory that the message takes while it waits.
+    /// The estimated bytes of memory that the message takes while it is queued for a link.
     pub(crate) fn cost(&self) -> usize {
         let held = match self {
             Self::Registrations(registrations) => registrations.len() * OVERHEAD_BYTES,

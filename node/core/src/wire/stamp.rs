@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::mesh::Time;
 
 /// A reading of the clock that the nodes of a mesh share, in nanoseconds. Of two values of a topic,
-/// the value with the higher stamp wins. All arithmetic saturates, because peers send stamps.
+/// the value with the higher stamp wins. All arithmetic saturates, because a stamp from a peer can
+/// be any number, and must not cause an overflow.
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode, Serialize, Deserialize,
 )]
@@ -21,22 +22,23 @@ impl Stamp {
     pub(crate) const OLDEST: Self = Self(1);
     pub(crate) const MAX: Self = Self(u64::MAX);
 
-    /// The stamp for a reading in nanoseconds.
+    /// The stamp for a time on the mesh's shared clock, given in nanoseconds.
     pub const fn new(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// The reading in nanoseconds.
+    /// The stamp as nanoseconds on the mesh's shared clock.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The reading as the time since the clock's zero.
+    /// The stamp as the time since the zero point of the mesh's shared clock.
     pub(crate) fn as_time(self) -> Time {
         Time::from_nanos(self.0)
     }
 
-    /// Whether this stamp is lower than `other`, and does not stand for a missing stamp.
+    /// Whether this stamp is lower than `other`. Returns `false` if this stamp is zero, which means
+    /// "no stamp".
     pub(crate) fn is_known_before(self, other: Self) -> bool {
         (Self::OLDEST..other).contains(&self)
     }
@@ -45,22 +47,24 @@ impl Stamp {
         self.saturating_add(1)
     }
 
-    /// The stamp this many messages later. The messages of a record have successive stamps.
+    /// The stamp of the message that comes `messages` places later in the same record. The stamps
+    /// within a record are one nanosecond apart.
     pub(crate) fn saturating_add(self, messages: u64) -> Self {
         Self(self.0.saturating_add(messages))
     }
 
-    /// The stamp this many messages earlier.
+    /// The stamp of the message that comes `messages` places earlier in the same record. The stamps
+    /// within a record are one nanosecond apart.
     pub(crate) fn saturating_sub(self, messages: u64) -> Self {
         Self(self.0.saturating_sub(messages))
     }
 
-    /// The clock's reading when `time` has passed since this stamp.
+    /// The stamp that is later than this one by the duration `time`.
     pub fn after(self, time: Time) -> Self {
         Self(self.0.saturating_add(nanos(time)))
     }
 
-    /// The clock's reading `time` before this stamp.
+    /// The stamp that is earlier than this one by the duration `time`.
     pub(crate) fn before(self, time: Time) -> Self {
         Self(self.0.saturating_sub(nanos(time)))
     }

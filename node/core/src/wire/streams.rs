@@ -8,11 +8,13 @@ use zmesh_partition::{PARTITIONS, Partition};
 
 use crate::memory::RadixKey;
 
-/// The bit of a stream's id that marks last values. The lower bits are the partition.
+/// This bit of a stream's id is set if the stream carries last values. The lower bits are the
+/// number of the partition.
 const VALUES: u16 = 1 << 14;
 
-/// A partition as messages and disks name it. Unlike a [`Partition`], an id can be out of range,
-/// because another node may have sent it. No node owns such an id.
+/// The number of a partition, as it appears in messages and on disks. Unlike a [`Partition`], it is
+/// not validated, so a number from a peer can be out of range. An id that is out of range has no
+/// owner.
 #[derive(
     Clone,
     Copy,
@@ -49,7 +51,7 @@ impl PartitionId {
         self.0.into()
     }
 
-    /// The partition in the ring, or `None` if the id is out of range.
+    /// Converts the id to a validated [`Partition`], or returns `None` if the id is out of range.
     pub(crate) fn checked(self) -> Option<Partition> {
         Partition::new(self.0)
     }
@@ -70,8 +72,8 @@ impl From<Partition> for PartitionId {
     }
 }
 
-/// Names the messages that an origin numbers together. The id is a [`StreamKind`] in two bytes,
-/// because an origin stores and sorts an id for each message.
+/// Identifies one of an origin's streams, each of which has its own sequence numbers. The id packs
+/// a [`StreamKind`] into two bytes, because an origin stores and sorts an id for each message.
 #[derive(
     Clone,
     Copy,
@@ -88,27 +90,32 @@ impl From<Partition> for PartitionId {
 )]
 pub struct StreamId(u16);
 
-/// The meaning of a [`StreamId`].
+/// The decoded form of a [`StreamId`], which says which topics the stream carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamKind {
-    /// The topics of a partition that have one order for all publishers, but no `keep`.
+    /// The stream for those topics of a partition that have one order across all publishers, but
+    /// store no last values.
     Ordered(PartitionId),
-    /// The topics of a partition that have `keep`.
+    /// The stream for those topics of a partition that store last values (the setting `keep`).
     Values(PartitionId),
-    /// All topics without an order of their own. Their messages pass no owner.
+    /// The stream for all topics that need no common order across publishers. Their messages go
+    /// straight from the origin to the subscribers' nodes.
     Direct,
-    /// A stream without messages. Nodes use its positions to report on a named client.
+    /// A pseudo-stream without messages. The nodes of a named client tell each other how far the
+    /// client has got in each stream. Under this id, they share counters and flags about the client
+    /// in place of sequence numbers.
     Marks,
-    /// An id that no correct node sends.
+    /// An invalid stream id, which only a faulty peer would send.
     Unknown,
 }
 
 impl StreamId {
-    /// The stream of all topics that have no order of their own. Its messages are in the order in
-    /// which the origin read them.
+    /// The stream for all topics that need no common order across publishers, and so pass through
+    /// no owner. Its messages are in the order in which the origin read them from the publishers.
     pub const DIRECT: Self = Self(u16::MAX);
 
-    /// The id of [`StreamKind::Marks`].
+    /// The id of a pseudo-stream without messages, under which the nodes of a named client share
+    /// counters and flags about that client.
     pub(crate) const MARKS: Self = Self(u16::MAX - 1);
 
     /// The id that has this number on the wire.
@@ -116,12 +123,13 @@ impl StreamId {
         Self(number)
     }
 
-    /// The stream of a partition's topics that have one order for all publishers, but no `keep`.
+    /// The stream for those topics of a partition that have one order across all publishers, but
+    /// store no last values.
     pub const fn ordered(partition: PartitionId) -> Self {
         Self(partition.0)
     }
 
-    /// The stream of a partition's topics that have `keep`.
+    /// The stream for those topics of a partition that store last values (the setting `keep`).
     pub const fn values(partition: PartitionId) -> Self {
         Self(partition.0 | VALUES)
     }
@@ -141,13 +149,13 @@ impl StreamId {
         }
     }
 
-    /// Whether the stream carries topics with `keep`.
+    /// Whether the stream carries topics that store last values (the setting `keep`).
     pub(crate) fn is_values(self) -> bool {
         (VALUES..2 * VALUES).contains(&self.0)
     }
 
-    /// The partition whose owner orders the stream. For a stream without an owner, the result is
-    /// out of range.
+    /// The partition whose owner orders the stream's messages. If the stream belongs to no
+    /// partition, like the direct stream, the result is an invalid partition id.
     pub(crate) fn partition(self) -> PartitionId {
         PartitionId(self.0 & !VALUES)
     }

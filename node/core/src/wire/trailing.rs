@@ -1,4 +1,4 @@
-//! An optional list at the end of a first frame.
+//! Lists and flags that may be absent at the end of an encoded message between nodes.
 
 use std::ops::{Deref, DerefMut};
 
@@ -7,7 +7,8 @@ use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 
-/// A list that takes no bytes if it is empty. So it must be the last field of its message, or use
+/// A list whose encoding takes no bytes if the list is empty. The decoder recognises that case by
+/// the end of its input. So the list must be the last field of its message, or be encoded with
 /// [`Trailing::encode_before`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trailing<T>(pub Vec<T>);
@@ -33,8 +34,9 @@ impl<T> DerefMut for Trailing<T> {
 }
 
 impl<T: Encode> Trailing<T> {
-    /// Encodes this list followed by `next`. An empty list takes a byte if `next` has items, so
-    /// that the decoder does not confuse the two.
+    /// Encodes this list followed by `next`. An empty list is normally left out. But if `next` has
+    /// items, an empty first list is written as one byte, so that the decoder does not take `next`
+    /// for the first list.
     pub(in crate::wire) fn encode_before<E: Encoder>(
         &self,
         next: &Trailing<impl Encode>,
@@ -58,7 +60,9 @@ impl<T: Encode> Encode for Trailing<T> {
 
 impl<Context, T: Decode<Context>> Decode<Context> for Trailing<T> {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        // A leading tag, as in an `Option`, distinguishes an absent list from a truncated list.
+        // Read the tag that says whether a list follows, as in an `Option`. If the input ends
+        // before the tag, the list is empty. If it ends within the list, the message is truncated,
+        // which is an error.
         match bool::decode(decoder) {
             Ok(false) | Err(DecodeError::UnexpectedEnd { .. }) => Ok(Self::default()),
             Ok(true) => Vec::decode(decoder).map(Self),
@@ -75,7 +79,7 @@ impl<'de, Context, T: Decode<Context>> bincode::BorrowDecode<'de, Context> for T
     }
 }
 
-/// A flag that may be absent at the end of a first frame.
+/// A boolean that may be left out as the last field of a message. It then decodes as `false`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flag(pub bool);
 

@@ -1,4 +1,4 @@
-//! Messages about the connections of tunnels.
+//! The messages in which two nodes carry a program's connection through a tunnel.
 
 use std::fmt;
 
@@ -6,19 +6,24 @@ use bincode::{Decode, Encode};
 
 use super::{Body, Frame};
 
-/// A message about one tunnel connection. The first field is the connection's end at the
-/// receiver.
+/// A message between two nodes about one connection through a tunnel. The first field of each
+/// variant is the id that the connection has at the receiving node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// A program has connected to a tunnel. The fields are the connection's number, the tunnel's
-    /// name, and a text that identifies the TCP connection, so that the receiver can detect a loop.
+    /// A program has connected to a tunnel. The fields are the connection's id at the receiving
+    /// node, the tunnel's name, and a text that identifies the program's TCP connection.
+    ///
+    /// If the text shows that the receiving node has dialed that connection itself, the tunnel
+    /// leads back into itself, and the node refuses the connection.
     Open(TunnelEnd, String, String),
-    /// The next bytes of the sender's program.
+    /// The next bytes that the program at the sending node has written into the tunnel.
     Data(TunnelEnd, Body),
-    /// The receiver may send this many more bytes.
+    /// Flow control: the node that gets this message may send this many more bytes on the
+    /// connection.
     Credit(TunnelEnd, u32),
-    /// The sender's program sends no more, but may still read.
+    /// The program at the sending node has half-closed its connection: it sends no more, but may
+    /// still read.
     End(TunnelEnd),
     /// The connection is over in both directions, with the reason if it has failed.
     Close(TunnelEnd, Option<String>),
@@ -43,8 +48,8 @@ impl Message {
     }
 }
 
-/// Names one end of a tunnel connection between two nodes. The client's end has an even number, and
-/// the server's end has the next odd number.
+/// The id of a tunnel connection at one of its two nodes. The node of the connecting program uses
+/// an even number, and the node of the server uses the next odd number.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct TunnelEnd(u64);
 
@@ -52,22 +57,23 @@ impl TunnelEnd {
     pub(crate) const MIN: Self = Self(0);
     pub(crate) const MAX: Self = Self(u64::MAX);
 
-    /// The end that has this number on the wire.
+    /// The id of a connection's end that has this number on the wire.
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    /// The same end of the next connection.
+    /// The id for the next tunnel connection, on the same side (client or server). Each connection
+    /// takes two numbers, one for each side.
     pub(crate) fn next_connection(self) -> Self {
         Self(self.0 + 2)
     }
 
-    /// The next end in the order of the numbers. The lowest end follows the highest.
+    /// The id with the next higher number, wrapping around to 0 after the highest.
     pub(crate) fn wrapping_next(self) -> Self {
         Self(self.0.wrapping_add(1))
     }
 
-    /// The other end of the same connection.
+    /// The id that the same tunnel connection has at the node on its other end.
     pub(crate) fn opposite(self) -> Self {
         Self(self.0 ^ 1)
     }

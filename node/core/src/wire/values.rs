@@ -18,13 +18,16 @@ use crate::wire::{
     LogSeq, MessageSeq, OfferSeq, PartitionId, ReplicationSeq, Stamp, SyncSeq, Term,
 };
 
-/// The link version that has added [`Message::Delta`] and the messages after it.
+/// The first version of the link protocol that has [`Message::Delta`] and the variants that are
+/// declared after it.
 pub(crate) const DELTA_PROTOCOL: u16 = 15;
 
-/// No sequence number gets this high, so adding to one cannot overflow.
+/// The highest sequence number that is accepted from a peer. Real numbers never get this high, and
+/// the limit ensures that additions to a received number cannot overflow.
 const HIGHEST: u64 = u64::MAX / 2;
 
-/// Identifies a message in its partition: its origin, and its sequence number there.
+/// Identifies a message within its partition, by its origin and the sequence number that the origin
+/// has assigned.
 pub(crate) type Id = (Instance, MessageSeq);
 
 /// Published messages of one publisher in one partition.
@@ -35,7 +38,7 @@ pub struct Record {
     pub origin: Instance,
     /// The partition of the messages, and their sequence numbers at the origin.
     pub header: Header,
-    /// The messages.
+    /// The published messages, one after the other in one buffer.
     pub body: Body,
 }
 
@@ -43,35 +46,40 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Logged {
-    /// The number of the record's first message in the log.
+    /// The sequence number that the record's first message has in the partition's log.
     pub first: LogSeq,
     /// The record.
     pub record: Record,
 }
 
-/// The last record that an owner has received from an origin.
+/// Identifies the last record that a partition's owner has received from one origin. The owner uses
+/// it to recognise and ack records that the origin resends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct LastRecord {
     /// The node that has received the record from its publisher.
     pub origin: Instance,
-    /// The sequence number of the record's last message.
+    /// The sequence number that the origin has assigned to the record's last message.
     pub number: MessageSeq,
-    /// How many nodes received the origin's last completely delivered record.
+    /// The number of subscribers' nodes that received the origin's most recently delivered record.
+    /// The owner reports this count in its ack to the origin.
     pub receivers: u32,
 }
 
-/// The state of a partition's log, which the last piece of a copy carries.
+/// The state of a partition's log of last values. A node sends its copy of a partition in pieces,
+/// and adds this state to the last piece.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct End {
-    /// Whether the sender was the owner until now.
+    /// Whether the node that sends this copy of the partition was the partition's owner until now.
     pub was_owner: bool,
-    /// The term of the owner that wrote the records.
+    /// The term of the owner that wrote the partition's log. Each new owner has a higher term.
     pub term: Term,
-    /// The number of the last message in the log.
+    /// The position of the last message in the partition's log.
     pub last: LogSeq,
-    /// The copy's values include all records of the log up to this number.
+    /// The position in the partition's log up to which the messages have been applied to the last
+    /// values in this copy.
     pub stored: LogSeq,
-    /// The last record of each origin.
+    /// For each origin, the last record that the partition's log has received, so that resent
+    /// records can be recognised.
     pub last_records: Vec<LastRecord>,
 }
 
@@ -85,121 +93,142 @@ pub struct Stamped {
     pub logged: Logged,
 }
 
-/// A piece of a node's copy of a partition.
+/// One of the pieces in which a node sends its copy of a partition's last values to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Part {
     /// The partition.
     pub partition: PartitionId,
-    /// The position of this piece in the copy, from 0.
+    /// The index of this piece among the pieces in which the partition's copy is sent, from 0.
     pub index: u32,
-    /// If the copy is offered to the owner: the number that the owner repeats in its [`Receipt`].
-    /// `None` if the owner sends the copy to its replica.
+    /// If a node sends its copy to the partition's owner: a number for this transfer, which the
+    /// owner repeats in its confirmation ([`Receipt`]). `None` if the owner sends the copy to its
+    /// replica.
     pub offer: Option<OfferSeq>,
     /// The values and idempotency keys in this piece.
     pub contents: Contents,
     /// Records that some subscribers may not have yet, in the order of the log.
     pub unfinished: Vec<Stamped>,
-    /// The state of the log. Only the last piece of a copy has it.
+    /// The state of the partition's log. It is set only in the last piece of a copy, and so marks
+    /// the copy's end.
     pub end: Option<End>,
 }
 
-/// The data that the receiver of a [`Message::Delta`] must already have.
+/// Says which data a [`Message::Delta`] leaves out of a partition's copy. The receiving node must
+/// already have that data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Basis {
-    /// The piece omits all topics and idempotency keys. The receiver's own copy must have this
-    /// digest.
+    /// The partition's copy is sent without any topics and idempotency keys. The receiving node
+    /// must already have the same ones, which it checks with this digest.
     Digest(Digest),
-    /// The receiver must have the replica with all earlier changes. The piece has only the topics
-    /// that have changed.
+    /// Only the partition's changed topics are sent. The receiving node must already be the
+    /// replica, and have all of the owner's earlier changes.
     Replica,
-    /// The receiver must have the previous piece, whose last topic continues in this piece.
+    /// A topic's messages are split between two pieces of a partition's copy, and this piece
+    /// continues the topic. The receiving node must have the previous piece.
     Piece,
 }
 
-/// A summary of a copy's topics and idempotency keys, to check whether two nodes have the same
-/// copy.
+/// A summary of the last values and idempotency keys in a partition. Two nodes use it to check
+/// whether their copies are equal, without sending the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Digest {
-    /// The hash of the names, ids and stamps in the copy.
+    /// A hash of the topic names, message ids, stamps and idempotency keys in a partition's copy.
     pub hash: u128,
-    /// The longest time for which a topic with values has had no new message.
+    /// The milliseconds since the least recently updated topic of the partition got its last
+    /// message. Topics without values do not count.
     pub silent_ms: u64,
 }
 
-/// Confirms that the owner and its replica have merged a copy.
+/// Confirms to a node that the copy of a partition that it has sent is now merged at both the owner
+/// and the owner's replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Receipt {
     /// The partition.
     pub partition: PartitionId,
-    /// The number under which the receiver has offered its copy.
+    /// Identifies the confirmed copy, by the number that its node gave it when sending it to the
+    /// owner.
     pub offer: OfferSeq,
-    /// Whether the receiver has the replica. Otherwise, it can forget its copy.
+    /// Whether the node that gets this confirmation is the partition's replica. If it is not, it
+    /// can forget its copy of the partition.
     pub is_replica: bool,
 }
 
-/// A message from one node to another. The wire format numbers the variants in this order.
+/// A message between nodes about last values. The wire format numbers the variants in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// Owner → replica: a new stream of changes begins.
+    /// Owner → replica: the owner starts replicating to this node anew. The replica's acks count
+    /// the changes from this message on.
     Begin {
-        /// The number of the stream. Each new stream of an owner has a higher number.
+        /// Identifies this run of replication, and is repeated in the replica's acks. The owner
+        /// uses a higher number each time that it starts anew.
         stream: ReplicationSeq,
     },
     /// No longer sent. The variant stays so that later variants keep their numbers.
     Replicate(Retired),
     /// No longer sent. The variant stays so that later variants keep their numbers.
     State(Retired),
-    /// Owner → replica: all subscribers have the records of these partitions up to these numbers.
+    /// Owner → replica: for each listed partition, the position in its log up to which the messages
+    /// have reached all subscribers. A new owner need not publish those again.
     Finished(Vec<(PartitionId, LogSeq)>),
     /// Replica → owner: acks the changes received since the owner's [`Message::Begin`].
     Replicated {
-        /// The number of the owner's stream of changes.
+        /// Repeats the number from the owner's last [`Message::Begin`], so that the owner can
+        /// ignore acks from an earlier run of replication.
         stream: ReplicationSeq,
-        /// How many records and copies of partitions the replica has received in this stream,
-        /// including those that it has refused.
+        /// How many changes the replica has received since the owner's [`Message::Begin`], whether
+        /// it has stored or refused them. A change is one record or one whole copy of a partition.
         count: u64,
     },
     /// Replica → owner: asks for a whole copy of this partition, for example because records are
     /// missing.
     Incomplete(PartitionId),
-    /// Tells a former owner that these partitions have a new owner, with the term of each.
+    /// Tells a former owner that other nodes have taken over these partitions. Each partition comes
+    /// with the term of its new owner.
     Superseded(Vec<(PartitionId, Term)>),
-    /// New owner → other nodes: asks for their copies of these partitions.
+    /// New owner → other nodes: announces that the sender takes over these partitions, and asks the
+    /// other nodes for their copies of them.
     Claim {
-        /// The term of the new owner, which is higher than all that it knows.
+        /// The new owner's term, which fences off former owners. It is higher than every term that
+        /// the new owner has seen.
         term: Term,
         /// The partitions that the sender takes over.
         partitions: PartitionSet,
     },
-    /// Answers [`Message::Claim`], after the sender's copies of the claimed partitions.
+    /// Any node → new owner: the final answer to a [`Message::Claim`]. The answering node has sent
+    /// its copies of the claimed partitions ahead of this message.
     Claimed {
         /// The term of the claim that is answered.
         term: Term,
-        /// Partitions that the sender does not hand over, because its ring has another owner for
-        /// them.
+        /// The claimed partitions that the answering node does not hand over, because its ring does
+        /// not name the claiming node as their owner.
         refused: PartitionSet,
     },
-    /// To an origin: the sender does not own this partition.
+    /// Any node → origin: refuses the origin's messages for this partition, usually because the
+    /// refusing node does not own it. The origin must send them again.
     Elsewhere(PartitionId),
     /// Subscriber's node → all nodes: asks for last values.
     Fetch(Fetch),
-    /// Owner → replica: records to store.
+    /// Owner → replica: newly published records, which the replica must append to the logs of their
+    /// partitions.
     Append(Vec<Stamped>),
     /// Owner → replica, or any node → owner: a piece of a partition's copy, to be merged.
     Merge(Part),
-    /// Owner → a node that has offered copies: the owner and its replica have merged them.
+    /// Owner → a node that has sent it copies of partitions: confirms that both the owner and its
+    /// replica have merged these copies.
     Merged(Vec<Receipt>),
-    /// Owner → former replica: another node gets the replicas of these partitions.
+    /// Owner → former replica: another node is now the replica of these partitions.
     Dismissed(PartitionSet),
-    /// Owner → replica: asks to write all changes so far to the disk. Each such request has a
-    /// higher number.
+    /// Asks a peer to write the last values that it has received to its disk. An owner sends this
+    /// to its replica, and any node to a peer to which it sends copies. The number rises with each
+    /// request.
     Sync(SyncSeq),
-    /// Replica → owner: the [`Message::Sync`] with this number is complete.
+    /// Answers the [`Message::Sync`] with this number: the answering node has written the received
+    /// last values to its disk.
     Synced(SyncSeq),
-    /// Node with parked copies → owner: asks for the deleted, evicted and expired topics in these
-    /// partitions.
+    /// Node with parked copies → owner: asks which topics of these partitions are deleted, evicted
+    /// or expired, so that the node can drop their parked values.
     AskFinished(PartitionSet),
     /// No longer sent. The variant stays so that later variants keep their numbers.
     FinishedIds(Retired),
@@ -216,56 +245,64 @@ pub enum Message {
     Held(Retired),
     /// To all nodes: the current reading of the clock with which the sender stamps values.
     Clock(Stamp),
-    /// Answers [`Message::AskFinished`] with a partition's deleted, evicted and expired topics. The
-    /// receiver merges only those that it has.
+    /// Owner → node with parked copies: answers [`Message::AskFinished`] with a partition's
+    /// deleted, evicted and expired topics. The receiver ignores topics that are not in its parked
+    /// copy.
     Overwritten(PartitionId, Vec<TopicEntries>),
-    /// Owner → a node that has not answered the claim with this term in time: asks whether it has
-    /// sent its copies of these partitions by now.
+    /// New owner → a node that has not answered a claim in time: asks that node to confirm once it
+    /// has sent its copies of these partitions. The term identifies the claim.
     AskOffered(Term, PartitionSet),
-    /// Answers the [`Message::AskOffered`] with this term: all requested copies are sent.
+    /// Any node → new owner: answers the [`Message::AskOffered`] with this term. The node has now
+    /// sent its copies of all partitions that the owner has asked about.
     Offered(Term),
-    /// A [`Message::Merge`] that omits the data that the receiver probably has.
+    /// A piece of a partition's copy, as in [`Message::Merge`], but without data that the receiver
+    /// probably has already. The [`Basis`] says which data is left out.
     Delta(Basis, Box<Part>),
-    /// Owner → a node that has offered only the digest of its copy: says whether the owner has the
-    /// same data.
+    /// Owner → a node that has sent a digest in place of its copy of a partition: says whether the
+    /// owner's copy has the same data.
     Compared {
         /// The partition.
         partition: PartitionId,
-        /// The number under which the receiver has offered its copy.
+        /// Identifies the compared digest, by the number that its node gave it when sending it to
+        /// the owner.
         offer: OfferSeq,
-        /// Whether the digest has matched. Otherwise, the whole copy must follow.
+        /// Whether the digest matches the owner's copy of the partition. If it does not, the other
+        /// node must send its whole copy.
         is_equal: bool,
     },
-    /// A partial answer to the claim with this term: the sender has sent its copies of these
-    /// partitions.
+    /// Any node → new owner: a partial answer to the claim with this term. The node has sent its
+    /// copies of these partitions, so the owner need no longer wait for it to serve them.
     Granted(Term, PartitionSet),
-    /// Owner → other nodes: asks to send or sync these partitions first, because reads or writes
-    /// wait for them.
+    /// Owner → other nodes: asks them to give these partitions priority when they send copies or
+    /// write to disk, because clients' reads or writes wait for these partitions.
     Hurry(PartitionSet),
-    /// New owner → other nodes: asks which partitions of the claim with this term have no topic
-    /// with this prefix. A reader need not wait for those.
+    /// New owner → a node that is still sending its copies for the claim with this term: asks which
+    /// of these copies have no topic with this prefix. The owner can answer a read of the prefix
+    /// without waiting for such copies.
     Search(Term, Vec<u8>),
     /// Answers [`Message::Search`]: the sender's copies of these partitions have no topic with the
     /// prefix.
     Searched(Term, Vec<u8>, PartitionSet),
-    /// Like [`Message::Synced`], but these partitions are not on the disk yet.
+    /// Answers the [`Message::Sync`] with this number: the answering node has written the received
+    /// last values to its disk, except for those of these partitions.
     SyncedExcept(SyncSeq, PartitionSet),
 }
 
 /// A request for the last values of topics with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Fetch {
-    /// An id that the answering page repeats.
+    /// The id of this request. The page that answers the request has the same id.
     pub id: FetchId,
     /// The prefix of the wanted topics.
     pub prefix: Vec<u8>,
-    /// The partitions that are still to be read.
+    /// The partitions whose last values the requesting node still needs.
     pub partitions: PartitionSet,
 }
 
 impl Message {
-    /// Whether this message may overtake queued records and copies. Without that, acks would come
-    /// late, and publishing would stall while a node sends many values.
+    /// Whether this message may overtake the records and copies of partitions that are queued for
+    /// the same peer. If control messages such as claims waited behind a large transfer, acks would
+    /// be late and publishing would stall.
     pub(crate) fn is_urgent(&self) -> bool {
         match self {
             Self::Incomplete(_)
@@ -306,7 +343,8 @@ impl Message {
         }
     }
 
-    /// The bodies in the second frame, in order.
+    /// The clients' payloads in this message. On a link, they are sent in this order in a frame of
+    /// their own, after the frame with the other fields.
     pub fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
         let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
             Self::Merge(piece) => (&piece.contents.topics, &piece.unfinished),
@@ -327,23 +365,24 @@ impl Record {
         self.header.stream.partition()
     }
 
-    /// Removes the messages of a refused record. The empty record stays in the log, so that its
-    /// origin's numbers have no gap.
+    /// Removes the messages from a record that the owner refuses to store. The empty record still
+    /// enters the partition's log, so that the sequence numbers of its origin have no gap.
     pub(crate) fn emptied(mut self) -> Self {
         (self.header.messages, self.header.length) = (0, 0);
         self.body = bytes::Bytes::new().into();
         self
     }
 
-    /// Whether the record was refused, and only holds its place in the log.
+    /// Whether the record has no messages, because the owner has refused to store them. Such a
+    /// record only prevents a gap in its origin's sequence numbers.
     pub(crate) fn is_empty(&self) -> bool {
         self.header.messages == 0
     }
 }
 
 impl Logged {
-    /// Whether the record's numbers are consistent. Another node sent them, so they can be
-    /// anything.
+    /// Validates a record from a peer. It must span at least one sequence number, and its first
+    /// numbers at the origin and in the log must be neither 0 nor high enough to overflow.
     pub(crate) fn is_sound(&self) -> bool {
         let header = &self.record.header;
         let is_number = |number| (1..=HIGHEST).contains(&number);
@@ -352,7 +391,8 @@ impl Logged {
 }
 
 impl End {
-    /// Whether the received numbers are low enough that adding to them cannot overflow.
+    /// Validates the state of a log that a peer has sent: its sequence numbers must be low enough
+    /// that adding to them cannot overflow.
     pub(crate) fn is_sound(&self) -> bool {
         let numbers = self.last_records.iter().map(|it| it.number.get());
         numbers.chain([self.last.get()]).all(|it| it <= HIGHEST)

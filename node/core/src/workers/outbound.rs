@@ -1,4 +1,5 @@
-//! The messages that wait for a client with a REQ, DEALER, REP or PULL socket.
+//! The queue of messages that wait to be written to a client with a REQ, DEALER, REP or PULL
+//! socket.
 
 use std::collections::VecDeque;
 
@@ -8,40 +9,49 @@ use zmesh_zmtp::frames::put_header;
 use crate::invariants::invariant;
 use crate::stats::Amount;
 
-/// Bodies up to this size are copied, so that one slice contains many messages.
+/// Message bodies up to this size are copied into a common buffer, so that many small messages can
+/// be written to the socket as one slice. Larger bodies are queued without copying.
 const COPIED_BYTES: usize = 4 << 10;
 
-/// The size from which a slice of copied messages is finished.
+/// When the buffer that collects small messages reaches this size, it is queued for writing, and a
+/// new buffer begins.
 const SLICE_BYTES: usize = 32 << 10;
 
-/// The empty frame that replaces an empty body.
+/// An encoded empty ZMTP frame. It is sent in place of a body without frames, because each message
+/// must end with a final frame.
 const NO_FRAMES: &[u8] = &[0, 0];
 
-/// A queue of messages, as slices that are ready to be written.
+/// The outgoing messages for one client, encoded as byte slices that are ready to be written to its
+/// socket.
 #[derive(Debug, Default)]
 pub(crate) struct Outbound {
-    /// Slices, each with the number of messages that end in it.
+    /// The byte slices that are ready for the client's socket, oldest first. Each comes with the
+    /// number of messages whose last byte it contains.
     out: VecDeque<(Bytes, u64)>,
     tail: BytesMut,
     /// The number of messages in `tail`, the slice that is still being filled.
     tail_messages: u64,
-    /// The bytes of all waiting messages.
+    /// The total size in bytes of the messages in this queue.
     bytes: usize,
-    /// The number of messages that were taken out to be written.
+    /// How many messages have been taken from this queue so far, to be written to the client's
+    /// socket.
     popped: u64,
 }
 
-/// Counts of the messages that a client was given, and of those that wait.
+/// Counts the messages that have left a client's outgoing queue for its socket, and those that are
+/// still queued.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutboundStats {
-    /// Messages that the client was given.
+    /// How many messages have been taken from the client's queue so far, to be written to its
+    /// socket.
     pub messages: u64,
-    /// Messages that wait for the client.
+    /// The number and size of the messages that are still queued for the client.
     pub waiting: Amount,
 }
 
 impl Outbound {
-    /// Adds a message: these frames and then a body. Returns whether the queue was empty.
+    /// Queues one message for the client: `frames`, followed by the already encoded frames in
+    /// `body`. Returns whether the queue was empty before.
     pub(crate) fn push<F: AsRef<[u8]>>(&mut self, frames: &[F], body: &Bytes) -> bool {
         let was_empty = self.bytes == 0;
         let body = match body.is_empty() {
@@ -68,7 +78,8 @@ impl Outbound {
         was_empty
     }
 
-    /// Adds a message of short frames. Returns whether the queue was empty.
+    /// Queues one message that consists of `frames`. They are copied, so they should be short.
+    /// Returns whether the queue was empty before.
     pub(crate) fn push_frames<'a>(&mut self, frames: impl Iterator<Item = &'a [u8]>) -> bool {
         let (was_empty, mut frames) = (self.bytes == 0, frames.peekable());
         let mut message = Vec::with_capacity(64);
@@ -85,8 +96,8 @@ impl Outbound {
         was_empty
     }
 
-    /// Removes the next slice to write. A large body is a slice of its own, after the slice with
-    /// its first frames.
+    /// Removes and returns the next bytes to write to the client's socket. A message with a large
+    /// body takes two calls: the first returns the frames before the body, and the second the body.
     pub(crate) fn pop(&mut self) -> Option<Bytes> {
         if self.out.is_empty() {
             self.close_slice();
@@ -105,7 +116,8 @@ impl Outbound {
         self.bytes
     }
 
-    /// Counts of the messages that were taken out, and of those that wait.
+    /// Counts the messages that have left this queue for the client's socket, and those that are
+    /// still queued.
     pub(crate) fn stats(&self) -> OutboundStats {
         let slices = self.out.iter().map(|(_, messages)| messages);
         OutboundStats {
@@ -140,7 +152,8 @@ mod tests {
         assert_eq!((stats.messages, stats.waiting.messages), (0, 3));
         assert_eq!(stats.waiting.bytes, out.bytes() as u64);
         let counts = std::iter::from_fn(|| out.pop().map(|_| out.stats().messages));
-        // The first frames of the second message are in the first slice.
+        // Each of the three slices must count as one message. The first slice also has the start of
+        // the second message, but a message counts only in the slice in which it ends.
         assert_eq!(counts.collect::<Vec<_>>(), [1, 2, 3]);
         assert_eq!(out.stats().waiting, Amount::default());
     }

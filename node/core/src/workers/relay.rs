@@ -1,8 +1,10 @@
-//! Relays the reports of workers with connections to several nodes. Such a worker may report a task
-//! or answer a request at another node than the one that gave it. See [`super::siblings`].
+//! Forwards the reports of workers that are connected to several nodes. Such a worker may report a
+//! task or answer a request at another node than the one that delivered it. See
+//! [`super::siblings`].
 //!
-//! The first time, the right node is unknown. So the report goes to all nodes, and the right one
-//! answers that both connections belong to one socket. Later reports go there directly.
+//! At first, the node that gets such a report does not know which node delivered the work. So it
+//! forwards the report to all nodes. The delivering node answers that the worker's two connections
+//! belong to one socket. Later reports are forwarded only to that node.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,11 +12,12 @@ use std::sync::Arc;
 use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::settings::Scope;
 
-/// How many reports are sent again when a new session begins, because the old one may have lost
-/// them.
+/// How many forwarded reports of workers a node remembers. It sends them again when a new session
+/// with a peer begins, because they may have been lost with the previous session.
 const MAX_REPEATED: usize = 4096;
 
-/// The operations that the relay needs from the workers of services or queues.
+/// The operations that services and work queues each provide, so that shared code can forward a
+/// worker's report to the node that delivered the request or task.
 pub(crate) trait Pattern {
     type Context;
     /// A worker's report about one task or request.
@@ -26,10 +29,11 @@ pub(crate) trait Pattern {
     /// that probably has the task or request.
     fn is_within(&self, scope: &Scope, worker: Option<ClientId>, report: &Self::Report) -> bool;
 
-    /// The client of this node that has the reported task or request.
+    /// The worker at this node that was given the task or request that `report` is about, if any.
     fn holder_of(&self, report: &Self::Report) -> Option<ClientId>;
 
-    /// Applies a report to a client of this node. Returns whether the client had the work.
+    /// Handles a forwarded report as if `client`, a worker at this node, had sent it here. Returns
+    /// whether that worker had the reported task or request.
     fn apply(
         &mut self,
         context: &mut Self::Context,
@@ -37,13 +41,16 @@ pub(crate) trait Pattern {
         report: &Self::Report,
     ) -> bool;
 
-    /// Notes that a client's socket has another connection, and tells that connection's node.
+    /// Records that the local connection `client` and the connection `other` belong to the same
+    /// worker's socket, and tells the node of `other` so.
     fn pair(&mut self, context: &mut Self::Context, client: ClientId, other: WorkerId);
 
-    /// Remembers a report, to repeat it in new sessions.
+    /// Remembers a forwarded report of finished work, to send it again when a new session with a
+    /// peer begins. The report may have been lost with the previous session.
     fn remember(&mut self, by: &Reporter, report: &Self::Report);
 
-    /// Sends reports to a node. `worker` is the connection there that probably has the work.
+    /// Forwards a worker's reports to the node `to`. `worker` is the connection at that node over
+    /// which the reported tasks or requests were probably delivered.
     fn send_reports(
         &mut self,
         context: &mut Self::Context,
@@ -62,9 +69,8 @@ pub(crate) struct Reporter {
     pub(crate) scope: Option<Arc<Scope>>,
 }
 
-impl Reporter {}
-
-/// The last reports that were relayed, oldest first.
+/// The most recent reports of workers that this node has forwarded to other nodes, oldest first.
+/// They are sent again when a new session with a peer begins.
 #[derive(Debug)]
 pub(crate) struct Recent<Id>(VecDeque<(Reporter, Id)>);
 
@@ -82,15 +88,17 @@ impl<Id: Copy> Recent<Id> {
         self.0.push_back((by.clone(), id));
     }
 
-    /// The reports to repeat in a new session to `peer`: all that did not come from that peer.
+    /// The workers' reports to forward again when a new session with `peer` begins. These are all
+    /// remembered reports, except those that a worker has sent to `peer` itself.
     pub(crate) fn for_peer(&self, peer: Instance) -> Vec<(Reporter, Id)> {
         let others = self.0.iter().filter(|(by, _)| by.at.0 != peer);
         others.cloned().collect()
     }
 }
 
-/// Applies reports that a worker has made at another node. `worker` is the client here that
-/// probably has the work, or `None` if all nodes get these reports.
+/// Applies a worker's reports that another node has forwarded to this one. `worker` is the local
+/// connection that probably has the reported tasks or requests. It is `None` if the reports were
+/// forwarded to all nodes.
 pub(crate) fn handle_reports<P: Pattern>(
     workers: &mut P,
     context: &mut P::Context,
@@ -114,14 +122,16 @@ pub(crate) fn handle_reports<P: Pattern>(
         workers.pair(context, client, by.at);
     }
     if worker.is_some() && !reports.is_empty() {
-        // No client here has the remaining work, so it must belong to a third node. Pass the
-        // reports on, and remember them to repeat them in new sessions.
+        // Forward the remaining reports to the other nodes, because no client of this node has
+        // their tasks or requests. Also remember the reports, to resend them if a session with a
+        // peer is lost.
         reports.iter().for_each(|it| workers.remember(by, it));
         send_to_all(workers, context, by, &reports);
     }
 }
 
-/// Sends reports to all other nodes, except the one where the worker made them.
+/// Forwards a worker's reports to all live peers, except the node that received them from the
+/// worker.
 pub(crate) fn send_to_all<P: Pattern>(
     workers: &mut P,
     context: &mut P::Context,

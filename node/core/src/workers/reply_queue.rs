@@ -7,21 +7,26 @@ use bytes::Bytes;
 
 use super::outbound::{Outbound, OutboundStats};
 
-/// A handle to a client's reply queue.
+/// A shared handle to the queue of outgoing messages for one client.
 ///
-/// `clients` creates the queue, adds the answers to commands, and empties it. `services` gets a
-/// second handle, to add requests and replies. The two share a queue so that their messages have
-/// one order and one limit: the notice `leaving` must precede the refusals that it explains.
+/// The module `clients` creates the queue, adds the answers to commands, and takes messages out for
+/// the socket. The module `services` adds requests and replies through a second handle.
+///
+/// Sharing the queue gives all these messages one size limit and one order. For example, the notice
+/// that the node is `leaving` must arrive before the errors for requests that the node refuses for
+/// that reason.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplyQueue(Rc<RefCell<Outbound>>);
 
 impl ReplyQueue {
-    /// Adds a message: these frames and then a body. Returns whether the queue was empty.
+    /// Queues one message for the client: `frames`, followed by the already encoded frames in
+    /// `body`. Returns whether the queue was empty before.
     pub(crate) fn push(&self, frames: &[impl AsRef<[u8]>], body: &Bytes) -> bool {
         self.0.borrow_mut().push(frames, body)
     }
 
-    /// Adds a message of short frames. Returns whether the queue was empty.
+    /// Queues one message that consists of `frames`. They are copied, so they should be short.
+    /// Returns whether the queue was empty before.
     pub(crate) fn push_frames<'a>(&self, frames: impl Iterator<Item = &'a [u8]>) -> bool {
         self.0.borrow_mut().push_frames(frames)
     }

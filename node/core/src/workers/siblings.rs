@@ -1,19 +1,19 @@
-//! The other connections of a client's socket.
+//! Tracks the connections that a worker's socket has to other nodes.
 //!
 //! ZeroMQ sends the messages of a socket over its connections in turn. So a worker that is
-//! connected to two nodes sends some replies to the wrong one. Such a reply shows that both
-//! connections belong to one socket. There is no other sign, because most sockets have no routing
-//! id.
+//! connected to two nodes sends some replies to the node that did not deliver the request. Such a
+//! reply shows that both connections belong to one socket. Nodes cannot learn that in another way,
+//! because most sockets have no routing id.
 
 use std::collections::BTreeMap;
 
 use crate::mesh::{ClientId, Instance, WorkerId};
 
-/// The known other connections of one client's socket.
+/// The connections that the socket of one local worker is known to have to other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Siblings {
     connections: BTreeMap<Instance, ClientId>,
-    /// The node of the connection that was noted last.
+    /// The node at which another connection of the worker's socket was most recently discovered.
     last: Option<Instance>,
 }
 
@@ -23,8 +23,9 @@ impl Siblings {
         self.last = Some(node);
     }
 
-    /// The socket's most recently discovered other connection. The next report for work that this
-    /// connection does not have probably belongs there.
+    /// The most recently discovered connection of the worker's socket to another node. If the
+    /// worker reports a task or request that it did not get from this node, it probably got it over
+    /// that connection.
     pub(crate) fn last(&self) -> Option<WorkerId> {
         let node = self.last?;
         Some((node, *self.connections.get(&node)?))

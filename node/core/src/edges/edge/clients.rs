@@ -1,4 +1,5 @@
-//! Decides which commands of an edge's clients go to the hub, and when a subscription is ready.
+//! Decides which commands of an edge's clients go to the hub. It also holds back the `$zmesh.ready`
+//! of a new subscription until the hub has confirmed that subscription.
 
 use bytes::Bytes;
 use zmesh_zmtp::address::Address;
@@ -18,8 +19,9 @@ use crate::wire::edges::{Fact, Kind};
 use crate::wire::queues::TaskId;
 
 impl Edge {
-    /// Handles the inputs that concern the hub. Returns `true` if the patterns must not get the
-    /// input.
+    /// Sees each input before the patterns do, and handles what involves the hub, such as commands
+    /// of workers for the hub's queues. Returns `true` if the input is fully handled, so that the
+    /// caller must not pass it to the patterns.
     pub(in crate::edges) fn intercept(
         &mut self,
         context: &mut Context<'_>,
@@ -35,8 +37,8 @@ impl Edge {
             Input::ClientOpened(client, ClientKind::Puller(queue))
                 if !self.rules.local().covers(queue) =>
             {
-                // The worker's tasks come from the hub, so the local patterns see only a subscriber
-                // without subscriptions.
+                // Register this PULL socket with the edge's patterns only as a subscriber without
+                // subscriptions, because its tasks come from the hub and not from a local queue.
                 context.enter().open(*client, ClientKind::Subscriber);
                 self.proxies.worker(*client, Kind::Puller(queue.clone()));
             }
@@ -94,8 +96,9 @@ impl Edge {
         let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
         spans.retain(|span| match span.topic(chunk) {
             first if is_publish(first) => true,
-            // Note at once that the client wants notices, because that changes the answer to a
-            // group join later in the same read.
+            // Record that the client wants notices now, before the patterns get this batch. If the
+            // batch also joins a group, the hub must know to tell the client whether the group is
+            // new.
             b"$zmesh.notices" => {
                 context.base.clients.note_notices_at_edge(client);
                 true
@@ -123,7 +126,8 @@ impl Edge {
         true
     }
 
-    /// Forwards a get to the hub if the edge may lack its values. Returns whether it has taken the
+    /// If the message is a get for last values that the edge may lack, queues it for the hub, or
+    /// fails it if too many gets wait. Returns `false` if the edge's own patterns must handle the
     /// message.
     fn take_get(
         &mut self,
@@ -180,7 +184,9 @@ impl Edge {
         has_all
     }
 
-    /// Takes a command of a worker or a group's member. Returns whether it is only for the hub.
+    /// Forwards a command of a worker or a group's client to the hub, if it may concern a queue or
+    /// group there. Returns `false` if the edge's own patterns must get the command, whether or not
+    /// it was forwarded.
     fn take_command(
         &mut self,
         context: &mut Context<'_>,
@@ -204,9 +210,10 @@ impl Edge {
             | Command::Failed { id, .. }
             | Command::Retry { id, .. }
             | Command::Reject { id, .. } => {
-                // A report on an unknown task may go to both edge and hub: after a reconnect, only
-                // the queue's owner knows the task. It stays here if the client is restricted and
-                // no worker of the hub, which cannot check the edge's client rules.
+                // Decide whether the edge, the hub or both get this report. After a worker
+                // reconnects, this node does not know its task, so both may need it. But a
+                // restricted client that does not work for the hub reports only to the edge,
+                // because the hub cannot check the edge's client rules.
                 let is_restricted = base.clients.rights_mut().scope_of(client).is_some();
                 let is_known =
                     base.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
@@ -272,7 +279,8 @@ impl Edge {
         }
     }
 
-    /// A durable subscriber joins or leaves a group. Returns `false` if the group is local.
+    /// Lets a durable subscriber of this edge join or leave the group `name` at the hub. Returns
+    /// `false`, and does nothing, if the group's topics are `local` to the edge.
     pub(in crate::edges) fn set_member(
         &mut self,
         client: ClientId,
@@ -321,8 +329,8 @@ impl Edge {
         }
     }
 
-    /// Makes the waiting subscriptions ready once the hub has confirmed their topics and values, or
-    /// the wait has ended.
+    /// Reports new subscriptions as ready to their clients once the hub has confirmed the prefixes
+    /// and sent their last values. A timeout or a broken uplink also ends the wait.
     pub(super) fn release_subscriptions(&mut self, context: &mut Context<'_>) {
         if self.withheld.is_empty() && !context.base.router().has_waiting_watchers() {
             return;

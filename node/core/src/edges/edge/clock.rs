@@ -1,7 +1,7 @@
-//! The hub's clock at a node of an edge.
+//! Estimates the hub's clock at a node of an edge.
 //!
-//! Its base is the *uptime* of a process, which is its monotonic clock. The clock that the edge's
-//! nodes share would be no base, because it jumps when they meet.
+//! The estimate is an offset from the *uptime* of a process, which is its monotonic clock. The
+//! clock that the edge's nodes share is no usable reference, because it jumps when they meet.
 
 use std::num::Saturating;
 
@@ -15,7 +15,8 @@ use crate::mesh::{Instance, Time};
 use crate::wire::edges::Notice;
 use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
 
-/// An edge's estimate of the hub's clock. The latest measurement by any node of the edge counts.
+/// An edge's estimate of the hub's clock, from the latest measurement by any node of the edge. Last
+/// values that are written at the edge get their stamps from it.
 ///
 /// Invariant: the estimate changes only if a reading contradicts it, so jitter reorders no writes.
 #[derive(Debug, Default)]
@@ -25,16 +26,18 @@ pub(super) struct HubClock {
     uptimes: Uptimes,
     last_write: Nanos,
     next_share: Time,
-    /// Rises whenever the estimate may have changed.
+    /// A counter that rises whenever the estimate of the hub's clock may have changed.
     version: u64,
 }
 
-/// The bounds that round trips of pings give for the hub's clock at this node's uptime zero.
+/// A measurement of the hub's clock by pings: a lower and an upper bound for that clock minus this
+/// node's uptime.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe {
     least: Nanos,
     most: Nanos,
-    /// The number of round trips. Answers that arrive in a burst count once.
+    /// How many answered pings this measurement combines. Answers that arrive in a burst count
+    /// once.
     trips: u32,
     counted_at: Nanos,
     /// This node's uptime when the last ping was sent.
@@ -44,7 +47,9 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// The hub has read its clock between `sent` and `now`, when it had not jumped for `steady`.
+    /// Measures the hub's clock from one ping, which left at `sent` and was answered at `now`. The
+    /// answer has a `reading` of that clock, and for how long the clock had run without a jump
+    /// (`steady`).
     pub(super) fn new(sent: Time, now: Time, reading: u64, steady: Time) -> Self {
         let (reading, sent) = (Saturating(reading.into()), nanos(sent.min(now)));
         let since = reading - nanos(steady);
@@ -89,7 +94,7 @@ impl HubClock {
         Some(self.own(context)?.1)
     }
 
-    /// The hub's time at this node's uptime zero.
+    /// The hub's clock minus this node's uptime, or `None` until the hub's clock is measured.
     pub(super) fn start(&self, context: &Context<'_>) -> Option<Nanos> {
         Some(self.own(context)?.0.start)
     }
@@ -100,8 +105,8 @@ impl HubClock {
         Some((self.own(context)?.0.start - start).0 as i64)
     }
 
-    /// The current era of the hub's clock (the period since its last jump), expressed in the uptime
-    /// of each known process of the edge.
+    /// For each known process of the edge, the offset that converts its uptime to the hub's time.
+    /// The offsets apply to the current *era*: the period since the hub's clock last jumped.
     pub(super) fn eras(&self, context: &Context<'_>) -> Vec<Era> {
         let Some((own, _)) = self.own(context) else {
             return Vec::new();
@@ -114,7 +119,9 @@ impl HubClock {
         others.chain([own]).collect()
     }
 
-    /// Reads the clocks for a new write. No two writes of this node get the same uptime.
+    /// Reads the uptime, the edge's clock and the estimated hub's clock for a newly written value.
+    /// No two writes of this node get the same uptime. Until the hub's clock is measured, it is
+    /// assumed to be `stored_offset` ahead of the edge's.
     pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
         self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
         let (uptime, own) = (self.last_write, self.own(context));
@@ -153,8 +160,9 @@ impl HubClock {
         self.version += 1;
     }
 
-    /// Whether the pings in `probe` tell the hub's clock precisely enough, or confirm the current
-    /// estimate. A single late packet must not determine the stamps of writes.
+    /// Whether `probe` is good enough to set the estimate of the hub's clock: it is precise, or
+    /// confirms the current estimate. A single delayed ping must not determine the stamps of
+    /// writes.
     pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
         let holds = |(era, at): (Era, Nanos)| {
             (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
@@ -174,15 +182,16 @@ impl HubClock {
         self.set(context, start, since, at);
     }
 
-    /// Advances the estimate to at least a `reading` that came with the hub's values. So a write
-    /// that follows one of these values gets a later stamp.
+    /// Advances the estimate of the hub's clock to at least `reading`, a time that the hub has sent
+    /// along with last values. So a later write at the edge gets a higher stamp than those values.
     pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
         let (reading, now) = (Saturating(reading.into()), nanos(context.now));
         if let Some((era, at)) = self.own(context)
             && era.start + now < reading
         {
-            // Record the correction as only slightly newer than the measurement that it corrects.
-            // The reading may be old, so newer measurements of other nodes must still win.
+            // Date the corrected estimate only slightly after the previous measurement. The edge's
+            // nodes adopt the estimate with the latest date, and `reading` may be old, so it must
+            // not displace a fresh measurement by another node.
             let at = now.min(at + HUB_CLOCK_STEP).max(at + Saturating(1));
             self.set(context, reading - now, era.since, at);
         }
@@ -199,7 +208,9 @@ impl HubClock {
         self.convert(context, self.measured)
     }
 
-    /// Converts a measurement of the hub's clock from the measuring node's uptime to this node's.
+    /// Converts a measurement of the hub's clock, which is relative to the measuring node's uptime,
+    /// so that it is relative to this node's uptime. `None` if the measuring node's uptime is
+    /// unknown here.
     fn convert(
         &self,
         context: &Context<'_>,

@@ -1,4 +1,5 @@
-//! Tells the hub which values of new subscriptions the edge has, so that only the others cross.
+//! Before the edge subscribes to new prefixes, tells the hub which of their last values it already
+//! has. The hub then sends only the missing and changed values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +10,18 @@ use crate::edges::stream::Stream;
 use crate::wire::edges::comparison::{Compare, Digest, Key, MAX_VALUES, Salt, bucket_of, sums};
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// With at most this many values, the edge lists each value's digest at once. Comparing checksums
-/// first would save less than its round trip costs.
+/// If the edge has at most this many values to compare with the hub, it sends a hash of each value.
+/// Comparing checksums over buckets of values first would not be worth the extra round trip.
 const FEW_VALUES: usize = 32;
 
-/// The average number of values under one checksum. Larger buckets cost more for each changed
-/// value, and smaller buckets more for each reconnect.
+/// Edge and hub compare their values in buckets of about this many, with one checksum each. Larger
+/// buckets need more traffic for each changed value, and smaller ones more for each reconnect.
 const BUCKET_VALUES: usize = 16;
 
-/// The edge's side of a comparison of its values with the hub's.
+/// The edge's side of a comparison of its last values with the hub's, by hashes.
 ///
-/// Invariant: each value stays as it was described to the hub, until the hub has said whether it is
-/// unchanged. An unchanged value is then treated as if the hub had sent it.
+/// Invariant: this type retains each value as it was hashed, even if the topic is overwritten
+/// meanwhile. If the hub reports the same value, that copy is treated as if the hub had sent it.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     salt: Salt,
@@ -87,8 +88,8 @@ impl Comparison {
         Ok(None)
     }
 
-    /// Ends the comparison. Returns the remaining values, which the hub has not sent because they
-    /// are unchanged.
+    /// Ends the comparison. Returns the edge's copies of the values that the hub has not sent,
+    /// because they are the same on both sides.
     pub(super) fn finish(&mut self) -> impl Iterator<Item = Bytes> + use<> {
         std::mem::take(self).values.into_values().map(|it| it.1)
     }

@@ -1,4 +1,5 @@
-//! Tells the hub if this edge has begun without data, has a full outbox, or ends without a backlog.
+//! Tells the hub what it needs to detect lost data: whether this edge has started without stored
+//! data, has a full outbox, or shuts down with nothing left to send.
 
 use super::Edge;
 use crate::base::Base;
@@ -9,20 +10,21 @@ use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{Backlog, Profile};
 
 impl Edge {
-    /// Whether neither a node nor a disk remembers a hub.
+    /// Whether this edge has started afresh: none of its nodes or disks remembers a contact with a
+    /// hub.
     pub(super) fn is_blank(&self, base: &Base) -> bool {
         let is_whole = base.mesh().live().is_empty()
             && base.mesh().coverage() == Coverage::Complete
             && !base.disk.is_restoring();
-        // With several nodes, also require that none has restored a disk. What such a disk
-        // remembers of the hub can reach this node later than the hub's answer.
+        // Unless this is the only node and has all data, also require that no node has restored a
+        // disk. Such a disk may remember a hub, and this node may not have heard of that yet.
         !self.knows_hub()
             && Profile::load(base).is_none()
             && (is_whole || !base.absences.has_restored_disk())
     }
 
-    /// Tells the hub whether this edge may hold acked data that the hub lacks. With a disk, that is
-    /// always so: the edge may restart offline and ack more.
+    /// Tells the hub whether this edge may hold acked data that the hub lacks. An edge with a disk
+    /// always says yes, because it may restart offline and ack more data.
     pub(super) fn report_custody(&mut self, context: &mut Context<'_>) {
         let base = &*context.base;
         let ends_empty = context.common.is_leaving

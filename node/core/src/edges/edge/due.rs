@@ -9,13 +9,14 @@ use crate::names::deletes;
 use crate::pubsub::Guarded;
 use crate::wire::edges::guard::Guard;
 
-/// The most bytes that are published as one conditional write, unless a single message has more.
+/// The most bytes of the hub's messages that the edge publishes in one compare-and-swap write of a
+/// topic. Only a single larger message exceeds this.
 const RECORD_BYTES: u32 = 8 << 10;
 
-/// The hub's values that wait to be published at the edge. A guarded message replaces only the
-/// value that its guard expects.
+/// The hub's last values that wait to be published at the edge. A *guarded* message is a
+/// compare-and-swap: it applies only if the topic still has an expected value.
 ///
-/// Invariant: the messages of a topic are all plain or all guarded, so they keep their order.
+/// Invariant: either all waiting messages of a topic are guarded or none, so they keep their order.
 #[derive(Debug, Default)]
 pub(super) struct Due {
     plain: Vec<u8>,

@@ -12,7 +12,8 @@ use crate::mesh::{Instance, Mesh, Time};
 use crate::names::Prefixes;
 use crate::wire::edges::{Backlog, Fact, Notice, Terms};
 
-/// The state that each node of the edge has announced, such as its settings and subscriptions.
+/// The *facts* that each node of the edge has announced about itself, such as its settings and its
+/// subscriptions.
 ///
 /// Invariant: a node has at most one fact of each kind. Only a live node can hold the uplink or
 /// offer services.
@@ -36,8 +37,8 @@ impl Facts {
         facts.push(fact);
     }
 
-    /// Sets a fact of this node, and sends it to the other nodes if it is new. Returns whether it
-    /// is new.
+    /// Records a part of this node's state, such as its subscriptions, and sends it to the edge's
+    /// other nodes if it has changed. Returns whether it has changed.
     pub(super) fn share(&mut self, context: &mut Context<'_>, fact: Fact) -> bool {
         let me = context.base.mesh().me();
         let is_new = self.of(me).all(|it| *it != fact);
@@ -48,7 +49,8 @@ impl Facts {
         is_new
     }
 
-    /// Forgets the nodes that have gone. Returns whether the set of nodes has changed.
+    /// Forgets the announced state of nodes that have gone, and checks whether the nodes' settings
+    /// differ. Returns whether the set of known or live nodes has changed.
     pub(super) fn handle_tick(&mut self, base: &Base) -> bool {
         let known = self.nodes.len();
         self.nodes
@@ -59,21 +61,23 @@ impl Facts {
         std::mem::replace(&mut self.live, live) != self.live || self.nodes.len() < known
     }
 
-    /// Whether all members have an uplink, and the same `local`. The writes at a member with other
-    /// settings would miss the outbox, and the hub's values would replace them.
+    /// Whether all linked nodes are configured as an edge, with the same `local` prefixes as this
+    /// node. Values written at a node with other settings would not enter the outbox, and the hub's
+    /// values would replace them.
     pub(super) fn agree(&self, mesh: &Mesh) -> bool {
         let local = |node| self.settings_of(node).map(|it| it.1);
         let mut linked = mesh.live().iter().filter(|it| mesh.is_linked(**it));
         linked.all(|it| local(*it) == local(mesh.me()))
     }
 
-    /// Whether the nodes' settings have differed for longer than a join explains.
+    /// Whether the settings of the edge's nodes have differed for longer than a joining node needs
+    /// to announce its settings.
     pub(super) fn differ(&self, now: Time) -> bool {
         self.differing_since
             .is_some_and(|it| it + SETTINGS_MISMATCH_TIMEOUT <= now)
     }
 
-    /// The names that the live nodes would give the edge.
+    /// The name for this edge in the settings of each live node. These names can differ.
     pub(super) fn names(&self, mesh: &Mesh) -> impl Iterator<Item = &String> {
         let live = self.nodes.keys().filter(move |it| mesh.is_live(**it));
         live.filter_map(|it| Some(self.settings_of(*it)?.0))
@@ -91,7 +95,8 @@ impl Facts {
         live.flat_map(|(node, facts)| facts.iter().map(move |it| (*node, it)))
     }
 
-    /// The node with the uplink. If there are two for a moment, all choose the same one.
+    /// The edge's node that is connected to the hub, with the edge's name and the hub's rules and
+    /// limits. If two nodes are connected for a moment, all nodes choose the same one.
     pub(super) fn holder(&self, mesh: &Mesh) -> Option<(Instance, &(String, Terms))> {
         self.all(mesh).find_map(|(node, fact)| match fact {
             Fact::Uplink(uplink) => Some((node, uplink.as_deref()?)),
@@ -120,7 +125,8 @@ impl Facts {
         })
     }
 
-    /// The prefixes that the hub has confirmed: first for ordinary topics, then for last values.
+    /// The prefixes for which the hub has confirmed the edge's subscriptions, as a pair: those for
+    /// ordinary topics, and those for last values.
     pub(super) fn confirmed(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
         let (mut topics, mut values) = <(Prefixes, Prefixes)>::default();
         for (_, fact) in self.all(mesh) {
@@ -133,7 +139,7 @@ impl Facts {
         (topics, values)
     }
 
-    /// The services with a worker at another node.
+    /// The services that have a worker at another live node of this edge.
     pub(super) fn offered_elsewhere(&self, mesh: &Mesh) -> BTreeSet<Bytes> {
         let offered = self.all(mesh).flat_map(|(node, fact)| match fact {
             Fact::Offered(services) if node != mesh.me() => &services[..],

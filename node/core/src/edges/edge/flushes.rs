@@ -1,4 +1,5 @@
-//! Lets a get wait until the hub has the writes that the edge has acked before it.
+//! Holds back a get for the hub until the hub has all values that the edge acked before that get.
+//! So a client reads its own writes.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +11,28 @@ use crate::mesh::Instance;
 use crate::names::VALUES_OUTBOX;
 use crate::wire::edges::Notice;
 
-/// Makes gets wait until the hub has the edge's earlier writes. Each node numbers its gets, and
-/// asks the owner of the outbox of values to answer when the writes before its latest get have
-/// arrived.
+/// Holds back gets for the hub until the hub has the edge's earlier writes. Each node numbers its
+/// gets, and sends the latest number to the node that owns the outbox of values. That owner answers
+/// when the writes that were then in the outbox have reached the hub.
 ///
-/// Invariant: that owner has at most one question of each node, so new writes postpone no answer.
+/// Invariant: the owner tracks one number per node until it has answered, so new gets and writes
+/// postpone no answer.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
     flushed: Flushed,
     is_asked: bool,
-    /// At the outbox's owner: the get that each node has asked about, and the end of the outbox at
-    /// that time.
+    /// Used at the owner of the outbox of values. For each node whose gets wait: the number of its
+    /// latest get, and the outbox position up to which writes must reach the hub first.
     questions: BTreeMap<Instance, (u64, Option<u64>)>,
 }
 
-/// Which gets may go to the hub.
+/// Which of this node's gets, numbered in order of arrival, no longer wait for the edge's earlier
+/// writes to reach the hub.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flushed {
     pub(super) up_to: u64,
-    /// The gets up to this number must fail, because they would miss earlier writes that the hub
-    /// has deferred.
+    /// This node's gets up to this sequence number must fail, because they would miss earlier
+    /// writes of the edge. The hub has deferred those writes while some of its data may be missing.
     pub(super) partial_up_to: u64,
 }
 
@@ -46,13 +49,15 @@ impl Flushes {
         }
     }
 
-    /// Lets this node ask again, because the outbox of values may have a new owner.
+    /// Lets this node repeat its question whether the hub has the edge's earlier writes. The
+    /// question goes to the owner of the outbox of values, which may have changed.
     pub(super) fn handle_tick(&mut self) {
         self.is_asked = false;
     }
 
-    /// Asks the outbox's owner whether the hub has the writes before this node's gets, and returns
-    /// which gets may go to the hub. That owner passes its `writes`, and answers all nodes.
+    /// Asks the owner of the outbox of values whether the hub has all writes from before get number
+    /// `last_get`. Returns which gets may go to the hub. If this node is that owner, `writes` is
+    /// set, and the call also answers the questions of all nodes.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! A worker's uplink sessions at draining nodes of the hub, and the tasks that it got through them.
+//! Tracks the tasks that a worker of this edge still has from draining nodes of the hub, and the
+//! uplink sessions to those nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +12,23 @@ use crate::command::MAX_CREDIT;
 use crate::wire::edges::Frame;
 use crate::wire::queues::TaskId;
 
-/// The most task reports that are remembered while a worker moves to another node of the hub. A
-/// worker could invent any number. The tasks of further reports use credit until the old uplink
-/// session ends.
+/// The most finished task ids that are remembered for a worker while it moves to another node of
+/// the hub. Without a limit, a worker could report any number of invented ids. A finished task
+/// beyond the limit occupies the worker's credit until the old uplink session ends.
 const MAX_REPORTED: usize = MAX_CREDIT as usize;
 
 /// A worker's uplink sessions at draining nodes of the hub.
 ///
-/// Invariant: a report goes to the session that has brought its task, and such a task uses up the
-/// worker's credit at the next node. Each session stays until the hub ends it.
+/// Invariant: the worker's report on a task goes to the session that delivered the task. Until the
+/// task is finished, it reduces the credit that the hub's next node gets for the worker. Each
+/// session stays until the hub ends it.
 #[derive(Debug, Default)]
 pub(super) struct Formers {
-    /// Each uplink session, and the queue of each of its tasks.
+    /// Each uplink session at a draining node of the hub, with the worker's unfinished tasks from
+    /// that session and the names of their queues.
     all: Vec<(Slot, BTreeMap<TaskId, Bytes>)>,
-    /// The tasks that the worker has finished since the draining node was asked to list the
-    /// worker's tasks.
+    /// While a draining node of the hub is being asked which tasks the worker has: the tasks that
+    /// the worker has finished meanwhile. They are removed from the answer.
     reported: Option<BTreeSet<TaskId>>,
 }
 
@@ -58,14 +61,15 @@ impl Formers {
             .push((slot, tasks.filter(|it| !reported.contains(&it.0)).collect()));
     }
 
-    /// Forgets the uplink sessions that have ended. Returns whether that frees credit.
+    /// Forgets the worker's ended uplink sessions at draining nodes of the hub. Returns whether any
+    /// had unfinished tasks, which now no longer occupy the worker's credit.
     pub(super) fn forget_ended(&mut self, sessions: &Sessions) -> bool {
         let ended = self.all.extract_if(.., |it| !sessions.is_open(it.0));
         ended.filter(|it| !it.1.is_empty()).count() > 0
     }
 
-    /// The uplink session and the queue of a reported task, if a draining node of the hub has
-    /// delivered the task.
+    /// Looks up a task on which the worker reports. If a draining node of the hub has delivered it,
+    /// returns its uplink session and its queue. A final report also forgets the task.
     pub(super) fn find(&mut self, id: &[u8], is_final: bool) -> Option<(Slot, Bytes)> {
         if self.all.is_empty() && self.reported.is_none() {
             return None;
@@ -88,8 +92,9 @@ impl Formers {
         found
     }
 
-    /// Rewrites a worker's registration for the hub's next node: the tasks from draining nodes are
-    /// subtracted from its credit. Returns `None` if no credit is left.
+    /// Lowers the credit in a worker's registration `command` by the number of tasks of `queue`
+    /// that the worker still has from draining nodes of the hub. Returns `None` if no credit is
+    /// left.
     pub(super) fn limit(
         &self,
         queue: &[u8],
@@ -105,13 +110,15 @@ impl Formers {
             .filter(|it| *it > 0)?
             .to_string();
         let mut parts = Vec::from_iter(frames(command, 0..command.len()).map(|it| &command[it.1]));
-        // `$zmesh.work` ends with its credit, and in `$zmesh.subscribe` it follows the group.
+        // Replace the frame with the credit. It is the last frame of `$zmesh.work`, and the fourth
+        // frame of `$zmesh.subscribe`.
         let at = parts.len().min(4) - 1;
         parts[at] = left.as_bytes();
         Some(message(&parts).into())
     }
 
-    /// The next messages for the worker, and their uplink session.
+    /// Takes the next messages that a draining node of the hub has sent for the worker, with the
+    /// uplink session that brought them.
     pub(super) fn take(&self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         self.slots()
             .find_map(|slot| match sessions.stream(slot)?.take().transpose()? {

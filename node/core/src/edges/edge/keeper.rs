@@ -1,4 +1,5 @@
-//! Runs the exchange of last values while this node owns their outbox, and stores the profile.
+//! Exchanges last values with the hub while this node owns the outbox of values. It also stores the
+//! *profile*: what the edge must remember of its hub to work offline.
 
 use std::rc::Rc;
 
@@ -21,11 +22,12 @@ use crate::names::{Prefixes, VALUES_OUTBOX, stem};
 use crate::settings::Right;
 use crate::wire::edges::{Fact, Kind, Profile, Terms};
 
-/// The exchange of last values with the hub, and the *profile*: the hub's rules, clock and prefixes
-/// that the edge remembers for outages.
+/// Runs the exchange of last values with the hub. It also has the *profile*, which the edge needs
+/// to work offline: the hub's rules and clock, and the prefixes whose values the edge has.
 ///
-/// Invariant: only the owner of the outbox has `values`, and stores the profile. Each uplink
-/// session has new `values`, so it begins with a comparison of both sides.
+/// Invariant: only the node that owns the outbox of values runs the exchange (`values`) and stores
+/// the profile. Each uplink session starts a new exchange, which first compares the edge's values
+/// with the hub's.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
     profile: Option<Profile>,
@@ -34,10 +36,11 @@ pub(super) struct Keeper {
     wanted: Rc<Prefixes>,
     /// The prefixes whose values the hub has sent completely in the current uplink session.
     confirmed: Prefixes,
-    /// Whether a newer profile of the hub has arrived since the exchange in `values` began. The
-    /// exchange must then restart.
+    /// Whether this node has adopted a newer `profile` (what the edge remembers of its hub) since
+    /// it began to exchange last values with the hub. That exchange must then restart.
     has_new_profile: bool,
-    /// The version of the `HubClock` that was last copied into the profile.
+    /// The version of the estimate of the hub's clock that was last copied into `profile` to be
+    /// stored.
     noted_clock: Option<u64>,
 }
 
@@ -54,8 +57,8 @@ impl Keeper {
         self.values.as_ref().map(EdgeValues::writes)
     }
 
-    /// The topics with writes that stay in the outbox, because the hub lacks a right or a `keep`
-    /// rule for them.
+    /// The topics whose writes are held back in the outbox, because the hub does not let this edge
+    /// publish them, or has no `keep` rule for them.
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
         self.writes().into_iter().flat_map(Writes::held)
     }
@@ -69,8 +72,8 @@ impl Keeper {
         profile.map(|it| it.mirrored.clone()).unwrap_or_default()
     }
 
-    /// Whether the edge can answer a get itself: it has all values with this prefix, or has written
-    /// the topic and cannot ask the hub.
+    /// Whether the edge can answer a get for `prefix` without the hub. It can if it has read all
+    /// these values from the hub, or if it has written the topic itself and cannot ask the hub.
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
         let may_ask = sessions
             .terms()
@@ -85,8 +88,8 @@ impl Keeper {
             .profile
             .iter()
             .flat_map(|it| it.written.iter().cloned());
-        // Cut each prefix at its first space. In a message of one frame, the value begins there, so
-        // a longer prefix would miss the topic's next value.
+        // Cut each subscribed prefix at its first space. A message of one frame has the form `topic
+        // value`, so a prefix that reaches into the value would miss the topic's next value.
         let all = Prefixes::from_iter(
             subscribed
                 .iter()
@@ -97,8 +100,8 @@ impl Keeper {
         self.confirmed = self.confirmed.and(&self.wanted);
     }
 
-    /// Adopts another copy of what the edge remembers of its hub, if that copy is newer, or equally
-    /// new and from the outbox's owner. Returns whether it is newer.
+    /// Adopts a `profile` (what the edge remembers of its hub) if it is newer than this node's, or
+    /// equally new and from the owner of the outbox of values. Returns whether it is newer.
     pub(super) fn handle_profile(
         &mut self,
         context: &mut Context<'_>,
@@ -143,8 +146,9 @@ impl Keeper {
         }
     }
 
-    /// Retries writes, and restarts an outdated exchange. Returns whether the profile or the
-    /// confirmed prefixes may have changed.
+    /// Retries writes that the hub could not take, and restarts the exchange of last values if its
+    /// state is outdated. Returns whether there may be news for the edge's other nodes: in what the
+    /// edge remembers of its hub, or in the prefixes that the hub has confirmed.
     pub(super) fn handle_tick(
         &mut self,
         context: &mut Context<'_>,
@@ -175,8 +179,9 @@ impl Keeper {
         has_changed
     }
 
-    /// Exchanges last values with the hub, if this node owns their outbox. Returns whether the
-    /// profile or the prefixes that the hub has confirmed may have changed.
+    /// Exchanges last values with the hub, if this node owns the outbox of values. Returns whether
+    /// there may be news for the edge's other nodes: in what the edge remembers of its hub, or in
+    /// the prefixes that the hub has confirmed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -210,8 +215,8 @@ impl Keeper {
         has_changed
     }
 
-    /// Copies the estimate of the hub's clock into the profile. Returns whether the profile has
-    /// changed.
+    /// Copies the estimate of the hub's clock into the profile (what the edge remembers of its hub
+    /// across restarts). If that changes the profile, stores it and returns `true`.
     fn note_clock(&mut self, context: &mut Context<'_>, clock: &HubClock) -> bool {
         let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context)) else {
             return false;
@@ -261,8 +266,8 @@ impl Keeper {
             self.handle_profile(context, me, Some(stored), rules);
             has_changed = true;
         }
-        // Stop the exchange after a pause of this node. Another node may have taken over, and
-        // published later values than those that wait here.
+        // Stop exchanging values with the hub if this node was paused. Another node may have taken
+        // over meanwhile, and published newer values of the hub than those still buffered here.
         let may_be_behind = context.base.mesh().was_paused();
         if !rules.knows_hub() || context.base.disk.is_restoring() || may_be_behind {
             return self.stop(context, sessions) || has_changed;

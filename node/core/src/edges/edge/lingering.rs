@@ -1,7 +1,8 @@
-//! Keeps values up to date for a while after their last subscriber has gone.
+//! Lets an edge stay subscribed to the hub's last values for a while after their last subscriber at
+//! the edge has gone.
 //!
-//! A computer stops its programs before the edge, and starts them after it. The edge would
-//! otherwise give their values up in between, and could answer no get if the uplink is down next.
+//! In a reboot, programs stop before the edge's node, and start after it. If the edge unsubscribed
+//! in between, it could answer no get for their values should the uplink then be down.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +13,11 @@ use crate::edges::timers::VALUES_LINGER_FOR;
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
-/// The prefixes whose values the edge still follows, although their last subscriber has gone.
+/// The prefixes whose last values the edge still gets from the hub for a while, although their last
+/// subscriber has gone.
 ///
-/// Invariant: only this node's run time counts, so a restart renews the time of all stored
-/// prefixes.
+/// Invariant: the expiry times are only in memory. After a restart, each prefix that the disk
+/// remembers gets the full time again.
 #[derive(Debug, Default)]
 pub(super) struct Lingering {
     subscribed: Prefixes,
@@ -24,8 +26,9 @@ pub(super) struct Lingering {
 }
 
 impl Lingering {
-    /// Returns the prefixes that have lately lost their last subscriber, among those whose values
-    /// the edge has.
+    /// Records which prefixes programs have `subscribed` to now. Returns the prefixes that have
+    /// recently lost their last subscriber, and stay subscribed at the hub for a while. Only
+    /// prefixes whose values the edge has (`mirrored`) qualify.
     pub(super) fn review(
         &mut self,
         subscribed: Prefixes,
@@ -46,7 +49,8 @@ impl Lingering {
         self.until.keys().cloned().collect()
     }
 
-    /// Forgets the prefixes that have lingered for long enough. Returns whether there were any.
+    /// Forgets the prefixes that have been without a subscriber for too long. Returns whether there
+    /// were any.
     pub(super) fn handle_tick(&mut self, now: Time) -> bool {
         let before = self.until.len();
         self.until.retain(|_, until| now < *until);

@@ -1,4 +1,4 @@
-//! The outbox of acked messages: which ones enter it, and their way to the hub.
+//! Decides which acked messages an edge stores in an outbox for its hub, and sends them there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,16 +26,18 @@ use crate::wire::edges::{
 
 const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
 
-/// The queue that stores which messages the hub wants. It has the same owner as the outbox.
+/// The internal queue in which the edge persists the hub's demand. The same node owns this queue
+/// and the outbox of acked messages.
 const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
 
-/// The edge's disk lists the prefixes that the hub wants. An entry with this tag instead names a
-/// prefix of messages that the edge has acked without storing them.
+/// A tag for extra entries in the hub's demand as stored on the edge's disk. Such an entry has a
+/// prefix of messages that the edge has acked but not put into the outbox. So the edge can tell
+/// even after a restart that a new group at the hub has missed them.
 const UNSTORED: &[u8] = b"$zmesh.unstored ";
 
-/// The outbox counts as full from this share of its limit on, until it falls below [`HAS_ROOM`].
-/// The rest is room for the messages in transit, so that their publishers never wait for the
-/// uplink.
+/// The outbox of acked messages counts as full from this fraction of its size limit on, until it
+/// falls below [`HAS_ROOM`]. The remaining space is for messages that are already on their way into
+/// the outbox, so that their publishers never wait for the uplink.
 const FULL: f64 = 0.9;
 const HAS_ROOM: f64 = 0.8;
 
@@ -45,33 +47,38 @@ const HAS_ROOM: f64 = 0.8;
 /// session sends the outbox in order, from its first message on.
 #[derive(Debug, Default)]
 pub(super) struct Messages {
-    /// The prefixes that the hub was last known to want, and its groups and subscribers for them.
+    /// The hub's last known demand: the prefixes whose acked messages it wants, and the names of
+    /// the groups and subscribers that receive them there.
     demand: Option<BTreeSet<Bytes>>,
-    /// Whether `demand` includes the list on the disks, which may reach a new owner of the outbox
-    /// late.
+    /// Whether the hub's demand as stored on the edge's disks has been merged into `demand`. The
+    /// stored copy can arrive some time after this node has become the outbox's owner.
     is_loaded: bool,
     is_stored: bool,
     next_store: Time,
-    /// The prefixes of the messages that the edge has acked without storing them.
+    /// The prefixes of recent messages that the edge has acked but not put into the outbox, because
+    /// it knew of no receiver at the hub.
     unstored: Prefixes,
-    /// The demand when missed messages were last counted. Its groups have missed no later message.
+    /// The hub's demand when the edge last counted the messages that the hub's groups have missed.
+    /// Only a group that is not in this set can have missed messages since.
     reviewed: BTreeSet<Bytes>,
-    /// Whether it is known which messages enter the outbox.
+    /// Whether this node knows which acked messages to store for the hub: it has the hub's demand,
+    /// or the hub is too old to take any.
     is_settled: bool,
     is_full: bool,
-    /// The hub's node at the last contact has uplink version 1. It takes no stored messages, so
-    /// none may enter the outbox.
+    /// Whether the hub spoke version 1 of the uplink protocol at the last contact. Such a hub
+    /// cannot take messages from an outbox, so the edge must store none.
     is_hub_old: bool,
     is_online: bool,
-    /// The value of `is_online` at the last review.
+    /// Whether the edge was online at the previous call of `review`.
     was_online: bool,
     slot: Slot,
     /// The position in the outbox after which sending continues.
     after: u64,
-    /// How often the outbox had been reordered at the last read. After a change, reading starts
-    /// again.
+    /// How often the outbox had been reordered when it was last read. If that count changes,
+    /// positions are invalid, and reading restarts at the first message.
     moves: u64,
-    /// The bytes of the window that each unanswered message uses.
+    /// The sent messages that the hub has not answered yet, each with the bytes that it occupies in
+    /// the send window.
     sent: BTreeMap<OutboxId, usize>,
     sent_bytes: usize,
 }
@@ -90,8 +97,8 @@ impl Messages {
         self.is_online = sessions.terms().is_some();
     }
 
-    /// Shares the state of the outbox, or adopts it from the outbox's owner. Then tells the router
-    /// which acked messages to store.
+    /// Syncs the hub's demand, and whether the outbox is full, among the edge's nodes, which all
+    /// follow the outbox's owner. Then tells the router which acked messages to store for the hub.
     pub(super) fn review(
         &mut self,
         context: &mut Context<'_>,
@@ -113,8 +120,8 @@ impl Messages {
         }
         self.is_loaded &= is_owner;
         self.is_stored &= is_owner;
-        // Every node announces which messages the hub wants, so that a new node knows that before
-        // it accepts clients.
+        // Announce the hub's demand to the edge's other nodes, even if this node does not own the
+        // outbox. So a joining node knows which messages to store before it accepts clients.
         if let Some(demand) = &self.demand {
             facts.share(context, Fact::Demand(demand.clone()));
         }
@@ -131,8 +138,8 @@ impl Messages {
         self.review_unstored(context);
     }
 
-    /// Counts the messages that this edge has acked without storing them, although a group with a
-    /// credit at the hub wanted them.
+    /// Counts as dropped the acked messages that a group at the hub has missed, because the edge
+    /// learned of the group too late to store them. Only groups whose clients ack are considered.
     fn review_unstored(&mut self, context: &mut Context<'_>) {
         if !std::mem::replace(&mut self.was_online, self.is_online) || !self.is_online {
             doubt_unstored(context);
@@ -151,8 +158,9 @@ impl Messages {
                 self.reviewed.clone_from(demand);
             }
         }
-        // Remember unstored messages for twice the uplink's timeout, so that all nodes of the edge
-        // notice a break before they forget these messages.
+        // Forget the counts of acked messages that were not stored for the hub, but only after
+        // twice the uplink's timeout. By then, every node has noticed if the uplink was broken, in
+        // which case an unknown group at the hub may have missed these messages.
         let unstored = &mut router.storing().unstored;
         unstored.expire(2 * context.common.pings.silence(), context.now);
         let prefixes = unstored.to_stored();
@@ -160,8 +168,8 @@ impl Messages {
         self.unstored = prefixes;
     }
 
-    /// Rereads the outbox from its start, because retried dead letters can enter before the sent
-    /// messages.
+    /// Makes the next send scan the outbox from its start. A dead letter that is retried can
+    /// reenter the outbox in front of messages that were already sent.
     pub(super) fn handle_tick(&mut self) {
         invariant("the window counts exactly the unanswered messages", || {
             self.sent.values().sum::<usize>() == self.sent_bytes
@@ -169,8 +177,9 @@ impl Messages {
         self.after = 0;
     }
 
-    /// Exchanges messages with the hub, if this node owns the outbox. Returns whether the demand or
-    /// the outbox's fullness has changed.
+    /// Sends the outbox of acked messages to the hub and reads the answers, if this node owns that
+    /// outbox. Returns whether the hub's demand has changed, or the outbox has become or ceased to
+    /// be full.
     pub(super) fn advance(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
         let base = &*context.base;
         let owner = base.mesh().owner_of(Partition::of_topic(MESSAGES_OUTBOX));
@@ -181,8 +190,9 @@ impl Messages {
         let is_full = self.lacks_room(base);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
         if !self.is_loaded && self.load(context.base) {
-            // The disk has named further receivers that the hub must wait for. Restart the uplink
-            // session, because the hub gets that list when a session begins.
+            // Restart the uplink session, because the disk has added to the hub's groups and
+            // subscribers that the edge remembers. The hub must hold messages back for these
+            // receivers, and gets their list only at the start of a session.
             sessions.close(self.slot);
             has_changed = true;
         }
@@ -340,7 +350,8 @@ impl Messages {
     }
 }
 
-/// The prefixes of the groups among `names` that have a credit according to the hub's demand.
+/// The topic prefixes of those groups in `names` whose clients have a credit, and so ack their
+/// messages. The hub's `demand` tells which groups have none.
 fn prefixes_with_credit<'a>(
     demand: &BTreeSet<Bytes>,
     names: impl Iterator<Item = &'a Bytes>,
@@ -350,20 +361,22 @@ fn prefixes_with_credit<'a>(
     groups.map(|it| Bytes::copy_from_slice(it.1)).collect()
 }
 
-/// Starts to check whether groups at the hub have missed messages that this node has not stored.
-/// During a break or stall of the uplink, the edge learns of no new groups.
+/// Notes that the uplink was broken or stalled, so that the edge may not know all groups of the
+/// hub. If the hub soon reports a new group, the recent messages that this node has not stored for
+/// that group count as lost.
 pub(super) fn doubt_unstored(context: &mut Context<'_>) {
     let storing = context.base.patterns.router.storing();
     storing.unstored.doubt(context.now + DEMAND_PATIENCE);
 }
 
-/// Makes dead letters of the messages whose last group has ended. Otherwise, a consumer that is
-/// down when the edge returns would lose the whole backlog, and nobody would notice.
+/// Turns messages in the outbox into dead letters if all of the hub's groups that wanted them are
+/// `gone`. Without this, a group's consumer that is down when the edge reconnects would lose the
+/// whole backlog, and nobody would notice.
 fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
     let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
     if staying.len() >= MAX_GROUPS {
-        // Make no dead letters: the hub's list of groups is at its limit, so an unlisted group may
-        // still exist.
+        // Leave all messages in the outbox. The hub's list of groups may have been cut off at its
+        // limit, so a group that is missing from the list may still exist.
         return;
     }
     let queues = &mut context.base.patterns.queues;

@@ -1,12 +1,13 @@
-//! The last value of each topic at the edge and at the hub. The hub's order decides: once a topic
-//! has no write on its way, the edge takes the hub's value.
+//! Makes the edge's last values equal to the hub's. The edge adopts the hub's value of a topic once
+//! none of its own writes of that topic is on its way to the hub.
 //!
-//! A value that the hub lacks may be deleted or lost. Only its owner there can tell, so the edge
-//! *offers* it the values of the topics that it has written.
+//! A value that the hub lacks may have been deleted or lost. Only the topic's owner at the hub can
+//! tell. So for topics that the edge has written, it *offers* its value: the hub stores an offer
+//! only if it has lost the topic.
 //!
-//! This node learns of writes at the edge's other nodes only later. So a value of the hub is
-//! published with a *guard*, which lets it replace only the expected value. It counts as published
-//! once this node has seen it arrive.
+//! This node learns of writes at the edge's other nodes with a delay. So it publishes a value of
+//! the hub as a compare-and-swap, whose condition is called a *guard*. The value counts as
+//! published once this node's own subscription has received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,13 +21,13 @@ use crate::mesh::{TRANSIT, Time};
 use crate::names::{Prefixes, deletes, name_of};
 use crate::wire::edges::guard::Guard;
 
-/// The memory of a topic, without its messages.
+/// The estimated memory for tracking one topic, in addition to the bytes of its value.
 const TOPIC_BYTES: usize = 256;
 
-/// The last value of each topic at the edge and at the hub.
+/// Tracks the last value of each topic at the edge and at the hub, in order to make them equal.
 ///
-/// Invariant: a topic whose two values may differ is `unsettled`. `bytes` is the cost of all
-/// topics.
+/// Invariant: a topic whose two values may differ is listed in `unsettled`. `bytes` is the
+/// estimated memory of all entries in `topics`.
 #[derive(Debug, Default)]
 pub(super) struct Mirror {
     topics: BTreeMap<Bytes, Topic>,
@@ -41,23 +42,26 @@ pub(super) struct Mirror {
 #[derive(Debug, Default)]
 struct Topic {
     here: Option<Bytes>,
-    /// The hub's value, or `None` until the hub has sent the topic. Within a confirmed prefix,
-    /// `None` means that the hub has no value.
+    /// The topic's value at the hub, or `Some(None)` if it is deleted there. `None` if the hub has
+    /// sent nothing for the topic. Once the hub has confirmed a subscription that covers the topic,
+    /// that also means that it has no value.
     there: Option<Option<Bytes>>,
-    /// When the edge's value last changed. `None` if it has not changed since the first read.
+    /// When the topic's value at the edge last changed. `None` if it has not changed since this
+    /// node began to watch the edge's values.
     changed_at: Option<Time>,
-    /// The value that the hub's next value should replace at the edge, unless a program writes
-    /// first.
+    /// The value that the topic should have at the edge, unless a program has overwritten it. The
+    /// hub's next value is published as a compare-and-swap against this value.
     expected: Option<Bytes>,
-    /// When the hub's value was last published conditionally, which fails if a program has written
-    /// first.
+    /// When this node last tried to publish the hub's value at the edge by compare-and-swap. The
+    /// attempt fails if a program has overwritten the topic first.
     tried_at: Option<Time>,
     is_offered: bool,
 }
 
 impl Topic {
-    /// Whether the edge's value is so old that a program's write of it must have reached the
-    /// outbox. A write reaches the outbox and this mirror on different ways.
+    /// Whether the topic's value at the edge has been unchanged for so long that, if a program
+    /// wrote it, the write must be in the outbox by now. This node can see a new value before the
+    /// write reaches the outbox.
     fn is_quiet(&self, now: Time) -> bool {
         self.changed_at.is_none_or(|at| at + TRANSIT <= now)
     }
@@ -113,14 +117,16 @@ impl Mirror {
         std::mem::take(&mut self.offers)
     }
 
-    /// A message was published at the edge, by a program or for the hub.
+    /// Records a message as its topic's current value at the edge, whether a program has written it
+    /// or it came from the hub.
     pub(super) fn note_here(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
         self.change(name_of(span, chunk), |topic| {
             (topic.here, topic.changed_at) = (value_of(chunk, span), at)
         });
     }
 
-    /// The hub has published one of the edge's own writes.
+    /// Records one of the edge's own writes as its topic's current value at the hub, which has just
+    /// published it.
     pub(super) fn note_there(&mut self, chunk: &[u8], span: &Span) {
         self.change(name_of(span, chunk), |topic| {
             topic.expected = value_of(chunk, span);
@@ -128,8 +134,8 @@ impl Mirror {
         });
     }
 
-    /// Handles consecutive messages of one topic from the hub, and queues those that the edge must
-    /// publish.
+    /// Records consecutive messages of one topic from the hub, and queues those that the edge must
+    /// publish. `is_written` says that the edge's own write of the topic is on its way to the hub.
     pub(super) fn handle_run(
         &mut self,
         chunk: &[u8],
@@ -140,8 +146,8 @@ impl Mirror {
     ) {
         let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
         let topic = self.topics.get(name);
-        // Answer a deletion by offering the edge's value to the hub, because the hub also sends a
-        // deletion for a value that it has merely lost.
+        // If the hub deletes a value that the edge has, send that value back to be stored if it was
+        // lost. The hub sends the same deletion for a lost value as for a deleted one.
         if run.len() == 1
             && deletes(last, chunk)
             && !is_written
@@ -150,19 +156,21 @@ impl Mirror {
             self.offers.push((Bytes::copy_from_slice(name), value));
         }
         let first = match topic.filter(|it| it.there.is_none()) {
-            // Skip the hub's messages, because the edge's pending write is probably later. Only a
-            // topic with `keep` above 1 needs both.
+            // Skip the hub's messages, because the edge's own write, which is on its way to the
+            // hub, is probably newer. With `keep` above 1, skip only the initial history: the hub's
+            // later messages belong in the topic's history, too.
             _ if is_written && keep == 1 => run.len(),
             Some(_) if is_written => run.len(),
-            // The hub first sends the topic's history. Skip the part that the edge has.
+            // These are the hub's first messages of the topic, so they are its stored history. Skip
+            // them up to the edge's current value, so that none is published twice.
             Some(topic) => run
                 .iter()
                 .rposition(|it| topic.here.as_deref() == Some(&chunk[it.range()]))
                 .map_or(0, |at| at + 1),
             None => 0,
         };
-        // Publish conditionally only with `keep = 1`. A conditional write can be rejected, which
-        // would leave a gap in a longer history.
+        // Publish the hub's messages by compare-and-swap only if the topic has `keep = 1`. Such a
+        // write can be rejected, which would leave a gap in a longer history.
         let guard = (self.uses_guards && keep == 1)
             .then(|| topic.map_or(Guard::new([None; 2]), |it| it.guard(now)));
         if let Some(first) = run.get(first) {
@@ -188,8 +196,8 @@ impl Mirror {
         if topic.there.as_ref() != Some(&topic.here) {
             self.unsettled.insert(name.clone());
         } else if topic.here.is_some() {
-            // Edge and hub have the same value, so let all three fields share one buffer to save
-            // memory.
+            // Edge and hub have the same value, so let `here`, `there` and `expected` share one
+            // buffer to save memory.
             (topic.there, topic.expected) = (Some(topic.here.clone()), topic.here.clone());
         } else {
             return;
@@ -198,7 +206,9 @@ impl Mirror {
         self.topics.insert(name, topic);
     }
 
-    /// The hub now sends exactly these topics.
+    /// Notes that the edge is now subscribed to exactly these `prefixes` at the hub. Forgets the
+    /// hub's values of all other topics, and schedules a check of the subscribed topics for which
+    /// the hub has sent nothing.
     pub(super) fn handle_subscribed(&mut self, prefixes: &Prefixes) {
         invariant("the mirror counts the memory of all topics", || {
             self.topics.values().map(Topic::cost).sum::<usize>() == self.bytes
@@ -214,7 +224,9 @@ impl Mirror {
         }
     }
 
-    /// Gives each topic the hub's value, unless a write may still change that.
+    /// For each topic whose values at the edge and the hub differ, queues the hub's value or a
+    /// deletion to be published at the edge. A topic is left for later while a write of the edge
+    /// may still replace the hub's value.
     pub(super) fn settle(
         &mut self,
         writes: &Writes,
@@ -226,8 +238,9 @@ impl Mirror {
             let Some(topic) = self.topics.get_mut(&name) else {
                 continue;
             };
-            // If the hub has sent the topic, wait only for writes that are on their way. A write
-            // that the hub does not accept must not block the hub's value.
+            // Leave the edge's value alone while the outbox has a write of this topic. But if the
+            // hub's value is known, ignore writes that the hub does not permit, because they would
+            // keep that value out for ever.
             let waits = match topic.there {
                 Some(_) => writes.is_moving(&name),
                 None => writes.has(&name),
@@ -262,8 +275,8 @@ impl Mirror {
         }
     }
 
-    /// Forgets the older half of the topics if the mirror exceeds `bytes`. The edge has evicted
-    /// those values by then.
+    /// If the tracked values use more memory than `bytes`, forgets the half of the topics that
+    /// changed longest ago. The limit is so high that the edge has already evicted those values.
     pub(super) fn limit(&mut self, bytes: usize) {
         if self.bytes > bytes {
             let mut all = Vec::from_iter(std::mem::take(&mut self.topics));
@@ -279,7 +292,8 @@ fn value_of(chunk: &[u8], span: &Span) -> Option<Bytes> {
     (!deletes(span, chunk)).then(|| Bytes::copy_from_slice(&chunk[span.range()]))
 }
 
-/// A message that deletes a value, in the form that its subscribers expect.
+/// Builds the message that deletes the topic `name`. It has one frame if the current `value` has
+/// one, and two otherwise, because subscribers expect that form.
 fn deletion(name: &[u8], value: &[u8]) -> Vec<u8> {
     match frames(value, 0..value.len()).count() {
         1 => message(&[[name, b" "].concat()]),

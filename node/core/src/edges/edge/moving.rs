@@ -1,7 +1,8 @@
-//! Moves the uplink from a node of the hub that leaves to the next one.
+//! Moves the uplink from a draining node of the hub to another node of the hub.
 //!
-//! The holder has both connections for a while. Each session stays on the one that it began on,
-//! and its user opens a successor, so nothing is sent twice.
+//! For a while, the edge has connections to both nodes. Each uplink session stays on the connection
+//! on which it began, and new work uses a new session on the new connection. So nothing is sent
+//! twice.
 
 use super::Edge;
 use super::uplink::Uplink;
@@ -10,13 +11,15 @@ use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::wire::edges::{Backlog, Notice, Packet};
 
-/// The most connections to draining nodes of the hub. A drain lasts as long as its jobs, and the
-/// next node may begin to drain meanwhile.
+/// The most connections that an edge keeps to draining nodes of the hub. There can be several,
+/// because a drain waits for running tasks, and the next node may begin to drain meanwhile.
 const MAX_FORMERS: usize = 8;
 
-/// The connections beside the current uplink.
+/// The extra connections while an edge moves between nodes of the hub: the next uplink, and former
+/// uplinks to draining nodes.
 ///
-/// Invariant: the sessions of a former connection have lower numbers than those of any later one.
+/// Invariant: the uplink sessions on a former connection have lower numbers than those on any later
+/// connection.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
     /// The connection that replaces the current uplink as soon as the hub has accepted it.
@@ -80,8 +83,8 @@ impl Edge {
         self.moving.next.take_if(is_over);
         if self.moving.is_former(client) {
             self.moving.formers.retain_mut(|it| !is_over(it));
-            // Announce the uplink again. All nodes then resume their uplink sessions, and so learn
-            // which sessions have ended with the old connection.
+            // Announce the current uplink to the edge's nodes again. Each node then tries to resume
+            // its uplink sessions, and so learns which of them ended with the closed connection.
             self.repeat_uplink(context);
         }
         self.uplink.disconnect(client);
@@ -94,7 +97,8 @@ impl Edge {
         }
     }
 
-    /// Changes to the next connection, if the hub has accepted that.
+    /// Makes the connection to the hub's next node the current uplink, once that node has accepted
+    /// it. The connection to the draining node stays open for the work in progress.
     pub(super) fn complete_move(&mut self, context: &mut Context<'_>) {
         let Some(next) = self.moving.next.take_if(|it| it.terms().is_some()) else {
             return;

@@ -1,5 +1,6 @@
-//! Moves tasks to the hub. At an edge, each queue that is not local is an outbox: its workers
-//! register at the hub, so only this takes its tasks.
+//! Sends the tasks that are pushed at an edge to the hub. Each queue outside the setting `local` is
+//! an outbox. Workers for such a queue are registered at the hub, so at the edge only this module
+//! takes its tasks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,8 +17,9 @@ use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX, is_reserved};
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
 
-/// The most bytes of one queue that are sent but not yet committed by the hub. The hub accepts more
-/// than this from one pusher, so a full queue does not stop the other queues.
+/// The most bytes of one queue's tasks that are sent but not yet committed by the hub. The hub
+/// buffers more than this before it stops reading the uplink session. So a queue that is full at
+/// the hub does not block the other queues.
 const WINDOW_BYTES: usize = 512 << 10;
 const TASK_BYTES: usize = 128;
 
@@ -28,10 +30,11 @@ const TASK_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct Outboxes {
     slot: Slot,
-    /// The queue and the cost of each task that was sent.
+    /// The sent tasks that the hub has not committed yet, each with its queue and the bytes that it
+    /// occupies in that queue's send window.
     sent: BTreeMap<OutboxId, (Bytes, usize)>,
     windows: BTreeMap<Bytes, Window>,
-    /// The queues that may have unsent tasks, in the order of their turns.
+    /// The queues that may have tasks to send to the hub, in round-robin order.
     turns: VecDeque<Bytes>,
     due: BTreeSet<Bytes>,
 }
@@ -41,15 +44,16 @@ struct Window {
     bytes: usize,
     /// The position in the queue after which sending continues.
     after: u64,
-    /// How often the queue had been reordered at the last read. After a change, reading starts
-    /// again.
+    /// How often the queue had been reordered when it was last read. If that count changes,
+    /// positions are invalid, and reading restarts at the first task.
     moves: u64,
 }
 
-/// The outcome of a queue's turn to send.
+/// The outcome of a queue's turn to send tasks to the hub.
 enum Turn {
     Used,
-    /// The stream has no room for the queue's next task. The queue goes first when there is room.
+    /// The uplink session has no room for the queue's next task. The queue gets the first turn when
+    /// there is room.
     Blocked,
     Over,
 }
@@ -59,8 +63,8 @@ impl Outboxes {
         self.slot
     }
 
-    /// Rereads each queue from its start, because retried dead letters can enter before the sent
-    /// tasks.
+    /// Makes the next send scan each queue from its start. A dead letter that is retried can
+    /// reenter its queue in front of tasks that were already sent.
     pub(super) fn handle_tick(&mut self) {
         invariant("each due outbox has one turn", || {
             self.due.len() == self.turns.len()
@@ -79,8 +83,8 @@ impl Outboxes {
         sessions: &mut Sessions,
         local: &Prefixes,
     ) {
-        // Take the list of queues with tasks to send, even while the edge is offline. Losing the
-        // list is safe, because the next periodic check lists each queue with tasks again.
+        // Take the list of queues that have tasks to send. While the edge is offline, the list is
+        // dropped. That is safe, because each queue with tasks is listed again periodically.
         let advanced = context.base.patterns.queues.take_advanced();
         if sessions.open(&mut self.slot, &Kind::Outboxes, context.now) {
             *self = Self {
@@ -143,7 +147,8 @@ impl Outboxes {
         Ok(())
     }
 
-    /// Sends the next tasks of a queue.
+    /// Sends the hub the next committed tasks of `queue`, as many as fit into one turn. A task that
+    /// is too large for the hub becomes a dead letter.
     fn send(
         &mut self,
         context: &mut Context<'_>,

@@ -1,5 +1,6 @@
-//! The *profile* is what an edge remembers of its hub: rules, clock and prefixes. It is stored as
-//! the last task of a queue that has the same owner as the outbox of values.
+//! The *profile* is what an edge remembers in order to work offline: the hub's rules and clock, and
+//! the prefixes of the values that the edge has read or written. It is stored as the last task of
+//! an internal queue, which has the same owner as the outbox of values.
 
 use bytes::Bytes;
 
@@ -13,29 +14,33 @@ use crate::wire::edges::{Profile, encode};
 
 pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
 
-/// An edge subscribes to the topics that it has written with at most this many prefixes.
+/// An edge subscribes at the hub to the topics whose values it has written. It covers these topics
+/// with at most this many prefixes.
 const MAX_WRITTEN: usize = 256;
 
-/// The most bytes of topic names that an edge remembers as written but not confirmed by the hub. A
-/// get finds these topics even while the edge is offline.
+/// The most bytes in the list of topics that an edge has written, but not yet read back from the
+/// hub. An offline edge can answer gets for the listed topics.
 const MAX_UNCONFIRMED: usize = 32 << 10;
 
-/// The most eras (periods between jumps of the hub's clock) that a profile stores. That covers
+/// The most measurements of the hub's clock that an edge stores. It needs one for each of its
+/// processes and each *era*, which is a period between jumps of that clock. The limit allows
 /// several jumps for each process that a node remembers.
 const MAX_ERAS: usize = 256;
 
 impl Profile {
-    /// The newest stored profile. There can be several, if a node has begun a profile before the
-    /// older profile reached it.
+    /// Loads the newest stored profile: what the edge remembers of its hub. Several can be stored,
+    /// if a node has created one before the existing one reached it.
     pub(super) fn load(base: &Base) -> Option<Self> {
-        // Older profiles lack the list of eras. The added zero decodes as an empty list.
+        // Append a zero byte before decoding, because earlier releases stored no `eras`, the last
+        // field. The zero decodes as an empty list.
         record::all(base, &QUEUE)
             .map(|it| [it, vec![0]].concat())
             .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
             .max_by_key(Self::version)
     }
 
-    /// Orders the profiles of nodes that were apart, or have disks of different ages.
+    /// A sort key that tells which of two profiles is newer. The edge's nodes can have different
+    /// profiles after a network partition, or if their disks are of different ages.
     pub(super) fn version(&self) -> (bool, u64) {
         (self.has_contributed, self.mirrored_at)
     }
@@ -54,8 +59,9 @@ impl Profile {
         self.note_eras(Vec::new());
     }
 
-    /// Adds eras (periods between jumps of the hub's clock), and returns whether the profile has
-    /// changed. Small corrections are ignored, so that a resent write keeps its stamp.
+    /// Records measurements of the hub's clock, each for one process and one era (a period between
+    /// jumps of that clock). Returns whether anything has changed. A small correction of a known
+    /// measurement is ignored, so that a resent write keeps its stamp.
     pub(super) fn note_eras(&mut self, eras: Vec<Era>) -> bool {
         let mut has_changed = false;
         for era in eras {
@@ -79,7 +85,8 @@ impl Profile {
         record::store(context, &QUEUE, &encode(self));
     }
 
-    /// Notes how far the hub's clock is ahead. Returns whether the profile has changed.
+    /// Records by how many nanoseconds the hub's clock is ahead of the edge's, unless the change is
+    /// small. Returns whether it was recorded.
     pub(super) fn note_offset(&mut self, offset: i64) -> bool {
         let is_new = self
             .offset
@@ -90,7 +97,8 @@ impl Profile {
         is_new
     }
 
-    /// Notes topics that programs have written. Returns whether the profile may have changed.
+    /// Records topics whose values programs at the edge have written, so that the edge subscribes
+    /// to them at the hub. Returns whether `self` may have changed.
     pub(super) fn note_written(&mut self, mut names: Vec<Bytes>) -> bool {
         let is_known = |it: &[u8]| self.mirrored.covers(it) || self.unconfirmed.covers(it);
         names.retain(|it| !self.written.covers(it) || !is_known(it));

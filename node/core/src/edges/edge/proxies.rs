@@ -1,4 +1,5 @@
-//! The clients of this node that work for the hub, or wait for its values.
+//! Tracks the clients of this edge node that take tasks from the hub's queues, or wait for the hub
+//! to answer a get.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -15,27 +16,30 @@ use crate::edges::timers::{GET_FLUSH_TIMEOUT, REGISTRATION_REPEAT_EVERY};
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Frame, Kind};
 
-/// With this many workers and gets for the hub, further gets fail. While the edge is offline, it
-/// then also drops the unsent reports of a worker that disconnects.
+/// The limit on the workers and open gets that this node represents at the hub. At the limit, new
+/// gets fail. Above it, an offline edge drops the unsent task reports of a worker that disconnects.
 const MAX_PROXIES: usize = 2000;
 
-/// Identifies a proxy: its client, and the number of its get or 0 for a worker.
+/// Identifies a worker or a get that this node represents at the hub: the client, and the get's
+/// sequence number at this node, or 0 for a worker.
 type Key = (ClientId, u64);
 
-/// The proxies of this node. Each represents a worker or a get at the hub.
+/// The proxies of this edge node. Each represents a worker or a get at the hub.
 ///
-/// Invariant: `by_session` names the uplink sessions of each proxy, and some that have ended since
-/// the last tick.
+/// Invariant: `by_session` maps the number of each uplink session of a proxy to that proxy. Entries
+/// of ended sessions stay until the next tick.
 #[derive(Debug, Default)]
 pub(crate) struct Proxies {
     all: BTreeMap<Key, Proxy>,
     by_session: BTreeMap<u64, Key>,
     due: BTreeSet<Key>,
     last_get: u64,
-    /// The gets up to this number may go to the hub, because the hub has all earlier writes.
+    /// This node's gets up to this sequence number may go to the hub, because the edge's earlier
+    /// writes have arrived there.
     flushed: u64,
-    /// For each client, the sizes of the task segments that the driver has yet to write. Each has
-    /// the uplink session that brought it, or `None` for local tasks.
+    /// For each client, the sizes of the segments with tasks that the driver has taken, but not yet
+    /// written to the socket. Each size is paired with the uplink session that brought the tasks,
+    /// or with `None` for tasks of the edge's own queues.
     writing: BTreeMap<ClientId, VecDeque<(usize, Option<Slot>)>>,
     /// When each worker last got a task of the hub.
     given_at: BTreeMap<ClientId, Time>,
@@ -114,8 +118,9 @@ impl Proxies {
                 .is_some_and(|it| it.is_registered(queue, message))
     }
 
-    /// Sends a worker's `$zmesh.sync` to the hub, whose answer follows the tasks that are on their
-    /// way. Returns `false` if no tasks can come from there.
+    /// Forwards a worker's `$zmesh.sync` to the hub, so that the answer arrives after all tasks
+    /// that the hub has already sent to this worker. Returns `false`, and sends nothing, if the
+    /// worker can get no tasks from the hub.
     pub(super) fn forward_sync(
         &mut self,
         sessions: &mut Sessions,
@@ -132,7 +137,8 @@ impl Proxies {
         true
     }
 
-    /// Queues a get for the hub. Returns `false` if this node has too many proxies.
+    /// Queues a client's get to be sent to the hub. Returns `false` if this node already represents
+    /// too many workers and gets there.
     pub(super) fn add_get(
         &mut self,
         client: ClientId,
@@ -191,8 +197,8 @@ impl Proxies {
         }
     }
 
-    /// The next messages for a client: `own`, which come from this edge itself, or else those from
-    /// the hub.
+    /// Chooses the next messages to write to a client. `own` has messages from the edge's own
+    /// patterns, and goes first. Without it, messages from the hub are taken.
     pub(super) fn take_segment(
         &mut self,
         sessions: &mut Sessions,

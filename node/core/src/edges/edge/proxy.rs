@@ -1,4 +1,5 @@
-//! The uplink session in which the hub stands in for a worker of this node, or answers one get.
+//! The edge's end of an uplink session for one client: it connects a worker to the hub's queues, or
+//! sends one get to the hub.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +17,8 @@ use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::wire::edges::{Frame, HAS_NOTICES, Kind};
 
-/// With at most this many unread tasks, a worker's socket still has room to receive a PING.
+/// The highest total credit with which a worker can be expected to answer a ZMTP PING. More unread
+/// tasks could fill its socket's receive queue, and so block the PING.
 const MAX_UNREAD: u32 = 500;
 
 /// The most queues that one worker can register for. A client of the hub has the same limit.
@@ -29,35 +31,40 @@ const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
 pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
     prefix: ask again later, and stay subscribed to keep them for the next outage";
 
-/// Represents one worker or one get of this node at the hub.
+/// Represents one worker or one get of this edge node at the hub.
 ///
-/// Invariant: each uplink session begins with the registrations, and with the reports that the hub
-/// may lack. A get has only one session.
+/// Invariant: each new uplink session of a worker first repeats the task reports that the hub may
+/// lack, and the worker's registrations for queues. A get is never repeated in a second session.
 #[derive(Debug)]
 pub(super) struct Proxy {
     kind: Kind,
     slot: Slot,
     formers: Formers,
-    /// The worker's registration command for each queue, and its credit.
+    /// For each queue, the command with which the worker has registered, and the credit in that
+    /// command.
     registrations: BTreeMap<Bytes, (Bytes, Option<u32>)>,
     /// The worker's reports of done or failed tasks that the hub may lack. The hub has a report
     /// once it has acked the uplink session's bytes up to the given offset.
     reports: VecDeque<(Bytes, u64)>,
     report_bytes: usize,
-    /// The command of a get, and until when the get waits for earlier writes.
+    /// If this proxy is for a get: the client's command, and the time at which the get fails unless
+    /// the edge's earlier writes have reached the hub.
     get: Option<(Bytes, Time)>,
     phase: Phase,
-    /// Whether the client is a member of a group, and has asked for notices.
+    /// Whether the client has joined a group after sending `$zmesh.notices`. The hub must then tell
+    /// it whether the group is new.
     has_notices: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Working,
-    /// The client gets no new tasks, and the proxy waits until the hub reports it idle.
+    /// The client gets no new tasks. The edge waits for the hub to confirm that the client has no
+    /// unfinished work.
     Retiring,
     Idle,
-    /// The client has disconnected. The proxy stays until the hub has the client's reports.
+    /// The client has disconnected. Its state stays until the hub has received its reports on
+    /// tasks.
     Closed,
 }
 
@@ -106,7 +113,7 @@ impl Proxy {
     }
 
     /// Whether this proxy's worker acks its tasks, and may still have unfinished ones. Call it only
-    /// in a drain.
+    /// while this node drains: at other times, an idle worker counts as busy, too.
     pub(super) fn has_jobs(&self) -> bool {
         self.is_busy() && self.acks()
     }
@@ -119,8 +126,8 @@ impl Proxy {
         self.phase = Phase::Closed;
     }
 
-    /// Sends a command if an uplink session is open. The command is not repeated in a later
-    /// session.
+    /// Sends a command of the client to the hub if its uplink session is open, and drops it
+    /// otherwise. The command is not repeated in a later session.
     pub(super) fn send(&self, sessions: &mut Sessions, message: Bytes) {
         send(sessions, self.slot, message);
     }
@@ -166,7 +173,8 @@ impl Proxy {
             .for_each(|it| send(sessions, it, message.clone()));
     }
 
-    /// Sends the registrations of these queues.
+    /// Resends to the hub the worker's registrations for the queues that `is_due` selects, each
+    /// with the credit that is available now.
     fn repeat(&self, sessions: &mut Sessions, is_due: impl Fn(&Bytes) -> bool) {
         let due = self
             .registrations
@@ -219,7 +227,8 @@ impl Proxy {
         self.report_bytes -= self.reports.pop_front().map_or(0, |it| it.0.len());
     }
 
-    /// The client gets no more tasks.
+    /// Asks the hub to give the client no more tasks, and to answer when the client has no
+    /// unfinished work.
     pub(super) fn retire(&mut self, sessions: &mut Sessions) {
         if self.phase != Phase::Working {
             return;
@@ -232,7 +241,8 @@ impl Proxy {
             .for_each(|it| it.send(&Frame::Retire(queues.clone())));
     }
 
-    /// Opens, retires or fails the proxy's uplink session as needed. Returns whether the proxy is
+    /// Opens the uplink session of this worker or get when possible. It also stops new tasks for a
+    /// worker in a drain, and fails a get that cannot go to the hub. Returns whether the proxy is
     /// still needed.
     pub(super) fn advance(
         &mut self,
@@ -291,8 +301,9 @@ impl Proxy {
         self.phase != Phase::Closed || stream.backlog() > 0 || is_finishing
     }
 
-    /// Serves the uplink sessions at draining nodes of the hub. Returns whether any of them still
-    /// has unacked reports.
+    /// Advances the worker's uplink sessions at draining nodes of the hub, and frees the credit
+    /// that ended sessions have occupied. Returns whether any such session has task reports that
+    /// the hub has not acked yet.
     fn finish_formers(
         &mut self,
         context: &mut Context<'_>,
@@ -331,7 +342,8 @@ impl Proxy {
         }
     }
 
-    /// The next messages for the client, and their uplink session.
+    /// Takes the next messages that the hub has sent for the client, with the uplink session that
+    /// brought them.
     pub(super) fn take(&mut self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         loop {
             if let Some(found) = self.formers.take(sessions) {

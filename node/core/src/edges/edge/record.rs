@@ -1,4 +1,5 @@
-//! A value on an edge's disks: the last task of a queue that has no workers.
+//! Persists a piece of an edge's own state, such as the hub's rules, as the last task of an
+//! internal queue without workers.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
@@ -8,16 +9,16 @@ use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::timers::RECORD_DELAY;
 
-/// All stored versions of the edge's state in this queue, in the queue's order. Each version is one
-/// task.
+/// Reads an internal `queue` that persists a piece of the edge's state, such as the hub's rules.
+/// Each task is one version of that state. Returns all versions, in the queue's order.
 pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let tasks = base.queues().outbox(queue, 0);
     tasks.map(|it| first_frame(&it.2.body).to_vec())
 }
 
-/// Stores a new version of some state of the edge as a task of `queue`. The oldest version stays
-/// until the new one is synced, because a full disk could erase a task without storing its
-/// successor.
+/// Persists `value`, a piece of the edge's state, as a task of the internal `queue`, and removes
+/// the earlier versions. The oldest version stays until the new one is synced, because a full disk
+/// could erase the old task without storing the new one.
 pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
     let (base, body) = (&mut *context.base, last_frame(value));
     let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.2));

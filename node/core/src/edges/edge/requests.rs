@@ -1,4 +1,5 @@
-//! Sends the hub the requests that no worker of the edge takes, and passes on those of the hub.
+//! Sends the hub the requests that no worker of the edge serves, and passes the hub's requests to
+//! the edge's workers.
 
 use bytes::Bytes;
 
@@ -17,7 +18,8 @@ use crate::services::Forwarding;
 use crate::wire::edges::{Fact, Frame, Kind, MAX_ITEMS, Terms, encode};
 use crate::wire::services::{Code, RequestId};
 
-/// Requests fail while this many bytes of them wait for the uplink.
+/// New requests for the hub fail with `busy` while this many bytes wait in the uplink session for
+/// requests.
 const MAX_BACKLOG: usize = 16 << 20;
 
 /// The edge's end of an uplink session for requests.
@@ -103,8 +105,9 @@ impl Requests {
         }
     }
 
-    /// If the hub's node drains, splits off its uplink session with the sent requests. The unsent
-    /// requests stay for the next node.
+    /// If the current uplink session leads to a draining node of the hub, splits it off and returns
+    /// it, with the requests that were already sent. The unsent requests stay in `self`, for the
+    /// hub's next node.
     pub(super) fn take_former(&mut self, sessions: &Sessions) -> Option<Self> {
         if !sessions.is_former(self.slot) {
             return None;
@@ -156,8 +159,9 @@ impl Requests {
         }
     }
 
-    /// Whether resuming the session could run expired requests. Uplink version 1 carries no
-    /// deadlines.
+    /// Whether the uplink session must end instead of being resumed, because either side could
+    /// resend expired requests. That happens only with version 1 of the uplink protocol, which
+    /// carries no deadlines.
     fn is_stale(&self, context: &Context<'_>, sessions: &Sessions) -> bool {
         let (now, is_offline) = (context.now, sessions.terms().is_none());
         let is_serving = || {
@@ -173,8 +177,8 @@ impl Requests {
         })
     }
 
-    /// While the uplink is down, new requests fail. Earlier requests wait as long as their session
-    /// can be resumed.
+    /// Fails new requests for the hub while the uplink is down. Earlier requests go on waiting if
+    /// their uplink session can still be resumed (`has_session`), and fail otherwise.
     fn wait_for_uplink(&mut self, context: &mut Context<'_>, has_session: bool) {
         let mut failed = Vec::new();
         match has_session {
@@ -214,7 +218,8 @@ impl Requests {
                 self.asked.add(request, new.id, new.until, context.now);
             }
         }
-        // Expired requests need no answer here, because their requesters already have a timeout.
+        // Send the waiting requests, and ignore the expired ones that the call returns. Their
+        // requesters have already got a timeout error.
         self.asked.send(context, is_flowing.then_some(&mut *stream));
         self.send_replies(context, stream, terms);
     }

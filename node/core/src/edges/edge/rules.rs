@@ -7,10 +7,11 @@ use crate::names::{Prefixes, groups};
 use crate::settings::{TopicRule, WorkQueueRule};
 use crate::wire::edges::HubRule;
 
-/// The topic rules of this node and of the hub.
+/// The topic rules of this edge node and of the hub.
 ///
-/// Invariant: the node announces a nameless group for each of the hub's prefixes with `keep`. So a
-/// written value enters an outbox before it is acked. No client can join a nameless group.
+/// Invariant: for each of the hub's prefixes with `keep`, this node subscribes an internal group
+/// with an empty name, which no client can join. That group's messages go into the outbox of
+/// values. So a written value is in the outbox before it is acked.
 #[derive(Debug, Default)]
 pub(super) struct EdgeRules {
     local: Prefixes,
@@ -39,7 +40,8 @@ impl EdgeRules {
         self.knows_hub
     }
 
-    /// How many messages of a topic both sides keep.
+    /// The hub's `keep` setting for a topic: how many of its last messages edge and hub store.
+    /// Returns 0 for a topic that is `local` to the edge.
     pub(super) fn keep_of(&self, topic: &[u8]) -> usize {
         if self.local.covers(topic) {
             0

@@ -1,4 +1,5 @@
-//! This node's uplink sessions with the hub, and their way there.
+//! Opens, resumes and closes this node's uplink sessions, and routes their packets through the
+//! edge's node that is connected to the hub.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,20 +13,21 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Kind, Notice, Step, Terms};
 
-/// This node's uplink sessions with the hub.
+/// This edge node's uplink sessions with the hub.
 ///
-/// Invariant: no session number is used twice. After a change of the route, a session sends nothing
-/// until the hub has resumed it. The hub's node on the route has no other sessions of this node,
-/// because their workers would attract requests and tasks.
+/// Invariant: no session number is used twice. After the route to the hub has changed, a session
+/// sends nothing until the hub has resumed it. The hub is then also told to close all sessions that
+/// have ended here, because it would go on giving requests and tasks to their workers.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     /// The node that holds the uplink, and the hub's rules and limits for that uplink.
     route: Option<(Instance, Rc<Terms>)>,
-    /// Since when the edge has been online, or offline.
+    /// When the edge last went online or offline.
     since: Time,
     streams: BTreeMap<u64, Stream>,
     resuming: BTreeSet<u64>,
-    /// The uplink sessions that lose nothing by ending, because their data waits in queues.
+    /// The numbers of the uplink sessions that can end without a loss, because their data stays in
+    /// outboxes until the hub has it.
     restartable: BTreeSet<u64>,
     /// The uplink sessions up to this number are at a draining node of the hub.
     former: u64,
@@ -124,8 +126,9 @@ impl Sessions {
         self.is_open(slot) && !self.resuming.contains(&slot.number)
     }
 
-    /// Opens an uplink session and stores its handle in `slot`, unless `slot` already has an open
-    /// one, has opened one just now, or the edge is offline. Returns whether it has opened one.
+    /// Opens an uplink session, and stores its handle in `slot`. Does nothing if the edge is
+    /// offline, or if the previous session in `slot` is still open or was opened only a moment ago.
+    /// Returns whether a session was opened.
     pub(super) fn open(&mut self, slot: &mut Slot, kind: &Kind, now: Time) -> bool {
         let opens = self.route.is_some() && !self.is_open(*slot) && slot.not_before <= now;
         if opens {
@@ -176,8 +179,8 @@ impl Sessions {
         self.touched.insert(number);
         match (step, self.streams.get_mut(&number)) {
             (Step::Close, None) => {}
-            // Answer with a `Close`, too. This one may come from the hub's previous node, and the
-            // current node must also learn of the end.
+            // End the uplink session, and send a `Close` back. The received `Close` may come from
+            // the hub's previous node, and the hub's current node must end the session, too.
             (Step::Close, Some(_)) => self.end(number),
             (Step::Resume, Some(stream)) => {
                 stream.rewind();

@@ -1,4 +1,5 @@
-//! What operators see of an uplink, and what a drain waits for.
+//! Reports the state of an edge's uplink to operators, and tells a draining node whether it still
+//! has work or data for the hub.
 
 use std::rc::Rc;
 
@@ -14,7 +15,8 @@ use crate::settings::Right;
 use crate::wire::edges::waits::Wait;
 use crate::wire::edges::{Backlog, Terms};
 
-/// How many names without a permission are listed.
+/// The uplink's status lists at most this many queues, topics and services for which the hub denies
+/// this edge a right.
 const MAX_DENIED: usize = 10;
 
 /// The uplink, as one node of an edge sees it.
@@ -25,23 +27,26 @@ pub struct UplinkStatus {
     pub name: String,
     /// While the edge is online: the node that holds the uplink, and the name of the hub's node.
     pub route: Option<(Instance, String)>,
-    /// Since when the edge has been online or offline.
+    /// When the edge last went online or offline.
     pub since: Time,
     /// The round trip of the last ping. Only the node that holds the uplink knows it.
     pub round_trip: Option<Time>,
     /// The tasks and values that wait for the hub at all nodes of the edge.
     pub backlog: Backlog,
-    /// The messages that wait at all nodes, acked or not.
+    /// The number of published messages that wait to go to the hub, summed over the edge's nodes.
+    /// It includes messages with and without acks.
     pub messages: u64,
-    /// The data that has waited some seconds for the uplink, here or at the hub, oldest first.
+    /// Statistics on the data that has waited some seconds to cross the uplink, in either
+    /// direction. The longest wait comes first.
     pub waits: Vec<Wait>,
-    /// Some queues, topics and services that the hub does not permit.
+    /// A sample of the queues, topics and services that this edge uses without the hub's
+    /// permission, each with the missing right.
     pub denied: Vec<(Right, Bytes)>,
-    /// Why either side has refused this node's last connection.
+    /// Why the hub or the edge has refused this node's last uplink connection.
     pub refusal: Option<String>,
     /// Whether the outbox of acked messages is full.
     pub is_outbox_full: bool,
-    /// The acked messages of this node that have met a full outbox.
+    /// How many acked messages for the hub were published at this node while the outbox was full.
     pub overflowed: u64,
 }
 
@@ -112,7 +117,9 @@ impl Edge {
             }
     }
 
-    /// Whether the hub has all that would otherwise end with this node.
+    /// Whether this draining node need not wait for the uplink any longer. Its queued published
+    /// messages must be sent, unless the edge is offline. Its outboxes must be empty, unless a disk
+    /// preserves them.
     pub(in crate::edges) fn is_drained(&self, base: &Base) -> bool {
         let (left, mesh) = (self.own_backlog(base), base.mesh());
         let messages = base.queues().waiting_in(MESSAGES_OUTBOX) as u64;
@@ -120,7 +127,8 @@ impl Edge {
             && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)
     }
 
-    /// Whether the hub answers, here or through another node of the edge.
+    /// Whether the edge is online: the hub has accepted an uplink of this node or of another node
+    /// of the edge.
     pub(in crate::edges) fn has_terms(&self) -> bool {
         self.sessions.terms().is_some()
     }

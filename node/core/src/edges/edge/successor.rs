@@ -1,5 +1,5 @@
-//! The new uplink session for topics at the hub's next node, until it replaces the session at a
-//! draining node.
+//! Prepares a new uplink session for topics at another node of the hub, and lets it replace the
+//! session at a draining node.
 
 use std::rc::Rc;
 
@@ -13,8 +13,8 @@ use crate::wire::edges::{Epoch, Frame, Kind};
 
 /// The uplink session for topics that will replace the session at a draining node of the hub.
 ///
-/// Invariant: both sessions ask for the same prefixes. They have the same epoch, so that the
-/// messages of neither are dropped as outdated.
+/// Invariant: both sessions subscribe to the same prefixes. They also have the same epoch
+/// (generation number), because nodes would drop the messages of a session with a lower one.
 #[derive(Debug)]
 pub(super) struct Successor {
     slot: Slot,
@@ -25,7 +25,8 @@ pub(super) struct Successor {
 }
 
 impl Successor {
-    /// Opens a session for topics at the hub's next node. Fails if that node has uplink version 1.
+    /// Opens an uplink session for topics at the hub's node that takes over from a draining one.
+    /// Fails if the new node speaks only version 1 of the uplink protocol.
     pub(super) fn open(
         sessions: &mut Sessions,
         topics: &Topics,
@@ -51,8 +52,9 @@ impl Successor {
         &self.wanted
     }
 
-    /// Stops sending in the `former` uplink session once the hub's next node has confirmed the
-    /// edge's subscriptions.
+    /// Reads the answers of the hub's next node. Once it has confirmed the edge's subscriptions,
+    /// stops sending published messages in the `former` uplink session, which leads to the draining
+    /// node.
     pub(super) fn advance(
         &mut self,
         sessions: &mut Sessions,
@@ -77,8 +79,8 @@ impl Successor {
         Ok(())
     }
 
-    /// Replaces the `former` uplink session once the draining node has sent its last messages.
-    /// Returns whether the session was replaced.
+    /// Closes the `former` uplink session and puts this one in its place, once the hub's draining
+    /// node has sent its last messages. Returns whether that has happened.
     pub(super) fn succeed(
         &mut self,
         sessions: &mut Sessions,

@@ -1,4 +1,4 @@
-//! The topics of an edge, at the node that holds the uplink.
+//! Exchanges published messages with the hub, at the edge's node that holds the uplink.
 
 use std::rc::Rc;
 
@@ -16,10 +16,12 @@ use crate::mesh::ClientId;
 use crate::names::Prefixes;
 use crate::wire::edges::{Carrier, Epoch, Kind};
 
-/// The session that carries the topics without last values, if this node holds the uplink.
+/// The uplink session for published messages that are no last values. It runs only at the edge's
+/// node that holds the uplink.
 ///
-/// Invariant: each session has a higher epoch than all that this node knows of. The subscribers at
-/// the edge learn of its end, unless the next one follows at once.
+/// Invariant: each new session has a higher epoch (generation number) than any that this node
+/// knows. When a session ends, the edge's subscribers are told that messages are missing, unless
+/// the next session opens at once.
 #[derive(Debug, Default)]
 pub(super) struct HeldTopics {
     slot: Slot,
@@ -29,8 +31,9 @@ pub(super) struct HeldTopics {
     carriers: Carriers,
     wanted: Rc<Prefixes>,
     is_open: bool,
-    /// This node was paused, and does not know yet whether it still holds the uplink. Another node
-    /// may have carried the messages that wait here.
+    /// Whether this node was paused, and does not know yet if it still holds the uplink. It
+    /// forwards no messages meanwhile, because another node of the edge may already have forwarded
+    /// them.
     is_in_doubt: bool,
 }
 
@@ -66,7 +69,8 @@ impl HeldTopics {
             .unwrap_or_default()
     }
 
-    /// The subscriber whose messages go to the hub, and their uplink session.
+    /// The internal subscriber that collects the edge's published messages for the hub, and the
+    /// uplink session that sends them.
     pub(super) fn source(&self) -> Option<(ClientId, Slot)> {
         Some((self.topics.as_ref()?.client(), self.slot))
     }
@@ -134,8 +138,8 @@ impl HeldTopics {
             || has_changed
     }
 
-    /// Moves the topics from a draining node of the hub to the next node. Returns whether the
-    /// confirmed prefixes may have changed.
+    /// Replaces the uplink session for topics at a draining node of the hub with a session at the
+    /// next node. Returns whether the subscriptions that the hub has confirmed may have changed.
     fn move_on(
         &mut self,
         context: &mut Context<'_>,

@@ -12,16 +12,17 @@ use crate::output::Output;
 use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
-/// One connection to a node of the hub.
+/// One connection from this edge to a node of the hub.
 ///
-/// Invariant: the uplink counts as up only once the hub has sent its rules and limits, and its
-/// clock is known.
+/// Invariant: the uplink counts as up only once the hub has sent its rules and limits, and pings
+/// have measured the hub's clock.
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     connection: Option<ClientId>,
     terms: Option<Terms>,
     round_trip: Option<Time>,
-    /// The result of the round trips so far, while it is too imprecise to tell the hub's clock.
+    /// The measurement of the hub's clock from the pings so far, while it is still too imprecise to
+    /// be used.
     probe: Option<Probe>,
     heard_at: Time,
     pings: Pings,
@@ -30,13 +31,13 @@ pub(super) struct Uplink {
     reported: Backlog,
     aliases: Vec<String>,
     /// What the hub was last told: whether the edge may hold acked data that the hub lacks, and
-    /// whether its outbox is full.
+    /// whether the edge's outbox of messages is full.
     custody: Option<(bool, bool)>,
     /// The edge's nodes that have sessions on this uplink, each with its highest session number.
     nodes: BTreeMap<Instance, u64>,
     /// The hub's node has said that it drains.
     is_leaving: bool,
-    /// Why either side has refused the last connection.
+    /// Why the hub or the edge has refused the last connection.
     refusal: Option<String>,
 }
 
@@ -83,7 +84,8 @@ impl Uplink {
         self.handle_tick(context, Backlog::default());
     }
 
-    /// Closes a connection that the edge must not use.
+    /// Closes a connection to the hub that the edge must not use, and records the `reason` for
+    /// operators.
     pub(super) fn refuse(&mut self, context: &mut Context<'_>, client: ClientId, reason: &str) {
         self.refusal = Some(reason.into());
         context.output(Output::CloseClient(client));
@@ -168,8 +170,9 @@ impl Uplink {
         Ok(None)
     }
 
-    /// Sets the ping interval, and tells the hub. A hub with uplink version 1 has a fixed timeout,
-    /// so it gets at least the default rate.
+    /// Applies the configured ping interval, and tells the hub. `hub` is the hub's protocol
+    /// version. Version 1 has a fixed timeout, so such a hub is pinged at least at the default
+    /// rate.
     fn choose_pings(&mut self, context: &mut Context<'_>, client: ClientId, hub: u16) {
         let wanted = context.common.pings;
         if hub < 2 {
@@ -204,8 +207,8 @@ impl Uplink {
         let news = (backlog != self.reported).then_some(backlog);
         let pause = match news {
             Some(_) => BACKLOG_PING_AFTER,
-            // Ping at least at the default rate while writes wait. If the hub's clock has jumped,
-            // they cannot be sent until a ping has measured it again.
+            // Ping at least at the default rate while values wait in the outbox. After a jump of
+            // the hub's clock, no value can be sent until a ping has measured that clock again.
             None if backlog.values > 0 => self.pings.at_most_default().every(),
             None => self.pings.every(),
         };

@@ -1,4 +1,5 @@
-//! The monotonic clocks of an edge's other processes, including those that have ended.
+//! Estimates the uptimes (monotonic clocks) of an edge's other processes, including ended ones. So
+//! times that different processes have recorded can be compared.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,16 +8,18 @@ use crate::edges::timers::UPTIME_JITTER;
 use crate::mesh::Instance;
 use crate::wire::edges::clocks::{Nanos, Readings, nanos};
 
-/// How many ended processes a node remembers.
+/// A node remembers the uptime offsets of at most this many ended processes of its edge.
 const MAX_ENDED: usize = 32;
 
-/// A node remembers the readings of only this many seconds for each process, because clocks drift.
+/// How many recent measurements of each other process's uptime a node remembers, at most one per
+/// second. Older ones are dropped, because clocks drift.
 const SECONDS: usize = 8;
 
-/// The *lead* of each process: by how much its uptime exceeds that of this one.
+/// The *lead* of each other process of the edge: by how much its uptime exceeds this process's.
 ///
-/// Invariant: a delay only lowers a reading, so the highest counts. Each second has one entry, so
-/// a burst of late readings displaces no prompt one.
+/// Invariant: the highest recent measurement counts, because a delay in transit can only lower the
+/// measured lead. There is one entry per second, so a burst of delayed measurements cannot push out
+/// the good ones.
 #[derive(Debug, Default)]
 pub(super) struct Uptimes(BTreeMap<u64, VecDeque<(u64, Nanos)>>);
 
@@ -32,8 +35,8 @@ impl Uptimes {
         self.0.iter().filter_map(|it| Some((*it.0, highest(it.1)?)))
     }
 
-    /// Takes a member's readings of its own and other uptimes. The `needed` processes are not
-    /// forgotten.
+    /// Records the uptime of the node `from`, and the uptimes of other processes that it passes on.
+    /// Then forgets surplus ended processes, except those in `needed`.
     pub(super) fn learn(
         &mut self,
         context: &Context<'_>,
@@ -52,8 +55,8 @@ impl Uptimes {
         }
         let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
         let mut ended = Vec::from_iter(self.leads().filter(|it| !is_needed(it.0)));
-        // Forget the ended processes that started first. All nodes then forget the same ones, and
-        // do not learn them from each other again.
+        // If too many ended processes are known, forget those that started first. All nodes then
+        // forget the same ones, and do not learn them from each other again.
         ended.sort_by_key(|it| it.1);
         for (node, _) in ended.iter().skip(MAX_ENDED) {
             self.0.remove(node);

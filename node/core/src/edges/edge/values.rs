@@ -1,4 +1,5 @@
-//! Exchanges last values with the hub, in one uplink session or while the edge is offline.
+//! Exchanges last values with the hub for the duration of one uplink session. While the edge is
+//! offline, it only tracks the values that programs write.
 
 use std::rc::Rc;
 
@@ -25,10 +26,10 @@ use crate::wire::edges::clocks::{Era, Nanos, nanos};
 use crate::wire::edges::comparison::Salt;
 use crate::wire::edges::{Frame, Terms};
 
-/// The edge's side of the exchange of last values.
+/// The edge's side of the exchange of last values with the hub.
 ///
-/// Invariant: nothing is taken from the hub before the edge's values and outbox are read. Values
-/// from the hub do not enter the outbox.
+/// Invariant: no value from the hub is processed until this node has read the edge's current values
+/// and the outbox. Values from the hub do not enter the outbox.
 #[derive(Debug)]
 pub(super) struct EdgeValues {
     /// An internal subscriber that gets all values published at the edge, including those that come
@@ -41,10 +42,12 @@ pub(super) struct EdgeValues {
     writes: Writes,
     interest: Interest,
     comparison: Comparison,
-    /// The prefixes to ask for once the hub knows which of their values the edge has.
+    /// The prefixes to subscribe to at the hub, once the edge has told the hub which of their
+    /// values it already has.
     compared: Option<Rc<Prefixes>>,
-    /// The latest time, in this node's uptime, at which the hub's clock can have jumped. No write
-    /// is sent until the clock has been measured after that time.
+    /// An upper bound for when the hub's clock last jumped, in this node's uptime. No write is sent
+    /// to the hub until that clock has been measured after this time, because its stamp could be
+    /// wrong.
     stepped_by: Option<Nanos>,
     next_retry: Time,
 }
@@ -55,7 +58,8 @@ enum Phase {
     /// The edge's own values are read, but the hub has not been asked for any yet.
     Read,
     Running,
-    /// New subscriptions are confirmed once the edge has stored their values.
+    /// The hub has sent all values of the new subscriptions, and the edge is still storing them.
+    /// Only afterwards do the subscriptions count as confirmed.
     Storing,
 }
 
@@ -102,20 +106,22 @@ impl EdgeValues {
         self.phase == Phase::Storing && base.router().has_published_all(self.publisher)
     }
 
-    /// The prefixes whose values the edge has just finished storing.
+    /// Returns the prefixes that the hub has confirmed, as soon as the edge has stored all values
+    /// that the hub has sent for them. Each confirmation is returned only once.
     pub(super) fn take_confirmed(&mut self, base: &Base) -> Option<&Prefixes> {
         self.has_stored(base).then(|| self.phase = Phase::Running)?;
         Some(self.interest.confirmed())
     }
 
-    /// Whether a merge or an operator has changed the outbox, so that the index in `writes` no
-    /// longer matches it. Call it right after reading the outbox.
+    /// Whether `writes`, the index of the outbox, no longer matches the outbox, because an operator
+    /// or a merge of the queue's copies has changed it. Call it right after reading the outbox, or
+    /// new writes would count as a mismatch.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
         self.writes.is_reordered() || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
     }
 
-    /// Reads the edge's new values and writes. Returns the topics that programs have begun to
-    /// write.
+    /// Reads the values that were newly published at the edge, and the new writes in the outbox.
+    /// Returns the written topics that had no write in the outbox before.
     pub(super) fn watch(
         &mut self,
         context: &mut Context<'_>,
@@ -142,8 +148,9 @@ impl EdgeValues {
         self.writes.read(context, rules, clock, is_online)
     }
 
-    /// Queues the values from before the first contact for the hub, stamped as older than all of
-    /// the hub's values. Returns `false` if the edge's values are not read yet.
+    /// Puts the values that the edge had before its first contact with the hub into the outbox.
+    /// They get the oldest stamp, so they replace none of the hub's values. Returns `false` if this
+    /// node has not finished reading the edge's values.
     pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading {
             let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
@@ -179,7 +186,9 @@ impl EdgeValues {
         }
     }
 
-    /// Asks for a change of the subscriptions, or for their confirmation.
+    /// Asks the hub for the last values of the `wanted` prefixes, even if these are unchanged. For
+    /// new prefixes, it first tells the hub which values the edge has. Does nothing while an
+    /// earlier request is unanswered.
     fn ask(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Prefixes>) {
         if self.interest.is_waiting() || self.compared.is_some() {
             return;
@@ -220,8 +229,8 @@ impl EdgeValues {
             Phase::Running if self.interest.is_behind(wanted) => self.ask(context, stream, wanted),
             Phase::Running | Phase::Storing => {}
         }
-        // Writes are sent after the subscriptions, so that the hub's values arrive before its
-        // answers to the writes.
+        // Send writes only once the hub's clock is known, and no subscription waits to be sent.
+        // Subscribing first makes the hub send a topic's value before it acks the write.
         if self.knows_time(context, clock) && self.compared.is_none() {
             self.writes.send(context, stream, terms, clock, eras);
         }
@@ -251,8 +260,9 @@ impl EdgeValues {
                 Frame::Clock(reading) if self.knows_time(context, clock) => {
                     clock.observe(context, reading)
                 }
-                // The hub's clock has jumped. Ignore its readings for now, so that the next ping
-                // measures the whole jump.
+                // Ignore this reading of the hub's clock, because no ping has measured that clock
+                // since its last jump. Adjusting the estimate now would hide the jump from the next
+                // ping.
                 Frame::Clock(_) => {}
                 Frame::Messages(chunk) => self.take_values(&chunk, rules, context.now)?,
                 Frame::Compare(step) => {
@@ -316,7 +326,7 @@ impl EdgeValues {
     }
 }
 
-/// When the edge has stored a value, in the hub's time.
+/// The stamp that this `value` of the topic `name` has at the edge, converted to the hub's clock.
 fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<Stamp> {
     let stamp = context.base.router().stamp_of(name, value)?.get();
     let latest = context

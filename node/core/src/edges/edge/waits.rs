@@ -16,19 +16,23 @@ use crate::settings::Right;
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Notice, Packet};
 
-/// The data that waits for the uplink, as this node, the other nodes and the hub have measured it.
+/// Statistics on the data that waits to cross the uplink, as measured by this node, the edge's
+/// other nodes and the hub.
 ///
-/// Invariant: `from_hub` and `told_hub` belong to this node's `connection`.
+/// Invariant: the statistics that were exchanged with the hub (`from_hub`, `told_hub`) are reset
+/// whenever this node's `connection` to the hub changes.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
-    /// The waits in this node's last sample.
+    /// This node's latest statistics on the data that waits for the uplink. If this node holds the
+    /// uplink, they include those of the hub.
     own: Vec<Wait>,
     shared: Report,
     members: BTreeMap<Instance, Report>,
     connection: Option<ClientId>,
     from_hub: Report,
     told_hub: Report,
-    /// For each kind of data, the number of its uplink session and the measurement of its delay.
+    /// For each kind of data, the number of the uplink session that carries it, and a tracker of
+    /// how long the data waits in that session.
     lags: BTreeMap<Item, (u64, Lag)>,
 }
 
@@ -59,8 +63,8 @@ impl Waits {
 }
 
 impl Edge {
-    /// Measures how long data has waited for the uplink, and tells the members and the hub what has
-    /// changed.
+    /// Measures how much data waits for the uplink, and for how long. Sends changed statistics to
+    /// the edge's other nodes and to the hub.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
         let (base, now) = (&*context.base, context.now);
         let queues = base.queues().longest_waits(now);

@@ -1,7 +1,8 @@
-//! The outbox of last values: a queue whose tasks are the values that programs have written.
+//! The outbox of last values: a queue whose tasks are the values that programs at the edge have
+//! written.
 //!
-//! A task has three parts: the mark of an acked message or an empty frame, a stamp, and the
-//! message.
+//! A task has three parts: a frame with the idempotency key of an acked message (empty for other
+//! messages), the time of the write, and the message.
 
 use std::num::Saturating;
 
@@ -27,39 +28,44 @@ pub(super) const OUTBOX: Bytes = Bytes::from_static(VALUES_OUTBOX);
 /// When a value was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum WrittenAt {
-    /// The time of the write by the hub's clock. Only disks of earlier versions have this variant.
+    /// The time of the write by the hub's clock. Only data that earlier releases have stored has
+    /// this variant.
     Measured(Stamp),
     /// The time of the write by the edge's clock, and the last known offset to the hub's clock.
-    /// Only disks of earlier versions have this variant.
+    /// Only data that earlier releases have stored has this variant.
     Estimated(u64, i64),
     /// The value was written before the edge's first contact with its hub.
     Oldest,
-    /// The hub has had this value, and may have lost it.
+    /// No new write: the edge resends a value that the hub once had. The hub stores it only if it
+    /// has lost the topic.
     IfLost,
     At(Moment),
 }
 
-/// The clocks of a process when it took a write, in nanoseconds.
+/// The time at which a process of the edge has accepted a written value, by three clocks: its
+/// uptime, the edge's clock and the hub's estimated clock. All are in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Moment {
     pub(super) uptime: u64,
     pub(super) at_edge: u64,
     pub(super) at_hub: u64,
-    /// How long ago the hub's clock was measured. If it never was, `at_hub` is a guess from the
-    /// wall clock.
+    /// How many nanoseconds before the write the hub's clock was last measured. If it never was,
+    /// `at_hub` is a guess from the wall clock.
     pub(super) measured_ago: Option<u64>,
 }
 
 impl Moment {
-    /// The hub's time at this moment, corrected by the writing process's `eras`: the periods
-    /// between jumps of the hub's clock.
+    /// The stamp of this write by the hub's clock, corrected for jumps of that clock. `eras` has
+    /// the offset from the writing process's uptime to the hub's clock, for each period between
+    /// jumps.
     fn time(&self, mut eras: Vec<&Era>) -> Stamp {
         eras.sort_by_key(|it| it.since - it.start);
         let uptime = Saturating(i128::from(self.uptime));
         let mut time = Saturating(self.at_hub.into());
         if let (None, Some(first)) = (self.measured_ago, eras.first()) {
-            // The hub's clock was not measured before this write. If the hub has restarted, too,
-            // either side may have lost time, so the later estimate counts.
+            // The write's time is only a guess, so recompute it from the first measurement of the
+            // hub's clock. If the hub has restarted or its clock has jumped since the write, use
+            // the later of both times, because either side's clock may have fallen behind.
             let shown = first.start + uptime;
             time = if shown < first.since {
                 time.max(shown)
@@ -76,9 +82,9 @@ impl Moment {
             if since <= shown {
                 time = shown;
             } else if since < time {
-                // The write is older than this jump of the hub's clock, but has a later stamp. Move
-                // the stamp close to the jump. A square root does that and keeps the order of such
-                // writes.
+                // The write was made before this jump of the hub's clock, but its stamp lies after
+                // the jump, and would beat newer writes. So shrink its distance from the jump to
+                // the square root, which keeps the order among such writes.
                 time = since + Saturating((time - since).0.isqrt());
             }
         }
@@ -86,8 +92,9 @@ impl Moment {
     }
 }
 
-/// Turns the values that programs have written into tasks of the outbox. They arrive in `messages`,
-/// addressed to an internal group with an empty name.
+/// Turns the last values that programs have written into tasks for the outbox, in place. These
+/// values are the entries of `messages` that are addressed to the internal group with an empty
+/// name.
 pub(super) fn redirect(
     context: &mut Context<'_>,
     messages: &mut Vec<Grouped>,
@@ -95,8 +102,9 @@ pub(super) fn redirect(
     clock: &mut HubClock,
     stored_offset: i64,
 ) {
-    // Until the hub's rules arrive, use the merged rules of the edge's members. A new node learns
-    // those first, and can already get writes then.
+    // Until this node has the hub's rules, decide by the merged topic rules of the edge's nodes
+    // which values go to the hub. A joining node gets the merged rules first, and programs can
+    // already write values then.
     let merged = (!rules.knows_hub()).then(|| HubRules::of(context.base));
     let hub = merged.as_ref().unwrap_or(rules.hub());
     messages.retain_mut(|message| {
@@ -124,8 +132,8 @@ pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Ser
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
 }
 
-/// Adds a value that the hub may have lost to the outbox. `time` is when it was first written, and
-/// nodes of older releases ignore it.
+/// Adds a value to the outbox that the hub should store only if it has lost the topic. `time` is
+/// when the value was first written. Nodes of older releases ignore `time`.
 pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<Stamp>) {
     append(context, message, (WrittenAt::IfLost, time));
 }
@@ -194,13 +202,14 @@ impl Write {
         }
     }
 
-    /// Whether this write counts only if the hub has no value for the topic.
+    /// Whether the hub stores this write only if it has no value for the topic.
     pub(super) fn is_filler(&self) -> bool {
         matches!(self.stamp, WrittenAt::Oldest | WrittenAt::IfLost)
     }
 
-    /// Whether this write was made after `other`. Positions in the outbox do not tell that after a
-    /// merge, and neither does the hub's time after a jump of its clock.
+    /// Whether this write was made after `other`. Their positions in the outbox cannot tell,
+    /// because merging copies of the queue reorders it. Nor can their stamps, because the hub's
+    /// clock can jump.
     pub(super) fn follows(&self, other: &Self, context: &Context<'_>, clock: &HubClock) -> bool {
         let uptime = |node, at: Moment| {
             Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)

@@ -1,4 +1,5 @@
-//! Sends the outbox of last values to the hub, and compacts it.
+//! Sends the outbox of last values to the hub. While writes have to wait, it removes those that
+//! later writes of the same topic have replaced.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,46 +18,52 @@ use crate::wire::Stamp;
 use crate::wire::edges::clocks::Era;
 use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms, WriteStamp};
 
-/// How many writes may wait for the hub's answer.
+/// The most written values that the edge sends without having the hub's final answer.
 const WINDOW: usize = 2048;
 
-/// How many deferred writes are retried at a time while the hub keeps deferring them.
+/// A hub whose data may be missing defers writes: it tells the edge to resend them later. While
+/// that goes on, the edge resends only this many deferred writes per retry.
 const PROBES: usize = 64;
 
-/// With this many unsent writes, the outbox is compacted as if offline: only the last `keep` writes
-/// of each topic stay.
+/// From this many unsent writes on, even an online edge compacts its outbox of values: only the
+/// last `keep` writes of each topic stay.
 const LONG_BACKLOG: usize = 10_000;
 
 const OVERTAKEN: &str = "the hub was busy, and has taken a later message of this topic since";
 
-/// An index of the outbox, for one uplink session.
+/// An index of the outbox of last values, which tracks how far each write has got on its way to the
+/// hub. Each uplink session builds a new index.
 ///
-/// Invariant: a write leaves the outbox only with the hub's answer, or if later committed ones
-/// replace it. The writes of a topic get rising stamps, and none is resent after a later one.
+/// Invariant: a write leaves the outbox only when the hub has answered it, or when later committed
+/// writes of its topic replace it. The writes of a topic get rising stamps, and none is resent
+/// after a later one.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
     /// The position of the last task that was read from the outbox.
     after: u64,
     committed: u64,
-    /// The topic of each unsent write, by its position.
+    /// The topic of each write that is not yet sent to the hub, by the write's position in the
+    /// outbox.
     unsent: BTreeMap<u64, Bytes>,
-    /// The unsent writes before this position are *held*: the hub lacks a right or rule for them.
+    /// The outbox position at which sending continues. Unsent writes before it are held back,
+    /// because the hub does not let this edge publish their topics, or has no `keep` rule for them.
     next: u64,
     /// The writes that await the hub's answer, each with its stamp in the hub's time.
     sent: BTreeMap<OutboxId, (Stamp, Write)>,
     /// The writes to retry because the hub was busy or timed out, each with its stamp.
     postponed: Vec<(Stamp, Write)>,
-    /// The writes that wait while the hub's data may be missing. They delay no other write, and no
-    /// get.
+    /// The writes that the hub has told the edge to resend later, because some of the hub's data
+    /// may be missing. Other writes and gets do not wait for them.
     deferred: VecDeque<(Stamp, Write)>,
-    /// Whether the hub has deferred a write since the last retry.
+    /// Whether the hub has answered any write with `deferred` (resend it later) since the edge last
+    /// retried such writes.
     is_deferring: bool,
     topics: BTreeMap<Bytes, Topic>,
-    /// The ids of all writes in this index. A merge can move writes within the outbox, so a write
-    /// can be read twice.
+    /// The ids of all pending writes that were read from the outbox. They reveal a write that is
+    /// read twice, because a merge of the queue's copies has moved it.
     ids: BTreeSet<OutboxId>,
-    /// Whether a merge has moved writes within the outbox. Positions then no longer tell which
-    /// writes are committed.
+    /// Whether a merge of the outbox's copies has changed the positions of writes. Positions then
+    /// no longer tell which writes are committed.
     is_reordered: bool,
 }
 
@@ -66,16 +73,17 @@ struct Topic {
     /// The topic's unsent writes, oldest first.
     unsent: VecDeque<Write>,
     sent: usize,
-    /// The number of the topic's postponed and deferred writes.
+    /// How many of the topic's writes wait for a retry, because the hub could not take them yet.
     postponed: usize,
-    /// Whether the hub has sent a message of this topic since the topic's last write was sent.
+    /// Whether the hub has sent a message of this topic since the edge last sent a write of it. The
+    /// topic's data is then not missing at the hub, so a retry of the write can succeed.
     is_known: bool,
-    /// The latest write that was sent, with its stamp at the hub.
+    /// The topic's newest write that was sent to the hub, with its stamp by the hub's clock.
     latest: Option<(Stamp, Write)>,
     /// The highest stamp among this topic's writes that the hub has accepted.
     taken: Stamp,
-    /// Whether the topic has a real write, and not only values that are offered in case the hub has
-    /// lost them.
+    /// Whether the topic's pending writes include a new value, and not only old values that are
+    /// resent in case the hub has lost them.
     is_written: bool,
     is_held: bool,
 }
@@ -93,28 +101,30 @@ impl Writes {
         self.topics.contains_key(name)
     }
 
-    /// Whether a write is about to replace the hub's value.
+    /// Whether the outbox has a new value of the topic `name` that the hub permits, and that is
+    /// therefore about to replace the hub's value.
     pub(super) fn is_moving(&self, name: &[u8]) -> bool {
         self.topics
             .get(name)
             .is_some_and(|it| it.is_written && !it.is_held)
     }
 
-    /// Notes that the hub has sent a message of this topic. So the hub knows the topic's value, and
-    /// the writes that it has deferred can be retried.
+    /// Notes that the hub has sent a message of this topic, so the topic's data is not missing
+    /// there. The next retry then includes the topic's writes that the hub has deferred because of
+    /// missing data.
     pub(super) fn note_known(&mut self, name: &[u8]) {
         if let Some(topic) = self.topics.get_mut(name) {
             topic.is_known = true;
         }
     }
 
-    /// The position of the last task that was read.
+    /// The outbox position of the last write that was read from the outbox.
     pub(super) fn end_position(&self) -> u64 {
         self.after
     }
 
-    /// Whether no write up to this outbox position is still on its way to the hub. Writes that the
-    /// hub does not permit, or has deferred, do not count.
+    /// Whether the hub has answered all writes up to this outbox position. It ignores writes that
+    /// the hub does not permit, or has deferred until its missing data is back.
     pub(super) fn has_moved(&self, position: u64) -> bool {
         let open = self.sent.values().chain(&self.postponed);
         let next = self.unsent.range(self.next..).take(1).map(|it| *it.0);
@@ -186,7 +196,9 @@ impl Writes {
         names
     }
 
-    /// If a topic's writes have to wait, removes all before its last `keep` committed writes.
+    /// Drops a topic's unsent writes that precede its last `keep` committed ones, and adds their
+    /// ids to `replaced`. It does so only if they cannot be sent soon: the edge is offline, the hub
+    /// does not permit the topic, or the backlog is long.
     fn compact(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
         let topic = self.topics.get_mut(name).expect("it has a write");
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
@@ -222,8 +234,9 @@ impl Writes {
                 self.next = position + 1;
                 continue;
             }
-            // Wait until the uptime of the writing node is known, because the write's stamp is
-            // computed from it. A merge can bring that node's writes earlier.
+            // Stop sending until this node knows the uptime of the node that made the write,
+            // because the stamp is computed from that uptime. A merge of the outbox's copies can
+            // bring a node's writes here before that node has announced its uptime.
             let is_known = clock.uptimes().lead_of(context, id.0).is_some();
             if !is_known && context.base.mesh().is_live(Instance(id.0)) {
                 return;
@@ -280,8 +293,9 @@ impl Writes {
         }
     }
 
-    /// Selects writes that the hub has deferred for a retry: all whose topic the hub knows by now,
-    /// and a limited number of the others.
+    /// Schedules a retry of writes that the hub has deferred because its data may be missing. It
+    /// takes all writes of topics for which the hub has since sent a value, and a limited number of
+    /// the others.
     fn take_deferred(&mut self) {
         let is_deferring = std::mem::take(&mut self.is_deferring);
         let room = WINDOW.saturating_sub(self.sent.len() + self.postponed.len());
@@ -300,8 +314,9 @@ impl Writes {
     fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: Stamp, write: Write) {
         let can_wait = context.base.mesh().has_intact_disk() && !context.common.is_leaving;
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
-        // Forbid the hub to defer the write if this node drains or has no intact disk. With `keep`
-        // above 1, set no flag: the hub never defers those, and recognises resends by their stamps.
+        // Flag the write as urgent if this node drains or has no intact disk, so that the hub does
+        // not ask for a later resend. Never flag a topic with `keep` above 1: the hub does not
+        // defer its writes, and recognises their resends by the stamp, which includes the flag.
         let is_urgent = !can_wait && topic.keep == 1;
         let stamp = |time| WriteStamp { time, is_urgent };
         let (id, message) = (write.id, write.message.clone());
@@ -342,8 +357,8 @@ impl Writes {
         }
     }
 
-    /// Removes a write from the outbox. A refused write becomes a dead letter, unless it only
-    /// offered a value that the hub may have lost.
+    /// Removes a write from the outbox. With a `refusal`, the write becomes a dead letter, unless
+    /// it is only an old value that was resent in case the hub had lost it.
     fn end(&mut self, context: &mut Context<'_>, write: &Write, refusal: Option<&str>) {
         self.ids.remove(&write.id);
         let topic = &self.topics[&write.name];

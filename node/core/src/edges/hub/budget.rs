@@ -1,4 +1,5 @@
-//! Keeps the data of all uplinks within the hub's budget, at the cost of those who use the most.
+//! Keeps the buffers of all uplinks within this hub node's memory budget. Above the budget, it
+//! closes the uplink sessions or connections that use the most.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -8,7 +9,8 @@ use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::Output;
 
-/// The budget is checked whenever the buffers have grown by the budget divided by this number.
+/// A hub node checks its memory budget for uplinks whenever their buffers have grown by `budget /
+/// CHECKS` bytes.
 const CHECKS: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,14 +19,16 @@ enum Buffer {
     Unwritten(ClientId),
 }
 
-/// The memory of a rule or a connection, and its parts.
+/// The buffered bytes of one client rule or one uplink. `parts` breaks them down into the rule's
+/// uplinks, or the uplink's buffers.
 #[derive(Default)]
 struct Usage<T> {
     bytes: usize,
     parts: T,
 }
 
-/// The buffers of each connection. All detached uplink sessions are under `None`.
+/// The buffers of each uplink, with their sizes. The key `None` collects the uplink sessions that
+/// have lost their connection.
 type Connections = BTreeMap<Option<ClientId>, Usage<BinaryHeap<(usize, Buffer)>>>;
 
 impl Hub {
@@ -50,8 +54,9 @@ impl Hub {
         }
     }
 
-    /// The buffers to drop so that the rest fits the budget. Each is the largest buffer of the
-    /// largest connection of the client rule that uses the most memory.
+    /// Chooses buffers of uplinks to drop until the rest fits the memory budget. Each time, it
+    /// picks the client rule that uses the most memory, that rule's largest connection, and that
+    /// connection's largest buffer.
     fn excess(&self, context: &Context<'_>) -> Vec<Buffer> {
         let sessions = self.sessions.iter().map(|(id, it)| {
             (

@@ -21,15 +21,16 @@ pub(super) struct Connection {
     pub(super) rule: Option<Arc<ClientRule>>,
     /// The edge's name and state, or `None` until its hello arrives.
     pub(super) edge: Option<KnownEdge>,
-    /// The edge's id from its last uplink session for topics. It tells edges with the same name
-    /// apart.
+    /// The random id that the edge has sent when it last opened an uplink session for topics. It
+    /// tells edges with the same name apart.
     pub(super) edge_id: Option<u64>,
-    /// The uplink version in the edge's hello. It applies to packets, and each session has its own
-    /// for frames.
+    /// The version of the uplink protocol in the edge's hello. It decides which packets the hub may
+    /// send. Each uplink session negotiates a separate version for the frames inside it.
     pub(super) protocol: u16,
     pub(super) custody: Option<Custody>,
-    /// Until this time, a group that only the edge remembers counts as lost by the hub, not as
-    /// deleted. Zero if the hub already knew the edge when it connected.
+    /// Set if the hub did not know this edge when it connected, and so may have lost its own state.
+    /// Until this time, the hub warns of groups that the edge remembers and the hub lacks, instead
+    /// of assuming that they were deleted. Zero for a known edge.
     pub(super) unknown_until: Time,
     pub(super) departure: Departure,
     pub(super) heard_at: Time,
@@ -65,8 +66,9 @@ impl Connection {
         version: String,
     ) {
         self.protocol = protocol;
-        // Assume that an edge before uplink version 3 holds no unsent data. It cannot report a
-        // clean shutdown, so it could never clear that state.
+        // If the edge's protocol version is below 3, assume that it holds no acked data that the
+        // hub lacks. Such an edge cannot report a clean shutdown, so the opposite assumption would
+        // never be cleared.
         self.custody = (protocol < 3).then(Custody::default);
         let client: String = self.rule.iter().map(|it| &*it.name).collect();
         if !roster.has(&(name.clone(), client.clone())) {

@@ -1,6 +1,6 @@
-//! Notices edges that return without their data, or with a full outbox. The hub cannot know what an
-//! edge has acked since its last contact, so only an orderly end without a backlog rules out
-//! a loss.
+//! Detects edges that reconnect without their stored data, or with a full outbox. The hub cannot
+//! know what an edge has acked while it was offline. So an edge that returns empty counts as having
+//! lost data, unless it had reported a clean shutdown with empty outboxes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +13,22 @@ use crate::output::Output;
 use crate::wire::edges::Notice;
 use crate::wire::edges::custody::{Custody, KnownCustody};
 
-/// For each edge, whether it may hold acked data that the hub lacks, and whether it has lost that
-/// data.
+/// For each edge, whether it may hold acked data that the hub lacks, and whether the edge has lost
+/// that data.
 ///
-/// Invariant: of two entries for an edge, all members keep the entry with the higher version.
+/// Invariant: the hub's nodes exchange these entries. Of two entries for one edge, every node keeps
+/// the one with the higher version.
 #[derive(Debug, Default)]
 pub(super) struct Custodies {
     edges: BTreeMap<Key, Entry>,
-    /// The edges whose entries have yet to be sent to the other members.
+    /// The edges whose entries in `edges` have changed, and have yet to be sent to the hub's other
+    /// nodes.
     changed: BTreeSet<Key>,
-    /// Rises with each change of an entry.
+    /// Counts the changes of `edges`, so that the hub knows when to store them on the disk again.
     revision: u64,
-    /// Until when this node names each edge that has reported a full outbox. An outbox empties
-    /// soon after a break, so the present state would hardly ever show.
+    /// The edges that have reported a full outbox, each with the time until which findings show it.
+    /// An outbox empties soon after the edge reconnects, so operators would hardly ever see it
+    /// full.
     overflowed: BTreeMap<String, Time>,
 }
 
@@ -57,8 +60,9 @@ impl Hub {
 }
 
 impl Custodies {
-    /// Reports a loss if an edge has started without data, although it may have held acked data
-    /// before, under its name or an alias.
+    /// Records an edge's statement about its stored data. Reports a loss to operators if the edge
+    /// has started empty, although an earlier run may have held acked data that the hub lacks.
+    /// Earlier runs are looked up under all names of the edge.
     pub(super) fn judge(&mut self, context: &mut Context<'_>, connection: &Connection) {
         let (Some(edge), Some(new)) = (&connection.edge, connection.custody) else {
             return;
@@ -78,8 +82,9 @@ impl Custodies {
             });
         }
         self.confirm(connection, context.now);
-        // Tell the members of an orderly end at once: the edge can restart and reach another member
-        // before the next tick.
+        // If the edge shuts down with nothing left to send, tell the hub's other nodes at once. The
+        // edge could restart empty and reach one of them before the next tick, and that node would
+        // report a loss.
         let key = (edge.name.clone(), edge.client.clone());
         if !new.is_open
             && let Some(notice) = self.notice(self.changed.get(&key).into_iter(), context.now)
@@ -102,7 +107,8 @@ impl Custodies {
         }
     }
 
-    /// Adds an entry from the disk. It has the version 0, so that any report replaces it.
+    /// Restores from the disk whether an edge may hold acked data that the hub lacks (`is_open`).
+    /// The entry gets version 0, so that any news from the edge or another node replaces it.
     pub(super) fn restore(&mut self, key: Key, is_open: bool) {
         let custody = Custody {
             is_open,
@@ -143,8 +149,8 @@ impl Custodies {
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, roster: &Roster) {
         let now = context.now;
         self.overflowed.retain(|_, until| now < *until);
-        // Stop reporting a loss if two edges share the name. The edge with the data still runs, and
-        // the empty one is another edge.
+        // Stop reporting that an edge has lost its data if two running edges share its name. The
+        // empty edge is then no restart of the one with the data, so nothing was lost.
         for key in self
             .named(now)
             .into_iter()
@@ -152,8 +158,8 @@ impl Custodies {
         {
             self.change(key, |it| it.named_until = Time::ZERO);
         }
-        // Send the changed entries to the members. They already know these edges, because `Roster`
-        // has sent its changes earlier in this tick.
+        // Send the changed entries to the hub's other nodes. A node drops the entries of unknown
+        // edges, but the list of edges was already sent earlier in this tick.
         let changed = std::mem::take(&mut self.changed);
         if let Some(notice) = self.notice(changed.iter(), now) {
             context.broadcast(&notice);

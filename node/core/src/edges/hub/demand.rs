@@ -14,11 +14,13 @@ use crate::pubsub::Router;
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::MAX_GROUPS;
 
-/// An edge learns at most this many prefixes. Otherwise, each edge would learn those of all others.
+/// The hub asks an edge for the messages of at most this many prefixes, and shortens prefixes to
+/// fit. Without a limit, each edge would be sent the subscriptions of all other edges.
 pub(super) const MAX_PREFIXES: usize = 256;
 
 impl Hub {
-    /// Tells the uplink sessions for topics and for stored messages what the hub wants now.
+    /// Recomputes from the hub's subscriptions which messages each edge must send. Passes the
+    /// result to the edge's uplink sessions for topics and for the outbox of acked messages.
     pub(super) fn review_demand(&mut self, context: &mut Context<'_>) {
         self.subscribers.share(context, &self.rules);
         let subscribers = self.subscribers.all(context.base, &self.rules);
@@ -50,26 +52,28 @@ impl Hub {
     }
 }
 
-/// The subscriptions of all members at one moment.
+/// A snapshot of the subscriptions at all nodes of the hub, from which the demand for each edge is
+/// computed.
 struct Demand<'a> {
     router: &'a Router,
-    /// Each prefix, and whether only one client of this node has it.
+    /// Each subscribed prefix, and whether its only subscriber is a single client of this node. If
+    /// that client represents an edge, the edge need not send these messages.
     prefixes: BTreeMap<Bytes, bool>,
     /// The prefix and the name of each group.
     groups: BTreeSet<(&'a [u8], &'a [u8])>,
-    /// For each group whose members have no credit, the extra list entry that tells the edges of
-    /// this fact.
+    /// For each group whose clients have no credit, and so do not ack: an extra entry for the
+    /// demand, which tells the edges so.
     marks: BTreeMap<&'a [u8], Bytes>,
-    /// The prefixes of the hub's programs.
+    /// The prefixes that the hub's own programs subscribe to, without the subscriptions of edges.
     subscribers: BTreeSet<&'a [u8]>,
-    /// A cache of the subscribers' names for each set of wanted prefixes. Many edges have the same
-    /// set.
+    /// A cache that maps the prefixes wanted from an edge to the demand entries for the hub's
+    /// subscribers of those topics. Many edges are asked for the same prefixes.
     names: BTreeMap<Vec<Bytes>, Vec<Bytes>>,
-    /// A cache of the shortened prefixes for each client rule whose edges would otherwise get too
-    /// many.
+    /// A cache of the prefixes to ask edges for, by the name of their client rule. It has only the
+    /// rules for which the hub has too many prefixes, so that they had to be shortened.
     shortened: BTreeMap<Option<String>, Rc<Prefixes>>,
-    /// Roughly how many prefixes this review has read. The pause until the next review grows with
-    /// this.
+    /// Roughly how many prefixes were examined to compute the demand. The more there were, the
+    /// longer the hub waits before it computes the demand again.
     work: usize,
 }
 
@@ -102,7 +106,8 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// These prefixes, and the names of the groups and subscribers that can get their messages.
+    /// Builds the demand for an edge's outbox: the `wanted` prefixes, plus an entry for each group
+    /// and subscriber of the hub whose prefix overlaps them.
     fn with_receivers(&mut self, wanted: &Prefixes) -> BTreeSet<Bytes> {
         let within = wanted.iter().flat_map(|prefix| {
             let later = self.groups.range((&prefix[..], &b""[..])..);
@@ -140,8 +145,9 @@ impl<'a> Demand<'a> {
         })
     }
 
-    /// The prefixes that an edge must send: the subscriptions of all but its own internal `client`,
-    /// as far as `rule` lets the edge publish.
+    /// The prefixes whose messages an edge must send to the hub: all subscriptions at the hub, as
+    /// far as `rule` lets the edge publish. Those that only the edge's own internal `client` has
+    /// are left out.
     fn for_edge(&mut self, client: ClientId, rule: Option<&ClientRule>) -> Rc<Prefixes> {
         let name = rule.map(|it| it.name.clone());
         self.work += 10;

@@ -12,32 +12,34 @@ use crate::wire::edges::Passed;
 
 /// The phase of an uplink session for topics while an edge moves between nodes of the hub.
 ///
-/// Invariant: the phases only advance. A session that cannot complete a phase ends, and the next
-/// session reports the gap.
+/// Invariant: a session never returns to an earlier phase. If it cannot complete a phase, it ends,
+/// and the edge's next session tells subscribers that messages are missing.
 #[derive(Debug)]
 pub(super) enum Handover {
-    /// The new uplink session holds its messages back until it learns which messages the draining
-    /// node has delivered.
+    /// At the hub's node that takes over: messages for the edge are held back until this node
+    /// learns which of them the draining node has already sent.
     Holding,
     Running,
-    /// The draining node waits until the edge's messages have reached all members, and all members
-    /// have confirmed that they have sent their pending messages. The number identifies the request
-    /// for that confirmation.
+    /// The hub's draining node waits until the edge's messages have reached the other nodes, and
+    /// all nodes have answered the flush with this number. It then has all earlier messages for the
+    /// edge.
     Flushing(u64),
-    /// The draining node sends its last queued messages, and then this list of what it has
-    /// delivered.
+    /// The hub's draining node sends the edge its remaining messages, and then this list with the
+    /// last forwarded sequence number of each stream. The hub's next node continues from there.
     Sending(Vec<Passed>),
     Over,
 }
 
 impl Handover {
-    /// Whether the uplink session needs the subscriptions of this node no longer.
+    /// Whether this draining node has stopped queuing new messages for the edge, so that the uplink
+    /// session no longer needs its subscriptions here.
     pub(super) fn is_shut(&self) -> bool {
         matches!(self, Self::Sending(_) | Self::Over)
     }
 
-    /// Exchanges published messages with the edge, and enters the next phases of the handover when
-    /// possible. Returns whether the subscriptions of either side have changed.
+    /// Exchanges published messages with the edge. If the edge is moving between nodes of the hub,
+    /// also advances that move. Returns whether the subscriptions of the edge or the hub have
+    /// changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -76,8 +78,9 @@ impl Handover {
         {
             *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
         }
-        // Finish by sending the list of delivered messages. If the stream still has room, all
-        // queued messages must have been sent before.
+        // Finish the move by telling the edge up to where this node has forwarded messages. That
+        // must follow the last message. If the uplink session still has room, no message is left,
+        // because it would have been sent above.
         if let Self::Sending(passed) = self
             && stream.has_room()
             && !topics.has_gap()

@@ -1,9 +1,10 @@
-//! Leaves out the values that an edge has already.
+//! Avoids sending an edge the last values that it already has.
 //!
-//! The edge sends only a sum for each bucket of its values. So the hub first reads its own in a
-//! *survey*: where the sums are equal, it has the edge's list. The edge lists the other buckets.
-//! The subscription then reads the values again, and compares each with the list. So whatever
-//! changes in between still crosses.
+//! The edge divides its values into buckets, and sends a checksum of each. The hub reads its own
+//! values once to compute the same checksums, which is called a *survey*. Where they match, the hub
+//! knows that the edge has the same values. For the other buckets, the edge sends a hash of each
+//! value. The edge's subscription then reads the hub's values again, and skips those whose hashes
+//! match the edge's. So a value that changes between the two reads is still sent.
 
 use std::collections::BTreeMap;
 
@@ -20,24 +21,26 @@ use crate::names::{deletes, name_of};
 use crate::wire::edges::comparison::{Compare, Digest, Key, MAX_VALUES, Salt, bucket_of, sums};
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// The memory that the hub needs to remember one value of the edge.
+/// The estimated memory for the hashes by which the hub remembers that an edge has one value.
 const VALUE_BYTES: usize = 24;
 
-/// A comparison yields to other work after reading this many bytes, because values that are not
-/// sent cause no back-pressure. Each message counts [`MESSAGE_BYTES`] extra.
+/// While the hub compares its values with an edge's, it yields to other work after reading this
+/// many bytes. Back-pressure would not stop it, because equal values are not sent. Each message
+/// counts [`MESSAGE_BYTES`] extra.
 const TURN_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 256;
 
-/// The digests of the values that an edge already has, so that the hub need not send them.
+/// The hashes of the last values that an edge already has, so that the hub need not send them.
 ///
-/// Invariant: only a topic's first messages are left out, and the edge learns of that before any
-/// later message of the topic.
+/// Invariant: only the messages with which a topic begins in a new subscription are skipped. Before
+/// any later message of that topic, the edge is told that its value was current.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     salt: Salt,
     values: BTreeMap<Key, (Digest, State)>,
     survey: Option<Survey>,
-    /// The time of the last read, and the bytes that were read at that time.
+    /// When the hub last read values to compare them, and how many bytes it has read at that same
+    /// instant. This limits the work that is done without yielding.
     turn: (Time, usize),
 }
 
@@ -52,8 +55,8 @@ enum State {
 struct Survey {
     subscriber: Subscriber,
     sums: Vec<Digest>,
-    /// The hub stops computing checksums after this many of its values. It then has so many more
-    /// than the edge that hardly any checksum would match.
+    /// The hub stops reading its values for the checksums when it has found more than this many. It
+    /// then has so many more values than the edge that hardly any checksum would match.
     most: usize,
 }
 
@@ -115,8 +118,8 @@ impl Known {
         }
     }
 
-    /// Reads more of the hub's values. After the last value, tells the edge which of its checksums
-    /// differ.
+    /// Reads more of the hub's last values, to compare them with the checksums that the edge has
+    /// sent. When all are read, tells the edge which checksums differ from the hub's.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -180,14 +183,15 @@ impl Known {
                         *state = State::LeftOut;
                         continue;
                     }
-                    // Include the last message that the edge has, so that it sees where the topic's
-                    // history continues.
+                    // Send the topic's history from the last message that the edge already has. The
+                    // edge recognises that message, and publishes only those after it.
                     (*state, first) = (State::Sent, known.unwrap_or(0));
                 }
                 Some((_, State::LeftOut)) => {
                     self.values.remove(&key);
-                    // This frame can overtake other topics of the chunk. Only the order within a
-                    // topic matters.
+                    // The topic's earlier value was skipped because the edge has it. Say so before
+                    // the new messages. This may overtake other topics in `chunk`, which is
+                    // harmless.
                     stream.send(&Frame::Compare(Compare::Unchanged(key)));
                 }
                 Some((_, State::Sent)) | None => {}
@@ -198,8 +202,8 @@ impl Known {
         Ok(crossing.into())
     }
 
-    /// Ends the comparison, and tells the edge which of its values are changed or missing at the
-    /// hub.
+    /// Ends the comparison of last values. Tells the edge which of the edge's values are different
+    /// or missing at the hub.
     pub(super) fn finish(&mut self, stream: &mut Stream) {
         let all = std::mem::take(&mut self.values).into_iter();
         let changed = all.filter(|(_, it)| it.1 != State::LeftOut);

@@ -13,13 +13,15 @@ pub(super) enum Departure {
     #[default]
     Untold,
     Told,
-    /// The edge has connected to another node, which reports it from now on.
+    /// The edge has connected to another node of the hub. From now on, that node tells the mesh
+    /// whether the edge is online.
     Moved,
-    /// The edge has found no other node.
+    /// The edge has found no other node of the hub to connect to.
     Stays,
 }
 
-/// Until when a draining node waits for its edges, and when it next checks them.
+/// Until when a draining node of the hub waits for its edges to move to other nodes, and when it
+/// next checks their progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaving {
     until: Time,
@@ -48,8 +50,8 @@ impl Hub {
         if let Some(leaving) = self.leaving.as_mut().filter(|it| it.check_at <= now) {
             let moving = self.sessions.iter().filter(|it| it.1.is_moving());
             self.due.extend(moving.map(|it| *it.0));
-            // Schedule the next check only while the drain waits for its edges. Afterwards, the
-            // regular tick is enough.
+            // Check the moving uplink sessions again soon, but only while the drain still waits for
+            // the edges to move. After that deadline, the regular tick is enough.
             leaving.check_at = match now < leaving.until {
                 true => now + EDGE_MOVE_CHECK_EVERY,
                 false => Time::MAX,
@@ -57,7 +59,8 @@ impl Hub {
         }
     }
 
-    /// Whether the node may stop taking new work from its edges.
+    /// Whether this draining node need not wait for its edges any longer. Each edge sends its new
+    /// work to another node of the hub or cannot move, or the wait has timed out.
     pub(in crate::edges) fn have_edges_moved(&self, now: Time) -> bool {
         let mut awaited = self
             .connections
@@ -67,7 +70,8 @@ impl Hub {
             || awaited.all(|it| self.sessions_of(it).all(Session::needs_no_more))
     }
 
-    /// Whether an edge finishes its open work on this connection.
+    /// Whether the edge on this connection has moved to another node of the hub, but still finishes
+    /// work in progress here.
     pub(in crate::edges) fn is_finishing(&self, client: ClientId) -> bool {
         let connection = self.connections.get(&client);
         connection.is_some_and(|it| self.sessions_of(it).any(Session::is_moving))

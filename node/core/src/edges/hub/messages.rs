@@ -1,4 +1,5 @@
-//! Publishes the acked messages that an edge has stored, and tells it which ones the hub wants.
+//! Publishes the acked messages from an edge's outbox at the hub, and tells the edge which messages
+//! to store in that outbox.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,30 +24,31 @@ use crate::wire::edges::{Frame, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, WriteStamp,
 const NO_RECEIVER: &str =
     "nobody at the hub subscribes to it any more: start the subscriber, and retry";
 
-/// The hub's end of the uplink session for an edge's stored messages.
+/// The hub's end of the uplink session for an edge's outbox of acked messages.
 ///
-/// Invariant: messages are published and answered in the order of the outbox. None is published
-/// after one that has failed, because that ends the session.
+/// Invariant: the hub publishes and acks the messages in the order of the outbox. If publishing one
+/// fails, the session ends, so no later message is published.
 #[derive(Debug)]
 pub(super) struct Messages {
     publisher: ClientId,
     rule: String,
-    /// The process of the edge.
+    /// The instance of the edge's node that has opened this uplink session.
     node: u64,
-    /// The internal client that carries the topics of this connection, and what the hub wants.
+    /// The internal client that subscribes for this edge, which must not get the edge's own
+    /// messages back. It is paired with the hub's demand for this edge.
     demand: Option<(ClientId, BTreeSet<Bytes>)>,
     is_demand_new: bool,
-    /// The receivers that messages wait for. `None` until the edge has named the receivers that it
-    /// has stored messages for.
+    /// Tracks the hub's groups and subscribers for the edge's messages, so that a message can wait
+    /// for an absent one. `None` until the edge has said which receivers it remembers.
     receivers: Option<Receivers>,
-    /// The topics for which the hub may have forgotten groups. Such a group counts as lost, not as
-    /// deleted, if only the edge remembers it.
+    /// The prefixes for which the hub may have lost groups, because it did not remember this edge
+    /// either. If the edge names such a group and the hub lacks it, the hub warns of a loss.
     doubtful: Prefixes,
-    /// The edge's messages that are not published yet. They are read ahead, so that the edge does
-    /// not report their wait as a slow uplink.
+    /// The edge's messages that the hub has received but not published yet. They are taken from the
+    /// uplink session at once, or the edge would blame their delay on a slow uplink.
     waiting: VecDeque<Waiting>,
     unanswered: VecDeque<Unanswered>,
-    /// The bytes of the window that the waiting and the unanswered messages use.
+    /// How many bytes of the edge's send window the messages in `waiting` and `unanswered` occupy.
     bytes: usize,
     has_failed: bool,
 }
@@ -63,7 +65,8 @@ struct Waiting {
 #[derive(Debug)]
 struct Unanswered {
     message: Waiting,
-    /// Whether the topic has `keep`, so that the message needs no receiver.
+    /// Whether the topic has `keep`. The message is then stored as a last value, so it succeeds
+    /// even if nobody subscribes to it.
     is_value: bool,
     outcome: Option<Outcome>,
 }
@@ -112,8 +115,9 @@ impl Messages {
         self.bytes
     }
 
-    /// Publishes and answers the edge's stored messages. They wait until the hub has rechecked its
-    /// subscriptions (`is_reviewed`), because a subscriber may just have left.
+    /// Publishes the messages from the edge's outbox, and acks or refuses them. Nothing is
+    /// published unless the hub's demand is up to date (`is_reviewed`), because a subscriber may
+    /// just have left.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -124,8 +128,9 @@ impl Messages {
     ) -> Result<(), Broken> {
         self.read_answers(context);
         self.read_frames(context, stream, published)?;
-        // A draining node publishes nothing new. It also tells the edge of no changed
-        // subscriptions, because its own end while the hub may still want the messages.
+        // Update the edge's demand and publish its messages, unless publishing has failed or this
+        // node drains. A drain ends this node's subscriptions, so the demand would shrink although
+        // the hub may still want the messages.
         if !self.has_failed && !context.common.is_leaving {
             self.follow_demand(context, stream, published);
             while is_reviewed && self.publish(context, stream, rules, published) {}
@@ -200,7 +205,8 @@ impl Messages {
         }
     }
 
-    /// The oldest unanswered messages, up to the first one that is not published yet.
+    /// The messages that can be acked to the edge now: those at the front of `unanswered` that were
+    /// published successfully.
     fn done(&self) -> impl Iterator<Item = &Waiting> {
         let all = self.unanswered.iter();
         let done = all.take_while(|it| it.outcome == Some(Outcome::Published));
@@ -217,9 +223,9 @@ impl Messages {
         ids
     }
 
-    /// Refuses the oldest unanswered message if it has reached no receiver, and then returns
-    /// `true`. If a receiver may still return, ends the uplink session instead, so that the edge
-    /// resends the message.
+    /// If the oldest message that the edge awaits an answer for has reached no subscriber or group,
+    /// refuses it and returns `true`. If a receiver may still return, fails instead. That ends the
+    /// uplink session, so the edge resends the message.
     fn return_unreceived(
         &mut self,
         context: &Context<'_>,
@@ -263,16 +269,17 @@ impl Messages {
                 && added.iter().any(|it| groups::parts(it).is_some())
                 && stream.speaks(3)
             {
-                // Send the hub's time before new groups. So the edge can tell whether a stall has
-                // delayed this news, and the groups have missed messages.
+                // Send the hub's time before announcing new groups. The edge can then tell whether
+                // the announcement was delayed, in which case it has failed to store messages for
+                // them.
                 stream.send(&Frame::Clock(context.clock()));
             }
             stream.send(&news);
         }
     }
 
-    /// Publishes or refuses the next message. Returns `false` if there is none, or if it has to
-    /// wait.
+    /// Publishes or refuses the next message from the edge's outbox. Returns `false` if there is
+    /// none, or if it has to wait for an absent receiver or because of back-pressure.
     fn publish(
         &mut self,
         context: &mut Context<'_>,
@@ -309,9 +316,9 @@ impl Messages {
             let (rights, name) = (base.clients.rights_mut(), encode(&message.id));
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
             if is_value {
-                // The topic has got a `keep` rule since the edge stored the message, so the message
-                // needs a stamp. Use the highest one, which the topic's owner lowers to the current
-                // time.
+                // Put a stamp into the idempotency key, because the topic has got a `keep` rule
+                // since the edge stored the message. Use the highest stamp, which the topic's owner
+                // lowers to the current time.
                 key = WriteStamp::LATEST.put_into(key);
             }
             let router = &mut base.patterns.router;
@@ -335,8 +342,8 @@ impl Messages {
         true
     }
 
-    /// While the uplink is down, records which messages were published, so that their resends are
-    /// recognised.
+    /// Records which of the edge's messages have been published, while the uplink is down and they
+    /// cannot be acked. So the hub does not publish them again when the edge resends them.
     pub(super) fn settle(&mut self, context: &mut Context<'_>, published: &mut Published) {
         self.read_answers(context);
         for it in self.done() {
@@ -351,8 +358,9 @@ impl Messages {
     }
 }
 
-/// Whether a group of this topic is full. A message must not be published then: it would reach the
-/// other receivers, time out, and could reach them again as a resend.
+/// Whether the queue of any group that receives this topic is full. An edge's message must wait
+/// then. If published, it would reach the other receivers but time out, and its resend could reach
+/// them again.
 fn has_full_group(base: &mut Base, topic: &[u8]) -> bool {
     let groups = base.patterns.router.groups_of(topic);
     groups.iter().any(|it| base.queues().is_group_full(it))
@@ -363,7 +371,8 @@ fn refuse(stream: &mut Stream, message: &Waiting, text: String) {
     stream.send(&Frame::Written(message.id, Err(("denied".into(), text))));
 }
 
-/// Why the hub does not take a message.
+/// The reason for refusing an edge's message, such as a missing right. `None` if the message may be
+/// published.
 fn refusal(
     context: &mut Context<'_>,
     client: ClientId,

@@ -1,5 +1,5 @@
-//! The open uplinks of the whole hub, by the names of their edges. A name has several while its
-//! edge moves to another node, or if several edges use it.
+//! Tracks the open uplinks at all nodes of the hub, by the names of their edges. One name has
+//! several uplinks while its edge moves to another node, or if several edges use that name.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +9,24 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Contact;
 
-/// The most contacts that a node remembers. An uplink has one contact for each name of its edge.
+/// The most entries in a node's table of the hub's open uplinks. An uplink has one entry for each
+/// name that its edge's nodes are configured with.
 const MAX_CONTACTS: usize = 100_000;
 
-/// Identifies an uplink: the hub's node, and the client id there.
+/// Identifies an uplink: the instance of the hub's node that has accepted it, and the connection's
+/// client id at that node.
 type UplinkId = (u64, u32);
 
-/// The open uplinks at all members, by the names of their edges.
+/// The open uplinks at all nodes of the hub, by the names of their edges.
 ///
-/// Invariant: each name has a contact, and `count` is the number of all contacts.
+/// Invariant: each name in `names` has at least one uplink, and `count` is the number of entries
+/// under all names together.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
     names: BTreeMap<Key, BTreeMap<UplinkId, Open>>,
     count: usize,
-    /// The contacts that have yet to be sent to the other members.
+    /// The updates on this node's uplinks (still open, or closed) that have yet to be sent to the
+    /// hub's other nodes.
     news: BTreeMap<(Key, UplinkId), Contact>,
 }
 
@@ -30,13 +34,15 @@ pub(super) struct Presence {
 struct Open {
     contact: Contact,
     until: Time,
-    /// Whether the hub's node with this uplink is alive. The contact stays if not, because that
-    /// node can return long before the next ping.
+    /// Whether the hub's node that has this uplink is alive. The entry stays while that node is
+    /// reported dead, because the node can return long before the edge's next ping would restore
+    /// the entry.
     is_live: bool,
 }
 
 impl Presence {
-    /// This node has heard from one of its uplinks, or closed it.
+    /// Records that an uplink of this node is still open or has closed, and queues that update for
+    /// the hub's other nodes.
     pub(super) fn note(&mut self, mut contact: Contact, now: Time) {
         let key = (contact.name.clone(), contact.client.clone());
         contact.namesake = self.other_than(&key, contact.edge).and_then(|it| it.edge);
@@ -66,7 +72,8 @@ impl Presence {
         }
     }
 
-    /// Forgets expired contacts. Returns the changed contacts, for the other members.
+    /// Forgets the uplinks that have been silent for too long, or whose hub node has gone. Returns
+    /// the updates on this node's uplinks that the hub's other nodes must be sent.
     pub(super) fn handle_tick(&mut self, base: &Base) -> Vec<Contact> {
         invariant("all contacts are counted", || {
             self.names.values().map(BTreeMap::len).sum::<usize>() == self.count
@@ -83,7 +90,8 @@ impl Presence {
         std::mem::take(&mut self.news).into_values().collect()
     }
 
-    /// The uplinks of this node, for a member that may have missed them.
+    /// Describes this node's open uplinks, for another node of the hub that may have missed the
+    /// updates on them.
     pub(super) fn own(&self, base: &Base) -> Vec<Contact> {
         let all = self.names.values().flat_map(BTreeMap::values);
         let own = all.filter(|it| it.contact.uplink.0 == base.mesh().me().0);
@@ -95,9 +103,9 @@ impl Presence {
         self.of(key).any(|it| !it.is_alias)
     }
 
-    /// Whether two running edges use this name. A restarted edge gets a new id while its old uplink
-    /// can still seem open. So each uplink must have been heard after its hub node learned of the
-    /// other uplink.
+    /// Whether two running edges use this name. Two uplinks with different edge ids do not prove
+    /// that: a restarted edge gets a new id while its old uplink can still seem open. So each
+    /// uplink must also have shown a sign of life after its hub node learned of the other uplink.
     pub(super) fn is_shared(&self, key: &Key) -> bool {
         let first = self.other_than(key, None);
         let second = first.and_then(|it| self.other_than(key, it.edge));
@@ -106,7 +114,8 @@ impl Presence {
             .is_some_and(|(one, other)| one.namesake == other.edge && other.namesake == one.edge)
     }
 
-    /// The first uplink with this name whose edge id is known and differs from `edge`.
+    /// The first open uplink under the edge name `key` whose edge id is known and differs from
+    /// `edge`.
     fn other_than(&self, key: &Key, edge: Option<u64>) -> Option<&Contact> {
         self.of(key).find(|it| it.edge.is_some() && it.edge != edge)
     }

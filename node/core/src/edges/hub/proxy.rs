@@ -1,4 +1,5 @@
-//! Stands for one client of an edge: a worker, a member of a group, or one that reads values.
+//! Represents one client of an edge at the hub: a worker, a client of a group, or a client that
+//! gets last values.
 
 use zmesh_zmtp::frames::{Span, WIDEST};
 
@@ -13,17 +14,19 @@ use crate::wire::edges::{Frame, HAS_NOTICES, MAX_ITEMS};
 
 /// The internal client that represents a client of an edge at the hub.
 ///
-/// Invariant: a task counts as written only when the edge has written it to its client.
+/// Invariant: the hub's queues count a task as written to the worker's socket only when the edge
+/// has confirmed writing it to the real client.
 #[derive(Debug)]
 pub(super) struct Proxy {
     client: ClientId,
     undelivered: u64,
     is_retiring: bool,
-    /// The client's get would miss writes that the hub has deferred, so it must fail. It is
-    /// executed only while the hub's data may be missing, because every get then ends with an
-    /// error.
+    /// Whether the client's get must fail, because the hub has not stored all earlier writes of the
+    /// edge yet. While some of the hub's data may be missing, the get runs anyway, because every
+    /// get then ends with an error.
     lacks_writes: bool,
-    /// A frame that is held back until all earlier tasks are sent, because it would overtake them.
+    /// The next frame for the edge, if it is held back so that it does not overtake earlier tasks
+    /// that still wait to be sent.
     held: Option<Frame>,
     has_listed_tasks: bool,
 }
@@ -119,9 +122,10 @@ impl Proxy {
         Ok(())
     }
 
-    /// Sends tasks in one lane for each queue, so that a large task delays no other queue. Returns
-    /// `None` for a worker with one queue, and for a worker without acks, whose tasks are finished
-    /// by counting bytes in order.
+    /// Sends the tasks in `frame` to the edge in one lane per queue, so that a large task delays no
+    /// other queue. Sends nothing and returns `None` if the frame has no tasks, or the worker has
+    /// only one queue or does not ack. Tasks without acks must stay in order, because the edge
+    /// confirms them only by a count of bytes.
     fn send_by_queue(
         &self,
         context: &Context<'_>,
@@ -162,8 +166,9 @@ impl Proxy {
     }
 }
 
-/// Lists the tasks that a worker has from this draining node. If the list is cut short, the reports
-/// on the other tasks reach their owners through the next node.
+/// Builds the frame that tells the edge which unfinished tasks a worker has from this draining
+/// node. The list has a limit. The edge sends reports on unlisted tasks to the hub's next node,
+/// which passes them to the queues' owners.
 fn holding(base: &Base, client: ClientId) -> Frame {
     let tasks = base.queues().tasks_of(client);
     let mut tasks =

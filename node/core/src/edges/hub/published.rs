@@ -1,7 +1,8 @@
-//! Remembers which stored messages of edges the hub has published, at all its members.
+//! Lets all nodes of the hub remember which messages from the outboxes of edges were published, so
+//! that a resend is not published again.
 //!
-//! Subscribers and groups recognise a resend for two minutes. An edge that has missed an answer can
-//! stay away for much longer.
+//! The usual deduplication at subscribers and groups lasts only two minutes. An edge that has
+//! missed the hub's ack can stay offline for much longer before it resends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +12,21 @@ use crate::edges::timers::{EDGE_REMEMBERED_FOR, PUBLISHED_SWEEP_EVERY};
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Notice, Published as Entry};
 
-/// Beyond this many processes of edges, the older half is forgotten.
+/// The hub remembers for at most this many edge processes which of their messages it has published.
+/// Beyond that, it forgets the half that has been inactive longest.
 const MAX_ORIGINS: usize = 100_000;
 
 const PER_NOTICE: usize = 1024;
 
-/// The name of an edge's client rule, and a process of that edge.
+/// The name of an edge's client rule, and the instance of the edge's process that has stored and
+/// numbered a message.
 type Origin = (String, u64);
 
-/// For each process of an edge, the range of message numbers that the hub has published.
+/// For each process of an edge, the range of its outbox messages that the hub has published, by
+/// their sequence numbers. The hub skips resends within that range.
 ///
-/// Invariant: each number of a range is published, or belongs to no message. So forgetting a range
-/// can repeat a message, but not lose one.
+/// Invariant: a range never covers an unpublished message. Forgetting a range can cause a
+/// duplicate, but no loss.
 #[derive(Debug, Default)]
 pub(super) struct Published {
     all: BTreeMap<Origin, Range>,
@@ -31,7 +35,8 @@ pub(super) struct Published {
     waited: Waited,
 }
 
-/// The numbers above `after`, up to `last`.
+/// The sequence numbers of an edge process's messages that the hub has published: those above
+/// `after`, up to and including `last`. The hub forgets the range at `until`.
 #[derive(Clone, Copy, Debug)]
 struct Range {
     after: u64,
@@ -62,8 +67,8 @@ impl Published {
         }
     }
 
-    /// Joins a new range with the known range. If there is a gap between them, only the later range
-    /// stays.
+    /// Merges `new` into the range of `origin`'s messages that are known to be published. If there
+    /// is a gap between the two ranges, only the one with the higher numbers stays.
     fn add(&mut self, origin: Origin, new: Range) {
         let old = self.all.entry(origin).or_insert(new);
         if new.after <= old.last && old.after <= new.last {

@@ -1,7 +1,7 @@
-//! Pushes the tasks of an edge's outboxes.
+//! Pushes the tasks from an edge's outboxes into the hub's queues.
 //!
-//! A task's id at the hub follows from its id at the edge. So a queue that has the task, or has
-//! finished it, takes no resend, through whichever node it comes.
+//! A task's id at the hub is derived from its id at the edge. So a queue that has the task, or has
+//! finished it, ignores a resend, even one that comes through another node of the hub.
 
 use bytes::Bytes;
 
@@ -59,8 +59,8 @@ impl Pushes {
                 }
                 _ => return Err(Broken),
             };
-            // The edge knows its rights and the limits, so a task that violates them breaks the
-            // protocol.
+            // End the uplink session if a task violates the edge's rights or the hub's limits. The
+            // edge was told both, so such a task is a protocol error.
             let is_allowed = owner
                 .rule
                 .as_ref()
@@ -91,8 +91,9 @@ impl Pushes {
     }
 }
 
-/// Converts an edge's task into a push. The time in `transit` shortens the task's delay, and any
-/// rest adds to its age.
+/// Converts a task from an edge into a push at the hub. `transit` is the time that the task took to
+/// cross the uplink. It is subtracted from the task's delay, and any excess is added to the task's
+/// age.
 fn push(queue: &Bytes, task: OutboxTask, transit: Time) -> AckedPush {
     let delay = Time::from_millis(task.delay_ms).min(MAX_DELAY);
     AckedPush {

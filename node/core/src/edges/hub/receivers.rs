@@ -1,7 +1,9 @@
-//! Who gets the stored messages of one edge, and whom they wait for.
+//! Tracks the hub's groups and subscribers that receive the messages from one edge's outbox, and
+//! lets those messages wait for an absent receiver.
 //!
-//! The *demand* has three kinds of names: prefixes that the edge must store, groups, and
-//! subscribers. The edge keeps all of them on its disk, and begins each uplink session with them.
+//! The hub's demand has three kinds of entries: prefixes whose messages the edge must store,
+//! groups, and subscribers. The edge has the demand on its disk, and sends it back at the start of
+//! each uplink session. So the hub learns which receivers are absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,22 +21,24 @@ use crate::names::{Prefixes, is_reserved};
 use crate::pubsub::message_key;
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// The most waits that a node remembers across uplink sessions. Beyond that, it forgets all, and
-/// later sessions wait the full time again.
+/// A hub node remembers for at most this many pairs of an edge and an absent receiver how long the
+/// edge's messages have waited. Beyond that, it forgets all pairs, and later uplink sessions wait
+/// the full time again.
 const MAX_WAITS: usize = 100_000;
 
-/// For how long the messages of each edge process have waited for each absent receiver at this
-/// node. The times add up across uplink sessions, because an edge may only ever connect briefly.
+/// For how long this hub node has let the messages of each edge process wait for each absent group
+/// or subscriber. The times add up across uplink sessions, or the wait would never end for an edge
+/// that only connects briefly.
 #[derive(Debug, Default)]
 pub(super) struct Waited(BTreeMap<u128, Time>);
 
-/// The receivers at the hub for the stored messages of one edge.
+/// The hub's groups and subscribers that receive the messages from one edge's outbox.
 ///
-/// Invariant: the edge stores the messages for an absent receiver until the hub gives that receiver
-/// up.
+/// Invariant: an absent receiver stays in the demand until the hub stops waiting for its return. So
+/// the edge goes on storing messages for it.
 #[derive(Debug, Default)]
 pub(super) struct Receivers {
-    /// The process of the edge.
+    /// The instance of the edge's node that sends the messages.
     node: u64,
     opened_at: Time,
     counted_until: Time,
@@ -42,8 +46,9 @@ pub(super) struct Receivers {
     /// appeared.
     present: BTreeMap<Bytes, Time>,
     wanted: Prefixes,
-    /// The receivers that the edge remembers but the hub has not seen in this uplink session, and
-    /// the subscribers that have left.
+    /// The entries of the demand whose return the hub waits for. They are those that the edge
+    /// remembers but the hub has not had in this uplink session, and the subscribers that have
+    /// left.
     absent: BTreeMap<Bytes, Absence>,
     /// The groups that have ended at the hub. When the edge hears of that, it ends the uplink
     /// session, and makes dead letters of the messages that no other group wants.
@@ -51,8 +56,8 @@ pub(super) struct Receivers {
     /// All prefixes that the hub has wanted at any time in this uplink session.
     once_wanted: Prefixes,
     given_up: Prefixes,
-    /// The time that the edge's outbox was blocked by absent subscribers, minus the time that it
-    /// was not blocked.
+    /// For how long absent subscribers have blocked the edge's outbox. It grows while the next
+    /// message waits for one, and shrinks towards zero at other times.
     held: Time,
     /// The prefixes, groups and subscribers of the hub that the edge has been told of.
     told: BTreeSet<Bytes>,
@@ -61,16 +66,18 @@ pub(super) struct Receivers {
 
 #[derive(Debug)]
 struct Absence {
-    /// The key under which [`Waited`] remembers this wait across uplink sessions.
+    /// A hash of the edge's process and the absent receiver. Under this key, [`Waited`] remembers
+    /// across uplink sessions how long messages have waited for that receiver.
     key: u128,
     waited: Time,
-    /// Messages stop waiting for this subscriber when the outbox has been held up for this long.
+    /// The edge's messages stop waiting for this subscriber once absent subscribers, taken
+    /// together, have blocked the outbox for this long.
     max_hold: Time,
 }
 
 impl Receivers {
-    /// Begins with the receivers that the edge was last `told` of. All count as absent until the
-    /// hub's demand is set.
+    /// Starts with `told`: the hub's prefixes, groups and subscribers as the edge remembers them.
+    /// All count as absent until `set_demand` shows which ones the hub has now.
     pub(super) fn new(node: u64, told: Vec<Bytes>, earlier: &Waited, now: Time) -> Self {
         let absent = told.iter().map(|name| {
             let key = message_key(&node.to_le_bytes(), name);
@@ -94,7 +101,8 @@ impl Receivers {
         }
     }
 
-    /// Whether a wait is being timed, so that the uplink session must run on each tick.
+    /// Whether the uplink session must run on each tick to count time: a receiver is absent, or
+    /// absent subscribers have recently blocked the edge's outbox.
     pub(super) fn is_counting(&self) -> bool {
         !self.absent.is_empty() || !self.held.is_zero()
     }
@@ -135,8 +143,9 @@ impl Receivers {
         self.is_told = false;
     }
 
-    /// Adds the elapsed time to the waits for absent receivers, and gives up those that are
-    /// overdue. Only time with an uplink counts. `next` is the topic of the first waiting message.
+    /// Adds the elapsed time to the wait for each absent group or subscriber, and stops waiting for
+    /// those that are overdue. Time in which the uplink was down does not count. `next` is the
+    /// topic of the edge's next message to publish.
     pub(super) fn count_wait(
         &mut self,
         next: Option<&[u8]>,
@@ -193,8 +202,9 @@ impl Receivers {
         if std::mem::replace(&mut self.is_told, true) {
             return None;
         }
-        // Keep asking for the topics of absent subscribers, but only within the prefixes that the
-        // edge was already told. A subscriber's prefix can be wider than what the edge may publish.
+        // Let the edge go on storing messages for absent subscribers, but only within the prefixes
+        // that it was already asked for. A subscriber's prefix can be wider than what the edge may
+        // publish.
         let awaited = Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.told));
         let all = self.present.keys().chain(self.absent.keys());
         let new = BTreeSet::from_iter(all.chain(awaited.iter()).take(MAX_ITEMS).cloned());
@@ -204,7 +214,8 @@ impl Receivers {
         (!added.is_empty() || !removed.is_empty()).then_some(Frame::Subscribe { added, removed })
     }
 
-    /// Whether a message with this topic has to wait for an absent receiver.
+    /// Whether an edge's message with this topic must not be published yet, because one of the
+    /// hub's groups or subscribers for it is absent.
     pub(super) fn awaits(&self, topic: &[u8]) -> bool {
         let mut names = self.absent.keys().chain(&self.gone);
         self.awaits_subscriber(topic)
@@ -214,8 +225,9 @@ impl Receivers {
             })
     }
 
-    /// Whether all receivers for which a message was stored have gone. A topic that only another
-    /// uplink has wanted does not count, because that may have been this edge's former uplink.
+    /// Whether all of the hub's receivers for which the edge has stored a message with this topic
+    /// have gone. It is `false` if only another uplink had subscribed to the topic, because that
+    /// may have been this edge's own former uplink, and no real receiver.
     pub(super) fn is_orphan(&self, topic: &[u8]) -> bool {
         !self.wanted.covers(topic)
             && (!self.once_wanted.covers(topic)

@@ -1,4 +1,5 @@
-//! Sends the requests of an edge's node, and is a worker for each of its services.
+//! Passes the requests of an edge's node to the hub's services. In the other direction, it
+//! registers a worker at the hub for each service that the edge's node offers.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +17,20 @@ use crate::wire::edges::{Failure, Frame};
 /// The most services that a node of an edge can offer. An ordinary client has the same limit.
 const MAX_SERVICES: usize = 1000;
 
-/// The hub's end of an uplink session for requests, with an internal worker for each service of the
-/// edge.
+/// The hub's end of an uplink session for requests. For each service of the edge, an internal
+/// client acts as a worker at the hub.
 ///
-/// Invariant: a worker is registered only while the edge is connected, and stays open while it has
-/// a credit or a request.
+/// Invariant: such a worker is registered for its service only while the edge is connected. Its
+/// client stays open while the edge offers the service, or has an unanswered request from it.
 #[derive(Debug)]
 pub(super) struct Requests {
     requester: ClientId,
     workers: BTreeMap<Bytes, (ClientId, u32)>,
-    /// The requests for the edge, each with its worker.
+    /// The hub's unanswered requests to the edge's services, each with the internal client that has
+    /// accepted it as a worker.
     given: Asked<ClientId>,
-    /// The uplink session has just moved to another connection.
+    /// Whether the uplink session was just resumed on a new connection, and has yet to be checked
+    /// for expired requests.
     is_resumed: bool,
 }
 
@@ -61,8 +64,9 @@ impl Requests {
         self.is_resumed = true;
     }
 
-    /// Whether resuming the session could run expired requests. Uplink version 1 carries no
-    /// deadlines.
+    /// Whether the uplink session must end instead of being resumed, because either side could
+    /// resend expired requests. That happens only with version 1 of the uplink protocol, which
+    /// carries no deadlines.
     fn is_stale(&self, context: &Context<'_>, stream: &Stream) -> bool {
         let is_serving = context.base.services().asks(self.requester);
         self.given.would_resend_expired(stream, context.now)
@@ -90,8 +94,8 @@ impl Requests {
             return Err(Broken);
         }
         let limits = context.common.settings.limits;
-        // While the edge owes replies, it is read even if it has too many open requests, because
-        // others wait for those replies.
+        // Read the edge's frames until it has too many open requests at the hub. Ignore that limit
+        // while the hub awaits replies from the edge, because they arrive in the same byte stream.
         while stream.has_frame()
             && (!self.given.is_empty() || context.base.may_read(self.requester))
             && let Some(frame) = stream.take()?
@@ -130,8 +134,8 @@ impl Requests {
         }
     }
 
-    /// Reads new requests for the edge's services, except for services whose requests already wait
-    /// for the uplink.
+    /// Takes new requests from the internal clients that represent the edge's services, and queues
+    /// them for the uplink. A service that still has unsent requests is skipped.
     fn read_workers(&mut self, context: &mut Context<'_>) {
         self.workers.retain(|service, (worker, credit)| {
             let mut requests = Vec::new();

@@ -1,5 +1,5 @@
-//! The edges of the whole hub. Every member knows all of them, so an edge that stays away is still
-//! missed after its node has gone.
+//! The list of all edges that the hub knows. Every node of the hub has the whole list. So an
+//! offline edge is still reported after the node to which it was connected has gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,12 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{EdgeChange, Output};
 use crate::wire::edges::{Contact, KnownEdge, Notice};
 
-/// The most edges that a hub lists. Beyond that, it forgets the longest-silent edge of the client
-/// rule with the most edges.
+/// The most edges that a hub remembers. Beyond that, it picks the client rule with the most edges,
+/// and forgets that rule's edge that has been silent longest.
 pub(super) const MAX_EDGES: usize = 20_000;
 
-/// The edges whose changes one tick reports. The driver has room for a few hundred events.
+/// The most edges for which one tick outputs an event, such as going online or offline. The driver
+/// can buffer only a few hundred events.
 const REPORTS: usize = 128;
 
 /// The name of an edge, and the name of its client rule. The rule keeps an edge from posing as an
@@ -26,23 +27,25 @@ pub(super) type Key = (String, String);
 
 /// All edges that the hub knows, online or not.
 ///
-/// Invariant: of two reports about an edge, the report with the later contact stays. The outputs
-/// about an edge alternate between online and offline.
+/// Invariant: if the hub's nodes disagree about an edge, the one that has heard from it last wins.
+/// The driver's events for an edge alternate between online and offline.
 #[derive(Debug, Default)]
 pub(crate) struct Roster {
     edges: BTreeMap<Key, Row>,
     /// The edges whose state has yet to be sent to the other members.
     changed: BTreeSet<Key>,
     presence: Presence,
-    /// Rises when an edge is added or removed, or has another version.
+    /// A counter that tells when the list of edges must be stored again. It rises when an edge is
+    /// added or removed, or runs another version of the program.
     revision: u64,
 }
 
 #[derive(Debug, Default)]
 struct Row {
     edge: KnownEdge,
-    /// When the edge is forgotten. The time of its last contact is derived from this, because that
-    /// time can precede the start of this process.
+    /// When the hub forgets the edge: a fixed time after the last contact. The time of that contact
+    /// is not stored itself, because it can precede the start of this process, which `Time` cannot
+    /// express.
     until: Time,
     /// Whether the edge was last reported to the driver as online.
     was_online: bool,
@@ -97,14 +100,16 @@ impl Roster {
             .map(|(key, row)| (key, &*row.edge.version))
     }
 
-    /// Adds an edge from this node's disk, and tells the members.
+    /// Adds an edge that this node's disk remembers. The hub's other nodes are told on the next
+    /// tick.
     pub(super) fn restore(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
         self.changed
             .insert((edge.name.clone(), edge.client.clone()));
         self.merge(context, edge);
     }
 
-    /// This node has heard from one of its edges, or closed its connection.
+    /// Records that the edge on this connection is online or has disconnected. The hub's other
+    /// nodes are told on the next tick.
     pub(super) fn note(
         &mut self,
         context: &mut Context<'_>,
@@ -115,7 +120,8 @@ impl Roster {
         let Some(edge) = &connection.edge else {
             return;
         };
-        // Note the edge's name last. It can also be among the aliases, and the last entry wins.
+        // Record the uplink under each alias of the edge, and last under its real name. The real
+        // name can also be among the aliases, and must not end up marked as an alias.
         for name in edge.aliases.iter().chain([&edge.name]) {
             let contact = Contact {
                 name: name.clone(),
@@ -147,8 +153,9 @@ impl Roster {
             (edge.name.clone(), edge.client.clone()),
             context.now + EDGE_REMEMBERED_FOR.saturating_sub(edge.silence),
         );
-        // Accept a node's report that the edge is offline even if it seems slightly older than that
-        // node's previous report, because their times in transit differ.
+        // Accept the update if its last contact with the edge is not older than the known one. If
+        // the same hub node now says that the edge is offline, tolerate a slightly older contact,
+        // because different delays in transit distort the times.
         let is_newer = |known: &Row| {
             let is_end = known.edge.instance == edge.instance && !edge.is_online;
             known.until <= until + OFFLINE_REPORT_TOLERANCE * u32::from(is_end)
@@ -237,8 +244,9 @@ impl Row {
         (base.context.now + EDGE_REMEMBERED_FOR).saturating_sub(self.until)
     }
 
-    /// Whether the last report shows the edge online. `Presence` is more exact, but members of
-    /// older releases do not report their uplinks to it.
+    /// Whether the edge is online according to the latest update, which must be recent and from a
+    /// live node of the hub. The table of open uplinks (`Presence`) is more exact, but lacks the
+    /// uplinks at nodes of older releases.
     fn is_heard(&self, base: &Base) -> bool {
         self.edge.is_online
             && base.mesh().is_live(Instance(self.edge.instance))

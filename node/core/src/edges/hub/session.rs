@@ -29,18 +29,19 @@ use crate::settings::Right;
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Kind, Packet, Step};
 
-/// A frame from an edge may exceed the limit of a message by this much, for its headers and further
-/// messages.
+/// A frame of an edge's uplink session may exceed the hub's size limit for a message by this many
+/// bytes, because a frame has headers and can contain several messages.
 const MARGIN_BYTES: usize = 4 << 20;
 
-/// One session of an edge's node at the hub.
+/// The hub's end of one uplink session.
 ///
-/// Invariant: all internal clients of the session have the client rule of its uplink, and end with
-/// the session.
+/// Invariant: all internal clients of the session have the client rule of the edge's connection,
+/// and are closed when the session ends.
 #[derive(Debug)]
 pub(super) struct Session {
     owner: Owner,
-    /// The session's uplink, or the time at which the session lost it.
+    /// The connection that carries this uplink session, or `Err` with the time since which the
+    /// session has had none.
     connection: Result<ClientId, Time>,
     /// The id of the edge, if this uplink session carries topics.
     edge_id: Option<u64>,
@@ -51,8 +52,8 @@ pub(super) struct Session {
 
 #[derive(Debug)]
 enum Part {
-    /// Topics without last values. The uplink session waits until the prefixes that the hub wants
-    /// are set.
+    /// Carries published messages that are no last values. The second field has the prefixes that
+    /// the hub wants from the edge. The uplink session does nothing until they are set.
     Topics(Topics, Option<Rc<Prefixes>>, Handover),
     Values(HubValues),
     Requests(Requests),
@@ -169,8 +170,9 @@ impl Session {
         self.stream.is_moving()
     }
 
-    /// Whether a draining node may stop taking new work from this session. A session with uplink
-    /// version 1 cannot move, so it is not awaited.
+    /// Whether this uplink session has moved its new work to another node of the hub, so that this
+    /// node's drain can go on. It is also `true` with version 1 of the uplink protocol, whose
+    /// sessions cannot move.
     pub(super) fn needs_no_more(&self) -> bool {
         match &self.part {
             _ if !self.stream.speaks(2) => true,
@@ -179,8 +181,9 @@ impl Session {
         }
     }
 
-    /// Whether the uplink session has moved and has nothing left to answer, so that the hub can end
-    /// it. The edge itself ends a session for topics.
+    /// Whether the hub can end this uplink session: the edge sends new work to another node, and
+    /// all requests and tasks here are finished. It is never `true` for a session for topics, which
+    /// the edge ends itself.
     pub(super) fn is_over(&self, base: &Base) -> bool {
         let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
         self.is_moving()
@@ -209,12 +212,14 @@ impl Session {
         true
     }
 
-    /// The internal client of an uplink session for topics, and the prefixes that the edge must
-    /// send. `None` until the session has taken over from a draining node.
+    /// For an uplink session for topics: its internal client, and the prefixes whose messages the
+    /// edge must send. `None` for other sessions, and while this one is still taking over from a
+    /// draining node.
     pub(super) fn wanted(&self) -> Option<(ClientId, &Prefixes)> {
         match &self.part {
-            // Want nothing yet, so that the edge's stored messages are not published here. The
-            // hub's draining node would send them back to the edge.
+            // Return no prefixes while this node takes over from a draining node, so that the
+            // messages from the edge's outbox are not published yet. The draining node still
+            // subscribes for the edge, and would send them back to it.
             Part::Topics(.., Handover::Holding) => None,
             Part::Topics(topics, wanted, _) => Some((topics.client(), wanted.as_deref()?)),
             _ => None,
@@ -225,15 +230,16 @@ impl Session {
         matches!(self.part, Part::Messages(_))
     }
 
-    /// The hub had forgotten this edge, so it may have forgotten the edge's groups, too.
+    /// Makes this uplink session warn of groups that the edge remembers but the hub lacks. It is
+    /// called if the hub did not remember the edge, and so may have lost groups, too.
     pub(super) fn expect_lost_groups(&mut self) {
         if let Part::Messages(messages) = &mut self.part {
             messages.expect_lost_groups(allowed(self.owner.rule.as_deref(), Right::Publish));
         }
     }
 
-    /// Sets which stored messages the hub wants from the edge, if this uplink session carries them.
-    /// Returns whether the session has work to do.
+    /// Passes on the hub's demand if this uplink session carries the edge's outbox of acked
+    /// messages. Returns whether the session has work to do.
     pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
         match &mut self.part {
             Part::Messages(messages) => messages.set_demand(demand),
@@ -260,7 +266,8 @@ impl Session {
         self.set_online(context, false);
     }
 
-    /// While the edge is offline, its workers keep their tasks and requests, and get no new ones.
+    /// Stops or resumes giving new tasks and requests to the edge's workers in this uplink session.
+    /// While the edge is offline, they keep the work that they have.
     fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
         match &mut self.part {
             Part::Requests(requests) => requests.set_online(context, is_online),
@@ -269,7 +276,8 @@ impl Session {
         }
     }
 
-    /// A ping has arrived on the session's uplink.
+    /// Records that the edge has just sent a ping. An uplink session for requests uses the length
+    /// of the edge's silence to judge whether resent requests may have expired.
     pub(super) fn note_heard(&mut self, now: Time) {
         if let Part::Requests(requests) = &mut self.part {
             requests.note_heard(now);
@@ -280,7 +288,8 @@ impl Session {
         self.stream.handle(step, now)
     }
 
-    /// Lets the uplink session receive and send. Returns whether subscriptions have changed.
+    /// Lets the uplink session receive and send. Returns whether the subscriptions across the
+    /// uplink have changed, so that the hub must recompute its demand.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

@@ -1,5 +1,5 @@
-//! Keeps the edges on the hub's disks. Otherwise, nobody would miss an edge that is lost while the
-//! whole hub restarts.
+//! Stores the list of known edges on the hub's disks. Without it, nobody would notice that an edge
+//! fails to reconnect after a restart of the whole hub.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,11 +7,12 @@ use super::Hub;
 use crate::edges::context::Context;
 use crate::wire::edges::{KnownEdge, encode};
 
-/// The most edges on a disk. The limit is low, because each change of an edge or a group writes the
-/// whole list.
+/// The most edges that a hub node lists on its disk. The limit is low, because the list is stored
+/// together with the groups, and is rewritten whole when an edge or a group changes.
 const MAX_STORED: usize = 4096;
 
-/// The entry of an edge. It has nothing that changes with each contact.
+/// What a hub's disk remembers of one edge. Whatever changes with each ping is left out, so that
+/// the entry is rarely rewritten.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredEdge {
     name: String,
@@ -22,7 +23,8 @@ struct StoredEdge {
 }
 
 impl Hub {
-    /// Adds the edges that only the disk knows. Their silence counts from now.
+    /// Adds the edges from the disk to the hub's list of edges, unless they are already known. The
+    /// disk has no time of their last contact, so they count as offline since now.
     pub(super) fn restore_edges(&mut self, context: &mut Context<'_>) {
         let entries = context.base.disk.take_unread_edges().into_iter().flatten();
         for stored in entries.filter_map(|it| postcard::from_bytes::<StoredEdge>(&it).ok()) {

@@ -1,8 +1,9 @@
-//! The prefixes of the hub's own programs, for which the outboxes of edges wait.
+//! Tracks the prefixes that the hub's own programs subscribe to. If such a subscriber is absent,
+//! the messages from the outboxes of edges wait for it.
 //!
-//! The subscriptions of a member include those of its edges. An outbox must not wait for these, or
-//! an edge that changes its node would wait for itself. So each member of a hub lists the prefixes
-//! of its own programs.
+//! A node's ordinary subscriptions include those that it makes for its edges. An outbox must not
+//! wait for these, or an edge that moves to another node would wait for its own old subscription.
+//! So each node of a hub sends the others a separate list with the prefixes of its programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,25 +16,30 @@ use crate::mesh::Instance;
 use crate::names::is_reserved;
 use crate::wire::edges::Notice;
 
-/// An edge or a member learns the prefixes of at most this many subscribers: the shortest ones.
+/// The most prefixes of the hub's subscribers in a list for an edge or for another node of the hub.
+/// If there are more, the shortest prefixes are listed.
 pub(super) const MAX_SUBSCRIBERS: usize = 256;
 
-/// Longer prefixes are not awaited, so that the lists stay small.
+/// The messages of edges do not wait for an absent subscriber whose prefix is longer than this.
+/// That keeps the lists of subscribers small.
 const MAX_PREFIX_BYTES: usize = 255;
 
-/// The hub sends each edge a list of what it wants. An entry with this tag names the prefix of a
-/// subscriber. No topic begins with the tag.
+/// In the demand that the hub sends to an edge, an entry with this tag stands for a subscriber,
+/// whose prefix follows the tag. No topic begins with the tag.
 const MARK: &[u8] = b"$zmesh.sub ";
 
-/// The prefixes that the programs at each member of the hub subscribe to, without those of edges.
+/// The prefixes that the programs at each node of the hub subscribe to, without the subscriptions
+/// of edges.
 ///
-/// Invariant: a node that has once sent its list keeps it current.
+/// Invariant: once a node has sent its prefixes to the other nodes, it also sends every later
+/// change.
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
-    /// This node's prefixes as last sent to the members, in the order of [`rank`].
+    /// The prefixes that this node's programs subscribe to, as last sent to the hub's other nodes.
+    /// The shortest come first.
     shared: Option<Vec<Bytes>>,
     members: BTreeMap<Instance, Vec<Bytes>>,
-    /// The members that were alive at the last review.
+    /// The hub's other nodes that were alive when the demand for the edges was last computed.
     live: Vec<Instance>,
 }
 
@@ -52,20 +58,22 @@ impl Subscribers {
         }
     }
 
-    /// Whether the live members have changed since the last review. A dead member's subscriptions
-    /// stay for a while, but its subscribers count as absent.
+    /// Whether the set of live nodes has changed since the demand for the edges was last computed.
+    /// The subscribers of a dead node count as absent at once, although the router keeps their
+    /// subscriptions for a while.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
         let live = base.mesh().live();
         live.len() != self.live.len() || self.live.iter().any(|it| !live.contains(it))
     }
 
-    /// Forgets the members that have gone.
+    /// Forgets the subscribed prefixes of the nodes that have left the hub.
     pub(super) fn handle_tick(&mut self, base: &Base) {
         self.members
             .retain(|it, _| base.mesh().is_live(*it) || base.sessions().has_member(*it));
     }
 
-    /// Tells the members if this node's list has changed.
+    /// Sends the hub's other nodes the prefixes that this node's programs subscribe to, if they
+    /// have changed.
     pub(super) fn share(&mut self, context: &mut Context<'_>, rules: &HubRules) {
         self.live = context.base.mesh().live().iter().copied().collect();
         let own = context.base.router().awaited_subscriptions();
@@ -93,20 +101,21 @@ impl Subscribers {
     }
 }
 
-/// Encodes the shortest of these subscribers' prefixes as entries of the list that tells an edge
-/// what the hub wants.
+/// Encodes subscribers' prefixes as entries of the demand for an edge. If there are more than
+/// [`MAX_SUBSCRIBERS`], only the shortest are taken.
 pub(super) fn names<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = Bytes> {
     let listed = shortest(prefixes).into_iter();
     listed.map(|it| [MARK, it].concat().into())
 }
 
-/// The subscriber's prefix in an entry that [`names`] has encoded, or `None` for any other entry.
+/// If this entry of the hub's demand stands for a subscriber, returns the subscriber's prefix.
 pub(super) fn prefix_in(name: &Bytes) -> Option<Bytes> {
     name.starts_with(MARK).then(|| name.slice(MARK.len()..))
 }
 
-/// Whether `name` stands for a subscriber that would fit into `demand`, the limited list of what
-/// the hub wants. Only then does its absence from the list mean that the subscriber has left.
+/// Whether `name` is a subscriber's entry for which `demand` would have room. The demand lists only
+/// a limited number of subscribers. So only in this case does a missing entry mean that the
+/// subscriber has left.
 pub(super) fn would_list(demand: &BTreeSet<Bytes>, name: &[u8]) -> bool {
     let is_before = |it: &&Bytes| it.starts_with(MARK) && rank(it) < rank(name);
     name.starts_with(MARK) && demand.iter().filter(is_before).count() < MAX_SUBSCRIBERS

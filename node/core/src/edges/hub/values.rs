@@ -1,4 +1,5 @@
-//! Publishes the values that an edge has written, and sends it the hub's in their order.
+//! Publishes at the hub the last values that an edge has written, and sends the hub's last values
+//! to the edge, in the order in which the hub has published them.
 
 use std::collections::BTreeMap;
 
@@ -21,25 +22,26 @@ use crate::wire::Stamp;
 use crate::wire::edges::offers::dated_key;
 use crate::wire::edges::{DEFERRED, Frame, OutboxId, WriteStamp, encode};
 
-/// No further write is taken while this many have no answer.
+/// The hub stops reading an edge's written values while it has yet to answer this many of them.
 const MAX_WRITES: usize = 4096;
 
-/// The bytes of values in one frame. This exceeds the pages that wait for a new subscriber, so that
-/// a topic's messages stay together.
+/// About the most bytes of last values in one frame for an edge. This is more than the pages that
+/// can be queued for a new subscriber, so that a topic's history is not split across frames.
 const FRAME_BYTES: usize = 4 << 20;
 
 type Digest = [u8; 32];
 
-/// The hub's side of the exchange of last values.
+/// The hub's side of the exchange of last values with an edge.
 ///
-/// Invariant: if the edge subscribes to a topic, it gets the written value, or a later value,
-/// before the answer to its write.
+/// Invariant: if the edge writes a topic to which it subscribes, the hub sends it that value, or a
+/// later one, before acking the write.
 #[derive(Debug)]
 pub(super) struct HubValues {
     publisher: ClientId,
     subscriber: Subscriber,
     known: Known,
-    /// The digest of the message of each unanswered write.
+    /// The hash of each value that the edge has written and the hub has not answered yet. It lets
+    /// the hub recognise the edge's own values, and send back only their ids.
     writes: BTreeMap<OutboxId, Digest>,
     by_message: BTreeMap<Digest, OutboxId>,
     /// The time of the last jump of the hub's clock that the edge was told of.
@@ -76,8 +78,9 @@ impl HubValues {
         let steady = &context.common.steady;
         match self.stepped_at.replace(steady.since()) {
             None => stream.send(&Frame::Steady(steady.millis(context.now))),
-            // End the uplink session if the hub's clock has jumped, because the writes in transit
-            // have wrong stamps. The edge resends them in the next session.
+            // End the uplink session if the hub's clock has jumped, because the writes that the
+            // edge has already sent have stamps from the old clock. The edge resends them in its
+            // next session.
             Some(at) if at != steady.since() => return Err(Broken),
             Some(_) => {}
         }
@@ -148,8 +151,8 @@ impl HubValues {
                     }
                     stream.send(&frame);
                 }
-                // A gap needs no report, because the router sends a subscriber the values that it
-                // has missed.
+                // Do not tell the edge that its internal subscriber has dropped messages, because
+                // the router resends the last values that a subscriber has missed.
                 Frame::Gap => {}
                 _ => stream.send(&frame),
             }

@@ -1,4 +1,5 @@
-//! What waits for the uplink of each edge, in both directions. Every member knows it.
+//! Collects statistics on the data that waits to cross each edge's uplink, in both directions, and
+//! shares them with all nodes of the hub.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +11,16 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{EdgeWaits, KnownEdge, Notice, Packet};
 
-/// Invariant: an edge for which nothing waits has no report in `edges`.
+/// Statistics on the data that waits to cross the uplink of each edge of the hub.
+///
+/// Invariant: an edge for which no data waits has no entry in `edges`.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    /// For each uplink, the waits that its edge has reported, and the waits that the edge was told
-    /// of.
+    /// For each uplink of this node, two statistics on waiting data: what the edge has reported
+    /// about its side, and what this node has last told the edge about the hub's side.
     connections: BTreeMap<ClientId, (Report, Report)>,
-    /// The waits of each edge, by its name and client rule, with the hub's node that has reported
-    /// them.
+    /// Statistics on the data that waits for each edge's uplink, by the edge's name and client
+    /// rule. Each entry has the instance of the hub's node that has reported it.
     edges: BTreeMap<(String, String), (u64, Report)>,
     next_sample: Time,
     next_sweep: Time,
@@ -50,7 +53,7 @@ impl Waits {
         }
     }
 
-    /// Sends a member the reports that this node has made.
+    /// Sends `peer` this node's statistics on the data that waits for the uplinks of its edges.
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         let (me, now) = (context.base.mesh().me().0, context.now);
         let own = self.edges.iter().filter(|it| it.1.0 == me);
@@ -61,7 +64,8 @@ impl Waits {
         }
     }
 
-    /// Records the waits of an edge of this node. Returns them if the other members need an update.
+    /// Records statistics on the data that waits for the uplink of an edge at this node. Returns
+    /// them if the hub's other nodes need an update.
     fn update(&mut self, edge: &KnownEdge, waits: Vec<Wait>, now: Time) -> Option<EdgeWaits> {
         let key = (edge.name.clone(), edge.client.clone());
         let known = self.edges.remove(&key).filter(|it| it.0 == edge.instance);
@@ -79,8 +83,8 @@ impl Hub {
         &self.waits
     }
 
-    /// Measures how long data has waited for each uplink, and tells the edges and the members what
-    /// has changed.
+    /// Measures how much data waits for each uplink of this node, and for how long. Sends changed
+    /// statistics to the edges and to the hub's other nodes.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
         let (waits, now) = (&mut self.waits, context.now);
         if now < waits.next_sample {

@@ -1,8 +1,9 @@
-//! The part of both ends in moving the topics of an edge to another node of the hub.
+//! Moves an edge's publish/subscribe traffic from a draining hub node to another hub node.
 //!
-//! The edge subscribes at the next node, which holds its messages. The edge then stops sending, and
-//! sends `Move` to the draining node. That node finishes the messages of both directions, and tells
-//! what it has `Passed`. With this list, the next node goes on from there.
+//! The edge subscribes at the new node, which holds back the messages for the edge. The edge then
+//! stops sending messages, and sends `Move` to the draining node. The draining node finishes the
+//! messages of both directions, and lists in `Passed` frames which messages it has delivered to the
+//! edge. The new node gets this list, and continues after those messages.
 
 use std::rc::Rc;
 
@@ -20,17 +21,18 @@ use crate::wire::edges::{Frame, MAX_ITEMS, Passed};
 
 /// The state of an uplink session for topics while the edge moves to another node of the hub.
 ///
-/// Invariant: the edge pauses only when it has answered all subscriptions, because a later answer
-/// would reach the wrong node.
+/// Invariant: the edge stops sending to the former hub node only after it has confirmed all of that
+/// node's subscriptions. A later confirmation would go to the new node.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
     pub(super) is_paused: bool,
     pub(super) owes_answer: bool,
-    /// The draining node's list of delivered messages has arrived in full. Later frames wait until
-    /// the list is taken.
+    /// The list of the messages that the hub's draining node has delivered to the edge has arrived
+    /// in full. No further frame of the uplink session is read until `take_passed` is called.
     pub(super) has_passed: bool,
     passed: Vec<Passed>,
-    /// The next change of the subscriptions replaces those of the former node.
+    /// The edge has just moved to another hub node. That node's first `Subscribe` frame replaces
+    /// all subscriptions of the former hub node.
     is_replacing: bool,
 }
 
@@ -65,8 +67,9 @@ impl Moving {
 }
 
 impl Topics {
-    /// Opens the topics at the hub's next node, which holds its messages back until it takes over.
-    /// No gap is reported, because a move loses nothing.
+    /// Opens the uplink session for topics at the hub node to which an edge is moving. This node
+    /// holds back the messages for the edge until the move is complete. Subscribers get no warning
+    /// of lost messages, because a move loses none.
     pub(in crate::edges) fn open_next(context: &mut Context<'_>, owner: &Owner) -> Self {
         let topics = Self {
             is_new: false,
@@ -76,7 +79,8 @@ impl Topics {
         topics
     }
 
-    /// Stops sending to the hub's draining node, unless that node still awaits an answer.
+    /// Stops the edge's sending to the hub's draining node, and tells that node that the edge
+    /// moves. Does nothing while the edge has yet to confirm a subscription of that node.
     pub(in crate::edges) fn pause(&mut self, stream: &mut Stream) {
         if !self.moving.owes_answer {
             self.moving.is_paused = true;
@@ -84,12 +88,14 @@ impl Topics {
         }
     }
 
-    /// The list of the messages that the draining node has delivered, once the list is complete.
+    /// Takes the list of the messages that the hub's draining node has delivered to the edge.
+    /// Returns `None` until the whole list has arrived.
     pub(in crate::edges) fn take_passed(&mut self) -> Option<Vec<Passed>> {
         std::mem::take(&mut self.moving.has_passed).then(|| std::mem::take(&mut self.moving.passed))
     }
 
-    /// Continues at the hub's next node, where the edge has subscribed to `interest`.
+    /// Resumes the edge's traffic after its move to another hub node, where it has subscribed to
+    /// `interest`. With `has_gap`, the edge's subscribers are told that messages were lost.
     pub(in crate::edges) fn follow(&mut self, interest: Interest, has_gap: bool) {
         self.moving = Moving {
             is_replacing: true,
@@ -99,7 +105,8 @@ impl Topics {
         self.incoming.is_pending |= has_gap;
     }
 
-    /// Tells the edge which prefixes the hub's next node wants, even if it wants none.
+    /// Sends the hub's subscriptions (`wanted`) to an edge that is moving to this hub node. Even an
+    /// empty set is sent, because it replaces the subscriptions of the former hub node.
     pub(in crate::edges) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         self.interest.ask(wanted, stream);
     }

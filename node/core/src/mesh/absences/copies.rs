@@ -1,23 +1,25 @@
-//! Judges the data of one member that has gone, for backups and for an operator who gives it up.
+//! Judges whether data is missing without one absent member. Backups need to know that, and so does
+//! an operator who removes the member or accepts the loss of its data.
 
 use super::{Absences, Record};
 use crate::mesh::{Instance, Mesh};
 
-/// What this node can say about the copies of a process that has gone.
+/// Whether the live nodes have the data of an absent process, as far as this node can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// The live nodes have the data, or an operator has accepted that it is lost for good.
+    /// The live nodes have the data of the absent process, or an operator has accepted its loss.
     Replaced,
-    /// The nodes that shared data with the process are still making new replicas.
+    /// The nodes that shared data with the absent process are still making new replicas of it.
     Undecided,
-    /// The process may have had the last copies of some data, however long ago it went.
+    /// The absent process may have had the last copy of some data. This verdict does not time out.
     Missing,
-    /// No node has a record of the process, or it may be running behind a network partition.
+    /// Nothing is known about the absent process, or it may be running behind a network partition.
     Unknown,
 }
 
 impl Absences {
-    /// Whether the live nodes have replaced the copies of a dead or unreachable process.
+    /// Tells whether the live nodes have all data of the dead or unreachable process `node`, and
+    /// have made new replicas of it.
     pub fn copies_of(&self, mesh: &Mesh, node: Instance) -> Copies {
         let Some(process) = self.processes.get(&node) else {
             return match self.accepted.contains(&node) {
@@ -43,7 +45,7 @@ impl Absences {
         }
     }
 
-    /// Whether data may be missing without this member, and no operator has accepted that.
+    /// Whether data of the member `name` may be missing, and no operator has accepted its loss.
     pub fn is_loss_open(&self, mesh: &Mesh, name: &str) -> bool {
         let is_open = |it: &Record| {
             let counts = it.may_return() || mesh.state_of(it.process).standing().is_current();
@@ -52,7 +54,8 @@ impl Absences {
         self.awaited.contains(name) || self.away().filter(|it| it.name() == name).any(is_open)
     }
 
-    /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
+    /// Accepts, for an operator, that the data of all absent members is lost, so that reads no
+    /// longer wait for it. Returns the names of the members whose data was missing or lost.
     pub(crate) fn accept_loss(&mut self, mesh: &Mesh) -> Vec<String> {
         self.accepted = mesh.current().filter(|it| !mesh.is_live(*it)).collect();
         let mut names = self.awaited.clone();
@@ -72,8 +75,9 @@ impl Absences {
         Vec::from_iter(names)
     }
 
-    /// Stops awaiting and naming a member that has gone. Its records stay, because they tell who
-    /// else had last copies.
+    /// Stops waiting for the data of the absent member `name`, and stops reporting it to operators.
+    /// The facts about its processes stay, because they show whether another absent member has the
+    /// last copy of data that the two shared.
     pub(crate) fn forget_member(&mut self, name: &str) {
         self.unmet.remove(name);
         self.unreturned.remove(name);
@@ -86,8 +90,9 @@ impl Absences {
         }
     }
 
-    /// Whether an absent process may be taking writes behind a network partition: it has fallen
-    /// silent together with another owner, or this node has no peer left.
+    /// Whether the absent process `one` may be accepting writes behind a network partition. That is
+    /// assumed if it has fallen silent together with another owner, or if this node has no peer
+    /// left.
     fn may_be_split_from(&self, mesh: &Mesh, one: &Record) -> bool {
         let may_write = |it: &Record| !it.fate.has_ended && !it.statement.is_empty;
         let mut others = self.away().filter(|it| one.went_with(it));

@@ -1,5 +1,5 @@
-//! Names the members whose data is gone, and may have had no other copy. Nothing can return, so
-//! nobody waits for them.
+//! Reports the members that have lost their data, of which there may have been no other copy. Reads
+//! do not wait for these members, because the data cannot come back.
 
 use std::collections::BTreeSet;
 
@@ -7,18 +7,21 @@ use super::{Absences, Process, Record, Stored};
 use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Mesh, Standing, Time};
 
-/// Whether a process may have acked something behind a cut. A host that fails looks the same.
+/// Tracks whether a silent process may have acked writes while it was cut off from this node, and
+/// whether those writes are lost. A failed host counts, too, because it looks like a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     None,
-    /// The process has fallen silent, and neither it nor its disk has returned.
+    /// The process has fallen silent. It has not come back, and its node has not restarted with its
+    /// disk.
     Open,
-    /// Since this time, the data of the silent process is known to be gone.
+    /// The process fell silent, and any data that it acked afterwards is lost. The field is when
+    /// this node learned of the loss.
     Lost(Time),
 }
 
 impl Absences {
-    /// The members whose data is gone, although it may have had no other copy.
+    /// The members that have lost their data, of which there may have been no other copy.
     pub fn emptied(&self) -> &BTreeSet<String> {
         &self.emptied
     }
@@ -31,8 +34,8 @@ impl Absences {
         });
         let names = BTreeSet::from_iter(lost.map(|it| it.record.name().to_owned()));
         let before = std::mem::replace(&mut self.emptied, names);
-        // Return no names while this node drains. If the whole mesh stops, each node's drain
-        // reports its own loss.
+        // Report no new losses while this node drains. If the whole mesh stops, each node already
+        // reports the loss of its own data at the end of its drain.
         let new = self.emptied.difference(&before);
         new.filter(|_| !mesh.is_leaving).cloned().collect()
     }
@@ -47,8 +50,8 @@ impl Absences {
     fn cut_of(&self, mesh: &Mesh, process: &Process, now: Time) -> Cut {
         let (one, state) = (&process.record, mesh.state_of(process.record.process));
         let may_ack = one.fate.has_joined && !one.statement.is_drained;
-        // Forget the cut once the process is back, because it then states itself whether it has
-        // data without a replica.
+        // Once the process is back in contact, stop assuming that it has acked data during the cut.
+        // It then states itself whether it has data without a replica.
         let is_back = || process.away.is_none() && !mesh.is_apart_from(one.process);
         let is_silent = state.is_cut_off() && state.standing() != Standing::Unreachable;
         match process.cut {
@@ -67,8 +70,9 @@ impl Absences {
         }
     }
 
-    /// The state in which an absent process's node has found its disk after restarting. After a
-    /// long absence, `one` lacks that state, so it is taken from the new process's statement.
+    /// The state in which the node of the absent process `one` has found its disk after restarting.
+    /// After a long absence, `one` lacks that state, so it is taken from the statement of the
+    /// node's new process.
     fn found_after(&self, one: &Record) -> Option<Stored> {
         let mut live = self.live().map(|it| &it.record.statement);
         let next = live.find(|it| it.version > 0 && it.name == one.name());

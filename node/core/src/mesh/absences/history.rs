@@ -9,8 +9,8 @@ use crate::mesh::Instance;
 pub struct History {
     /// The state in which the sender has found its disk at its start.
     pub stored: Stored,
-    /// The members that the mesh has met or remembered since it last restarted as a whole, each
-    /// with its first process that has joined.
+    /// The names of all members that the mesh has known since it last restarted as a whole. Each
+    /// comes with the first of its processes that joined, or `None` if it is only listed on a disk.
     pub roster: Vec<(String, Option<Instance>)>,
     /// Always empty. The field remains so that the encoding does not change.
     pub lost: Vec<(String, u64)>,

@@ -1,5 +1,6 @@
-//! Notices a member that returns with an outdated folder, such as a snapshot or a disk that was not
-//! mounted in its last run. That folder lacks replicas, so it cannot cover an absent member.
+//! Detects a member that restarts with an outdated data folder, such as a snapshot, or a disk that
+//! was not mounted in the member's last run. Such a folder lacks recent replicas, so the mesh
+//! cannot rely on it to have the data of an absent member.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +10,18 @@ use serde::{Deserialize, Serialize};
 use super::{Absences, Stored};
 use crate::mesh::Instance;
 
-/// How many of its own processes a data folder remembers. If a node restarts more often while a
-/// peer is down, that peer considers the node's folder outdated.
+/// A data folder remembers this many of the processes that have used it. If a node restarts more
+/// often while a peer is down, the peer recognizes none of them, and considers the folder outdated.
 const MAX_PROCESSES: usize = 8;
 
 /// The processes that have used a data folder, and the processes of other members that they met.
+/// Nodes compare these lists to detect an outdated folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub(crate) struct Lineage {
     /// The processes that have used this data folder, latest first.
     own: Vec<u64>,
-    /// The last process of each member that this data folder's node has met.
+    /// For each other member by name, the id of its latest process that this data folder's node has
+    /// met.
     met: BTreeMap<String, u64>,
 }
 
@@ -32,16 +35,18 @@ impl Lineage {
         self.met.retain(|name, _| keeps(name));
     }
 
-    /// Whether `other`, the data folder of member `name`, is outdated: the last process of that
-    /// member that this folder knows is not among those that used `other`.
+    /// Whether the data folder of member `name`, which `other` describes, is outdated. It is if
+    /// `self` has last met that member as a process that `other` does not list as a user of the
+    /// folder.
     fn outdates(&self, name: &str, other: &Self) -> bool {
         self.met.get(name).is_some_and(|it| !other.own.contains(it))
     }
 }
 
 impl Absences {
-    /// Stops vouching for any member if a peer's attestation shows that its data folder or this
-    /// node's is outdated. Both nodes check, because either could act before it hears the other.
+    /// Checks whether the data folder of `peer` or of this node is outdated. If so, replicas may be
+    /// missing, so this node no longer vouches that any member's data is on other disks. Each node
+    /// checks both folders, because it could act before it hears the other node's result.
     pub(super) fn compare_folders(&mut self, peer: Instance) {
         let Some(process) = self.processes.get(&peer) else {
             return;

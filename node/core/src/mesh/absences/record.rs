@@ -1,4 +1,5 @@
-//! What nodes know about one process: its last statement, and what has become of it.
+//! What nodes know about one process: its last statement of who has its copies, and what has become
+//! of the process and its disk.
 
 use bincode::{Decode, Encode};
 
@@ -6,7 +7,8 @@ use super::Stored;
 use super::statement::Statement;
 use crate::mesh::Instance;
 
-/// What nodes pass on about a process.
+/// The facts about a process that nodes send each other: its last statement of who has its copies,
+/// and what has become of the process and its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Record {
     pub(super) process: Instance,
@@ -14,29 +16,34 @@ pub struct Record {
     pub(super) fate: Fate,
 }
 
-/// What has become of a process. Any node can add to it.
+/// What has become of a process and its data. Any node can add facts, and the nodes merge them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Fate {
     pub(super) has_joined: bool,
-    /// Some node was in contact with the process until it went, so no later statement can exist.
+    /// Some node was in contact with the process until it disappeared. So the last known statement
+    /// of who has the process's copies is its final one.
     pub(super) is_witnessed: bool,
     /// The process is known to have ended, and is not merely cut off.
     pub(super) has_ended: bool,
     /// The state in which the next process of the same node has found its disk.
     pub(super) successor: Option<Stored>,
-    /// The next process of the node has brought the disk's copies to their owners and replicas.
+    /// The node of this process has restarted, and has sent the data on its disk to the current
+    /// owners and replicas.
     pub(super) is_merged: bool,
-    /// The disk of the process is gone, and no other copy was left.
+    /// The disk of the process is gone, and some of its data may have had no other copy.
     pub(super) is_lost: bool,
-    /// An operator has accepted the loss of the process's data, or has removed its node, which also
-    /// sets `is_forgotten`. `is_forgotten` alone means that other disks have all its data
-    /// (*covered*). That has no field of its own, because older nodes would drop the field.
+    /// An operator has accepted the loss of the process's data, or has removed its node. A removal
+    /// also sets `is_forgotten`.
+    ///
+    /// `is_forgotten` without this flag has another meaning: other disks have all data of the
+    /// process. That state has no field of its own, because older releases would drop a new field.
     pub(super) is_accepted: bool,
     pub(super) is_forgotten: bool,
 }
 
 impl Record {
-    /// The record of a process that has stated nothing, and so may share copies with any node.
+    /// Creates the entry for a process that has not yet stated who has its copies. Such a process
+    /// is assumed to share copies with any node.
     pub(super) fn unknown(process: Instance) -> Self {
         Self {
             process,
@@ -67,8 +74,9 @@ impl Record {
         self.fate.is_lost && !self.fate.is_accepted && !self.is_dispensable()
     }
 
-    /// Whether two processes went at about the same time: neither has stated that it has replaced
-    /// the other's copies. Processes of one node do not count, because they have the same copies.
+    /// Whether two processes disappeared at about the same time: neither has stated that it has
+    /// made new replicas of the data that it shared with the other. False for two processes of the
+    /// same node, because together they have only one copy.
     pub(super) fn went_with(&self, other: &Self) -> bool {
         let depends = |one: &Self, on: &Self| {
             one.fate.has_joined
@@ -83,21 +91,22 @@ impl Record {
         self.went_with(other) && self.statement.is_in_reach(&other.statement)
     }
 
-    /// Whether unmerged copies of the process may still exist: on a disk, or in memory behind a
-    /// cut.
+    /// Whether data of this absent process may still come back: the process may only be cut off, or
+    /// it has left a disk that is not merged into the mesh yet.
     pub(super) fn may_return(&self) -> bool {
         !self.fate.has_ended || !self.is_emptied() && !self.fate.is_merged
     }
 
-    /// Whether the process has ended, and no disk has its copies.
+    /// Whether the process has ended and left no data behind: it had no disk, or its node has
+    /// restarted without the disk's data.
     pub(super) fn is_emptied(&self) -> bool {
         let is_gone = self.fate.successor.is_some_and(|it| it != Stored::Intact);
         self.fate.has_ended && (is_gone || !self.has_disk())
     }
 
-    /// Merges what another node knows about the same process. What was noted about the process's
-    /// end under an older statement is dropped, because the process has run since, unless its node
-    /// is known to have restarted.
+    /// Merges what another node knows about the same process. The newer statement wins. Facts about
+    /// the process's end that came with the older statement are dropped, because the process has
+    /// evidently run since. They stay only if its node is known to have restarted.
     pub(super) fn merge(&mut self, other: &Self) {
         let version = self.statement.version.max(other.statement.version);
         let [own, theirs] = [&*self, other].map(|it| match it.fate {
@@ -122,12 +131,12 @@ impl Fate {
     }
 
     /// Notes that other disks have all acked data of the process, unless an operator has accepted
-    /// its loss. Returns whether that is new.
+    /// the loss of that data. Returns whether this call has changed anything.
     pub(super) fn cover(&mut self) -> bool {
         !self.is_accepted && !std::mem::replace(&mut self.is_forgotten, true)
     }
 
-    /// The fate of a process that turns out to be running: only `has_joined` stays.
+    /// Clears all facts except `has_joined`, for a process that seemed gone but is still running.
     pub(super) fn reset(self) -> Self {
         Self {
             has_joined: self.has_joined,
@@ -136,7 +145,9 @@ impl Fate {
     }
 
     pub(super) fn union(self, other: Self) -> Self {
-        // `NoDisk` gives way to any other state, because the node may still return with its disk.
+        // Merge the two reports of how the restarted node has found its disk. Any other state wins
+        // over `NoDisk`, because a node that once started without its disk may later return with
+        // it.
         let successor = match (self.successor, other.successor) {
             (None | Some(Stored::NoDisk), Some(found))
             | (Some(found), None | Some(Stored::NoDisk)) => Some(found),

@@ -1,6 +1,6 @@
-//! Reports a member that returns with a new data folder, after other disks were taken to have all
-//! its data. Gets do not wait for its former disk, but only that disk knew whether the member acked
-//! anything while all others were down.
+//! Warns of a member that returns with a new data folder, after the mesh has assumed that other
+//! disks have all its data. Reads do not wait for the member's former disk. But data may be lost:
+//! only that disk could tell whether the member acked anything while all other nodes were down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,11 @@ use crate::mesh::{Instance, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct Replaced {
-    /// The absent members whose data is taken to be on other disks, but whose end no node has seen.
-    /// Each stays until its next process reports the state of its data folder.
+    /// The absent members whose data is assumed to be on other disks, although no node saw them
+    /// stop. A member is removed when it restarts and reports the state of its data folder.
     unseen: BTreeSet<String>,
-    /// Each process that has started with a new data folder, with its node's name and until when
-    /// operators are told of it.
+    /// The warnings about processes that have started with a new data folder: the node's name, and
+    /// when the warning expires. `None` once it has expired, or an operator has accepted the loss.
     named: BTreeMap<Instance, Option<(String, Time)>>,
 }
 
@@ -29,7 +29,8 @@ impl Replaced {
 }
 
 impl Absences {
-    /// The members that have lately returned with a new folder after a restart of the whole mesh.
+    /// The members that have lately returned with a new data folder after a restart of the whole
+    /// mesh. Their former folders may have had data that no other disk has.
     pub fn replaced(&self) -> Vec<String> {
         let named = self.replaced.named.values().flatten();
         named.map(|it| it.0.clone()).collect()

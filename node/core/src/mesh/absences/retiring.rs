@@ -1,30 +1,34 @@
-//! A member that has handed everything off is *retired*: no disk waits for it.
+//! A member that has drained completely is *retired*: restarting nodes do not wait for it.
 //!
-//! The retired node's own disk still names the members of that time, because they have its data.
-//! That list is *superseded* when the node meets a witness of its drain, whose list is later.
+//! The retired node's own disk still lists the members from the time of its drain, because they
+//! have its data. If that node starts again, it waits for them, until it meets a peer that saw the
+//! drain. That peer has a newer list of members, which *supersedes* the list on the disk.
 
 use super::{Absences, Stored};
 use crate::mesh::{Instance, Mesh};
 
-/// How many retired members a disk remembers. The list is short, because each batch writes it.
-/// Dropping an entry only causes a needless wait.
+/// How many completely drained members a disk remembers. The list is short, because each batch
+/// writes it. If an entry is dropped, a restart only waits needlessly for that member.
 const MAX_RETIRED: usize = 64;
 
 impl Absences {
-    /// Whether the member list on this node's disk no longer counts, because a peer that saw this
-    /// node's last drain has a later list.
+    /// Whether this node no longer waits for the members that its disk lists. That is so once it
+    /// has met a peer that saw this node's last drain, because that peer's list of members is
+    /// newer.
     pub(crate) fn is_superseded(&self) -> bool {
         self.is_superseded
     }
 
-    /// Evaluates a peer's statement: the peer may have retired, or have seen this node's last
-    /// drain.
+    /// Notes whether `peer` has drained completely, so that no restart waits for it. If `peer` has
+    /// seen this node's own last drain, also stops waiting for the members that this node's disk
+    /// lists.
     pub(super) fn review_retired(&mut self, mesh: &Mesh, peer: Instance) {
         let Some(process) = self.processes.get(&peer) else {
             return;
         };
-        // Note that no restart has to wait for a drained peer. Not so if this node stops too, or if
-        // a member has no disk, because the peer then leaves its copies on its own disk.
+        // Remember that the peer has drained, so that no restart waits for it. Skip this if this
+        // node drains too, or if a member has no disk. The peer then parks its copies on its own
+        // disk, which may still be needed.
         let mut others = mesh.live().iter().filter(|it| **it != peer);
         if process.record.statement.is_drained
             && !mesh.is_leaving
@@ -47,7 +51,7 @@ impl Absences {
     }
 
     /// Stops waiting for the absent members that this node knows only from its disk, and tells the
-    /// peers. Readers still wait for the disks that are being merged.
+    /// peers. Reads still wait for members that have returned, until their disks are merged.
     fn withdraw_records(&mut self) {
         self.unmet.clear();
         let intact = self.live().map(|it| &it.record.statement);
@@ -65,8 +69,10 @@ impl Absences {
     }
 }
 
-/// A made-up id for the unknown last process of a member that the disk remembers. A node that has
-/// `drained` derives other ids, so that withdrawing its records leaves those of other nodes alone.
+/// Derives a placeholder process id for a member that this node's disk knows only by `name`.
+/// `drained` is this node's earlier process, if that drained completely. It makes the id unique to
+/// this node, which can then retract its report of the absent member without affecting the reports
+/// of other nodes.
 pub(super) fn remembered_process(name: &str, drained: Option<u64>) -> Instance {
     let hash = blake3::hash(name.as_bytes());
     let id = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::mesh::{Instance, Time};
 
-/// Beyond this number, the name that was seen longest ago is forgotten. That can only cause a
-/// needless wait.
+/// How many names of past and present members a node remembers. Beyond that, it forgets the member
+/// seen longest ago. At worst, a restarting node then waits needlessly for that member.
 const MAX_NAMES: usize = 512;
 
-/// The names of the members that the mesh has known. Nodes pass the roster on, so it lasts for as
-/// long as any node runs.
+/// The names of the members that the mesh has known. Nodes send this list to each other, so it
+/// lasts for as long as any node runs.
 ///
-/// Invariant: the first process that is noted for a name is never replaced.
+/// Invariant: each name keeps the first process id that was noted for it.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     members: BTreeMap<String, Entry>,
@@ -19,7 +19,8 @@ pub(super) struct Roster {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// The member's first known process; `None` if only a disk has remembered its name.
+    /// The member's first known process. `None` if the member is known only from a list of names on
+    /// some node's disk.
     process: Option<Instance>,
     seen_at: Time,
 }

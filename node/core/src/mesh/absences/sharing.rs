@@ -1,5 +1,6 @@
-//! Nodes send each other their own statements, and the records of processes that are away: all of
-//! them in a new session, and later those that a node awaits.
+//! Nodes send each other their statements of who has their copies, and what they know about absent
+//! processes. A new session starts with the facts about all absent processes. Later updates cover
+//! those whose data may be missing.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +11,21 @@ use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Instance, Mesh, Time};
 
 impl Absences {
-    /// Makes all facts about absent processes due for a peer again, because a new session to it
-    /// begins.
+    /// Forgets which facts about absent processes `peer` has been sent, so that its new session
+    /// gets all of them again.
     pub(crate) fn handle_session(&mut self, mesh: &Mesh, peer: Instance) {
         self.told
             .retain(|it, _| *it != peer && mesh.contacts.contains_key(it));
     }
 
-    /// A counter that rises whenever a statement or record must be sent to the peers.
+    /// A counter that rises whenever the peers must be sent news: a new statement of who has this
+    /// node's copies, or new facts about an absent process.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// The facts about processes that a peer has not got yet, each with the milliseconds for which
-    /// the process has been away.
+    /// Returns the facts about this process and about absent processes that `peer` still lacks, and
+    /// counts them as sent. Each entry comes with how long its process has been absent, in ms.
     pub(crate) fn take_records(
         &mut self,
         mesh: &Mesh,
@@ -81,10 +83,10 @@ impl Absences {
         }
         self.compare_folders(from);
         self.review_retired(mesh, from);
-        // The sender's disk knows only names, so it may report this node as absent. Resolve that if
-        // it must mean this very process: its node's first, which has met the sender's previous
-        // process. Knowing that process only from gossip is not enough, because only its member
-        // list tells who ran here before.
+        // A restarted sender may report this node as absent, because its disk lists members only by
+        // name. Dismiss that report if it can only mean this running process: this process has met
+        // the sender's previous process, and knows of no earlier process of its own node. "Met"
+        // requires that process's list of past members, which would name such an earlier process.
         let sender = self.processes.get(&from).map(|it| it.record.name());
         let earlier = sender.and_then(|it| self.roster.first_process(it));
         let was_met = earlier.is_some_and(|it| it != from && self.informants.contains(&it));
@@ -93,8 +95,9 @@ impl Absences {
         }
     }
 
-    /// Handles a peer's report that this node is absent, when it means this running process: no
-    /// data is missing then. Reports about a process that is known to be replaced are left alone.
+    /// Dismisses the peers' reports that this node is absent, by noting that it is here with an
+    /// intact disk. Call it when the reports can only mean this running process. Does nothing if
+    /// they all concern earlier processes whose restart is already noted.
     fn adopt_own_record(&mut self) {
         let own = self.own.statement();
         let is_new = |it: &Record| it.name() == own.name && it.fate.successor.is_none();
@@ -103,30 +106,34 @@ impl Absences {
         }
     }
 
-    /// Whether the running mesh has met a member, or has already waited for it.
+    /// Whether the mesh has met the member `name`, or has already waited for its return, since the
+    /// mesh last restarted as a whole.
     pub(crate) fn knows(&self, name: &str) -> bool {
         self.roster.contains(name)
     }
 
-    /// Whether the mesh has run ever since an earlier process of this node was in it.
+    /// Whether the mesh remembers an earlier process of this node. If so, the mesh has kept running
+    /// while this node restarted.
     pub(crate) fn knows_predecessor(&self, mesh: &Mesh) -> bool {
         let first = self.roster.first_process(&self.own.statement().name);
         first.is_some_and(|it| it != mesh.me())
     }
 
-    /// This node begins to merge a disk that remembers these members.
+    /// Notes the `names` of the members that this node's disk lists from its last run. Call it when
+    /// the node begins to merge the disk's data into the mesh.
     pub(crate) fn note_remembered(&mut self, names: &[String], now: Time) {
         self.has_recalled = true;
-        // Add the names to the members that the mesh knows, unless this node drained in its last
-        // run. It may then stop waiting for them later, and other nodes would not wait for names
-        // that are already known.
+        // Add the names to the mesh's list of known members, so that nodes that start later do not
+        // wait for them again. Skip this if this node drained in its last run. It may then cancel
+        // its own wait for these members, so the other nodes must still wait themselves.
         if self.drained_predecessor.is_none() {
             names.iter().for_each(|it| self.roster.note(it, None, now));
         }
     }
 
-    /// Records the remembered members that are `missing` or have returned without data, after a
-    /// restart of the whole mesh. `disks` names the members that had a disk.
+    /// After a restart of the whole mesh, notes whose data is absent: that of the `missing`
+    /// members, and of members that have returned without their data. `names` are all members that
+    /// this node's disk lists, and `disks` are those of them that had a disk.
     pub(crate) fn note_restart(
         &mut self,
         (names, disks): (&[String], &BTreeSet<String>),
@@ -141,7 +148,8 @@ impl Absences {
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
         let all = emptied.map(|it| &it.name).chain(missing);
         let mut all = Vec::from_iter(all.map(|it| (it.clone(), disks.contains(it))));
-        // A new data folder does not count as a loss, because it knows of no earlier folder.
+        // Add this node itself if its disk has lost data. A new data folder does not count, because
+        // it cannot tell whether an earlier folder had any data.
         let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);
         all.extend(has_lost_data.then(|| (self.own.statement().name.clone(), true)));
         for (name, had_disk) in all {
@@ -181,7 +189,8 @@ impl Absences {
         }
     }
 
-    /// Assumes that a live process has a disk if it cannot link to this node to state otherwise.
+    /// In a mesh with disks, assumes an intact disk for each live peer that has stated nothing yet,
+    /// and has no link to this node over which it could.
     pub(super) fn assume(&mut self, mesh: &Mesh) {
         for (id, it) in self.processes.iter_mut().filter(|it| mesh.is_live(*it.0)) {
             let statement = &mut it.record.statement;

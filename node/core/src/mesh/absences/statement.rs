@@ -1,5 +1,5 @@
-//! The statement of this process about who may have its second copies. The process adds partners at
-//! once, and removes them only when all its copies have complete replicas.
+//! This process's statement of its *partners*: the processes that may have the second copies of its
+//! data. It adds a partner at once, but removes one only when all its data has complete replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,9 @@ use crate::mesh::placement::{Distance, Site};
 use crate::mesh::timers::DATA_LOST_AFTER;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 
-/// A process's statement of who may have its second copies. These *partners* are all processes at
-/// least `reach` away, except the `released` ones. So a join changes no other statement.
+/// A process's statement of its *partners*, which may have the second copies of its data. The
+/// partners are all processes whose distance (same host, other host, other zone) is at least
+/// `reach`, except the `released` ones. They are not listed, so a join needs no new statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Statement {
     /// Rises with each new statement of the process; 0 if it has stated nothing.
@@ -20,59 +21,71 @@ pub(super) struct Statement {
     pub(super) name: String,
     pub(super) stored: Stored,
     site: Site,
-    /// The least distance between the process and a node that has one of its replicas.
+    /// How near to the process its replicas may be: on the same host, on another host, or only in
+    /// another zone.
     reach: Distance,
-    /// The process has no copies, because it has weight 0.
+    /// The process stores no tasks or values, because its node is configured with weight 0.
     pub(super) is_empty: bool,
     /// The process has handed off all its data.
     pub(super) is_drained: bool,
     pub(super) has_only_copy: bool,
     /// The process has started with data from its disk that the owners may still lack.
     pub(super) is_merging: bool,
-    /// The absent processes whose shared data has new replicas. A process without a disk also lists
-    /// itself until it has a queue or a value, because older nodes would not pass on a new field.
+    /// The absent processes on which the stating process no longer depends, because the data that
+    /// it shared with them has new replicas.
+    ///
+    /// A process without a disk lists itself here to say that it has never had a queue or a value.
+    /// That fact has no field of its own, because older releases would not pass on a new field.
     pub(super) released: BTreeSet<Instance>,
-    /// The peers with the only copy of values for which the stating process lacks the memory.
+    /// The peers that have the only copy of some last values, because the process that makes this
+    /// statement lacks the memory to store them.
     sources: BTreeSet<Instance>,
-    /// The live peers that have not answered a claim of the stating process in time.
+    /// The live peers that did not answer in time when this process claimed partitions as their new
+    /// owner. Last values of those peers may be missing.
     pub(super) overdue: BTreeSet<Instance>,
 }
 
-/// What the core knows about the data of this node.
+/// The facts about this node's tasks and values from which it builds its statement of who has its
+/// copies.
 #[derive(Debug)]
 pub(crate) struct Holdings {
-    /// A number that grows when this node stores values or commits tasks for its own clients.
+    /// A counter that grows when this node stores values or commits tasks for its own clients. It
+    /// reveals whether the node has accepted writes while it was alone.
     pub(crate) writes: u64,
     pub(crate) sources: BTreeSet<Instance>,
     pub(crate) overdue: BTreeSet<Instance>,
 }
 
-/// This process's own statement, and the facts from which the next version is made.
+/// This process's statement of who has its copies, and the facts for the next version of it.
 ///
-/// Invariant: the version rises with each change of the statement or the attestation, and after
-/// each suspicion.
+/// Invariant: the version rises whenever the statement or the evidence sent with it (`attested`)
+/// changes, and whenever peers have suspected this node of being dead.
 #[derive(Debug, Default)]
 pub(super) struct Own {
     stated: Statement,
     pub(super) attested: Attestation,
     /// This node may have acked data while no other node could take a replica.
     was_alone: bool,
-    /// This node has had a queue or a value.
+    /// This process has stored a queue or a last value at some time.
     is_used: bool,
     is_merging: bool,
     is_drained: bool,
     stored: Stored,
-    /// [`Holdings::writes`] at the last check, if this node was alone then.
+    /// The counter [`Holdings::writes`] at the last check, if no other node could take a replica
+    /// then. If the counter has grown since, this node may have data without a replica.
     writes: Option<u64>,
-    /// The peers that have not answered a claim, each with the time when its values count as lost.
+    /// The peers that have not answered this node's claim of a partition in time. Each has the time
+    /// at which this node stops waiting, and counts that peer's last values as lost.
     overdue: BTreeMap<Instance, Awake>,
     suspected_at: Option<Time>,
-    /// The value of `Absences::changes` when the own statement last became due for the peers.
+    /// The value of the counter `Absences::changes` when this node made its latest statement. A
+    /// peer that was last updated at a lower value still needs that statement.
     pub(super) shared: u64,
 }
 
 impl Statement {
-    /// Whether two processes are far enough apart for either to place replicas at the other.
+    /// Whether one of the two processes may have placed replicas at the other, judging by their
+    /// hosts and zones.
     pub(super) fn is_in_reach(&self, other: &Self) -> bool {
         let distance = self.site.distance(&other.site);
         !self.is_empty && !other.is_empty && distance >= self.reach.min(other.reach)
@@ -101,8 +114,9 @@ impl Own {
         }
     }
 
-    /// Tracks `all`, the peers that have not answered this node's claim for values in time. Returns
-    /// those whose values do not count as lost yet.
+    /// Notes `all` peers that have not answered this node's claim of a partition in time. Returns
+    /// those that this node still waits for. After `DATA_LOST_AFTER`, a peer's values count as
+    /// lost.
     fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Awake) -> BTreeSet<Instance> {
         let until = |it| {
             self.overdue
@@ -115,8 +129,9 @@ impl Own {
         awaited.map(|it| *it.0).collect()
     }
 
-    /// Notes whether this node may have an only copy. Being alone behind a cut counts only if the
-    /// node acks something there. Otherwise, its peers would needlessly wait when it next goes.
+    /// Notes whether this node may have data without a replica, because it has been alone. If it is
+    /// alone because of a cut, that counts only once the counter `writes` grows. Without this
+    /// exception, its peers would needlessly wait for its data during its next absence.
     fn note_writes(&mut self, mesh: &Mesh, writes: u64) {
         let is_alone = !mesh.has_successor();
         let serves = mesh.is_in_ring() || mesh.stops_on_disk();
@@ -127,13 +142,14 @@ impl Own {
 }
 
 impl Absences {
-    /// This node has opened its disk.
+    /// Notes what this node has found on its disk at the start: the disk's state, whether it has
+    /// tasks or values, and whether those may lack a replica (`was_alone`).
     pub(crate) fn note_stored(&mut self, stored: Stored, has_data: bool, was_alone: bool) {
         let own = &mut self.own;
         (own.stored, own.is_merging, own.was_alone) = (stored, has_data, was_alone);
     }
 
-    /// Whether this node states that it has never had a queue or a value.
+    /// Whether this process has no disk, and has never stored a queue or a last value.
     pub(crate) fn is_unused(&self) -> bool {
         !self.own.is_used && self.own.stored == Stored::NoDisk
     }
@@ -148,7 +164,9 @@ impl Absences {
         self.own.stored == Stored::Intact || others.any(|it| it == Stored::Intact)
     }
 
-    /// Marks this node as drained, unless no other node stays, or its disk was never merged.
+    /// Notes at the end of a drain that this node has handed off all its data. That is not noted if
+    /// no other node remains to take the data, or if this node has never merged its disk into the
+    /// mesh.
     pub(crate) fn note_withdrawal(&mut self, mesh: &Mesh) {
         let is_unread = self.own.is_merging && !self.has_recalled;
         self.own.is_drained = mesh.has_successor() && !is_unread;
@@ -159,8 +177,8 @@ impl Absences {
             .or(self.evidence.drained_as);
     }
 
-    /// Renews this node's statement. `is_settled` says whether its copies are at their owners, and
-    /// have complete replicas if another node stays.
+    /// Renews this node's statement of who has its copies. `is_settled` tells whether all of this
+    /// node's data has reached its owners, and has complete replicas unless this node is alone.
     pub(crate) fn state(
         &mut self,
         mesh: &Mesh,
@@ -212,8 +230,9 @@ impl Absences {
         self.succeed(self.own.stored, is_settled);
     }
 
-    /// Queues this node's statement of who has its copies for the peers, if it has changed. Does
-    /// nothing while nobody can link to this node, because the statement could not be kept current.
+    /// Makes `new` this node's statement of who has its copies, and schedules it for sending if it
+    /// has changed. Does nothing while nobody can link to this node, because the peers would miss
+    /// later updates of the statement.
     fn publish(&mut self, mesh: &Mesh, mut new: Statement) {
         let attested = self.attest(mesh);
         let own = &mut self.own;
@@ -231,8 +250,9 @@ impl Absences {
         earlier.any(|it| it.may_return())
     }
 
-    /// Notes in the records of this node's earlier processes that they have ended, and in which
-    /// state this process has found the disk.
+    /// Notes that this node's earlier processes have ended, and that this process has found their
+    /// disk in the state `stored`. `is_settled` means that the disk's data has reached its owners
+    /// and replicas.
     pub(super) fn succeed(&mut self, stored: Stored, is_settled: bool) {
         let (all, name) = (self.processes.values_mut(), &self.own.stated.name);
         for it in all.filter(|it| !name.is_empty() && it.record.name() == name) {

@@ -1,7 +1,9 @@
-//! With `min-copies = 2`, all acked data is on two disks, so one absent member has no last copies.
+//! With `min-copies = 2`, all acked data is on two disks, so none is missing while only one member
+//! is absent.
 //!
-//! A node *vouches* for a member if it has seen that all the member's acked data has a replica. Its
-//! disk remembers that. An absent member is *covered* when all other disks are here and vouch.
+//! A node *vouches* for a member if it has seen that all the member's acked data has a replica. The
+//! node stores that on its own disk. An absent member is *covered* when all other nodes are present
+//! with their disks, and vouch for it. Reads do not wait for a covered member.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +11,22 @@ use super::{Absences, Attestation, Coverage, Process, Record, Stored};
 use crate::mesh::Mesh;
 
 impl Absences {
-    /// The absent members that nobody waits for, because other disks have their data, and that
-    /// gossip does not list, because the whole mesh has restarted.
+    /// The members that have not come back after a restart of the whole mesh, so gossip does not
+    /// list them. Reads do not wait for them, because other disks have their data.
     pub fn unreturned(&self) -> &BTreeSet<String> {
         &self.unreturned
     }
 
     pub(crate) fn retain_vouched(&mut self, keeps: impl Fn(&str) -> bool) {
         self.evidence.vouched.retain(|it| keeps(it));
-        // Also keep the history of each member with a known process, because a new process can link
-        // to this node before gossip lists it.
+        // Remember a member's last met process also if this node tracks any process of that member.
+        // `keeps` can miss the member, because a new process can link before gossip lists it.
         let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
         self.evidence.lineage.retain(|it| keeps(it) || has_run(it));
     }
 
     /// Decides for which members this node vouches that other disks have all their acked data.
+    /// Returns the evidence to send to the peers.
     pub(super) fn attest(&mut self, mesh: &Mesh) -> Attestation {
         let mut attestation = Attestation {
             min_copies: 1 + u8::from(mesh.needs_replica()),
@@ -44,8 +47,9 @@ impl Absences {
             vouched.extend(Vec::from_iter(new.map(|it| it.record.name().to_owned())));
         }
         for it in self.processes.values() {
-            // Stop vouching for a member that may have data without a replica. A process that has
-            // started empty is no reason, because it tells nothing about its node's former disk.
+            // Stop vouching that a member's data is on other disks if it may have data without a
+            // replica. Ignore a process that has restarted with an empty disk, because it tells
+            // nothing about the data on the member's former disk.
             let is_replacement = it.record.statement.stored != Stored::Intact
                 && it.away.is_none()
                 && (!self.has_recalled || open.contains(it.record.name()));
@@ -54,8 +58,8 @@ impl Absences {
             }
         }
         for it in self.live().filter(|it| it.record.statement.version > 0) {
-            // Stop vouching for a member if any peer refuses to, so that the refusal survives if
-            // that peer goes away.
+            // Stop vouching that a member's data is on other disks if any peer refuses to vouch for
+            // that. The refusal then stays in effect even if that peer disappears.
             vouched.retain(|name| it.record.has_disk() && it.vouches_for(name) != Some(false));
         }
         let others = open.iter().filter(|it| **it != self.own.statement().name);
@@ -76,7 +80,8 @@ impl Absences {
         !is_merged && !one.fate.is_accepted && self.had_last_copies(one)
     }
 
-    /// Whether other live nodes have all data of a live process, and will have all that it acks.
+    /// Whether other live nodes have replicas of all data of the live `process`, and `process` acks
+    /// no new data without a replica.
     fn is_replicated(&self, process: &Process) -> bool {
         let (one, statement) = (&process.record, &process.record.statement);
         process.needs_replica()
@@ -86,14 +91,15 @@ impl Absences {
             && !self.away().any(|it| one.is_partner_of(it))
     }
 
-    /// Whether this node must not vouch for a member, because it has met the member's last process,
-    /// and that process may have an only copy.
+    /// Whether this node must not vouch that other disks have all data of `process`. That is so if
+    /// this node has met the process, which is its node's latest, and may have data without a
+    /// replica.
     fn is_doubted(&self, mesh: &Mesh, process: &Process) -> bool {
         let (statement, fate) = (&process.record.statement, process.record.fate);
         let is_met = process.attestation.is_some()
             || process.was_live && (statement.version > 0 || process.away.is_some());
-        // Ignore that the process was alone if the whole mesh stops. Every node is alone then, but
-        // keeps its copies on its disk.
+        // If the whole mesh stops, ignore that the process reports data without a replica. Every
+        // node reports that then, although the replicas remain on the other nodes' disks.
         let do_all_stop = mesh.is_leaving && self.evidence.drained_as.is_none();
         let is_alone = statement.has_only_copy && !do_all_stop;
         is_met
@@ -102,8 +108,8 @@ impl Absences {
     }
 
     /// Stops waiting for an absent member if all other nodes vouch that their disks have its data.
-    /// The decision is final: a later check would undo it, because returned disks count as having
-    /// no replica until they are merged.
+    /// The decision is never checked again. A later check would wrongly fail, because the data of a
+    /// restarted node counts as having no replica until its disk is merged.
     pub(super) fn cover(&mut self) {
         let mut names = self.own.attested.vouches.keys();
         let covered = names.find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));
@@ -121,8 +127,9 @@ impl Absences {
         }
     }
 
-    /// Whether all live nodes vouch for a member. They must be at least two: while a single node
-    /// was down, the member may have got another partner, or `min-copies = 1`.
+    /// Whether all live nodes vouch that their disks have all acked data of the member `name`. At
+    /// least two nodes must vouch. A single node's knowledge may be outdated: while it was down,
+    /// the member may have placed replicas elsewhere, or changed to `min-copies = 1`.
     fn is_vouched_by_all(&self, name: &str) -> bool {
         let mut others = self.live().filter(|it| it.record.name() != name).peekable();
         self.has_recalled
@@ -131,7 +138,8 @@ impl Absences {
             && others.all(|it| it.has_recalled() && it.vouches_for(name) == Some(true))
     }
 
-    /// Whether every node that may share copies with a member is here with its disk.
+    /// Whether `name` is the only absent member that matters: every node that may share copies with
+    /// it is running with an intact disk.
     fn is_only_absent(&self, name: &str) -> bool {
         self.away().all(|it| {
             if it.name() == name {

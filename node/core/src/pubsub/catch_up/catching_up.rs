@@ -1,13 +1,13 @@
-//! New subscribers of topics with `keep`.
+//! Sends the last values to new subscribers of topics with `keep`.
 //!
 //! A new subscription first receives the last values, then new messages. The subscriber's node
-//! reads them from the owners, each partition at once. Until a partition is read, its new messages
-//! are left out, because the last values will include them. Pages and new messages travel in the
-//! same session, so none is missed or received twice.
+//! reads the values from their owners, in pages of whole partitions. Until a partition is read, the
+//! subscriber gets no new messages of it, because the page will include them. Pages and new
+//! messages travel in the same session, so no message is missed or received twice.
 //!
-//! If a client is connected to several nodes, only the one that delivers reads last values. The
-//! others learn when the client has received them. If that node fails before, the next one reads
-//! them again.
+//! If a named client is connected to several nodes, only the node that delivers to it reads the
+//! last values. The other nodes learn when the client has received the values. If the delivering
+//! node fails before that, its successor reads them again.
 
 mod arrival;
 
@@ -29,31 +29,36 @@ use crate::pubsub::subscribers::large::LargeValues;
 use crate::wire::values::{FetchId, FetchKind};
 use crate::wire::{PartitionId, PartitionSet};
 
-/// The next page is read when fewer bytes than this wait for the client.
+/// The next page of last values is requested for a subscriber only while fewer bytes than this wait
+/// in its queue.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// A subscription that does not have all last values yet.
+/// The progress of reading the last values for one subscription from their owners.
 #[derive(Debug)]
 struct Reading {
     reader: Reader,
-    /// Every member knows the subscription, so the owners can be asked.
+    /// Whether the read has started. The owners are asked for last values only once all nodes know
+    /// the subscription.
     is_ready: bool,
-    /// The partitions of which the client was not given a new message, because it was still waiting
-    /// for the partition's last values.
+    /// The partitions in which a newly published message was skipped for this client, because the
+    /// last values that it still waited for were expected to include that message.
     left_out: PartitionSet,
-    /// The client may have read the last values before, here or at another node. So it gets all new
-    /// messages during the read: a page would include only the latest.
+    /// Whether the client may have received the last values before, from this node or another. If
+    /// so, newly published messages are delivered even during the read, because the last values
+    /// would include only the latest of them.
     is_again: bool,
-    /// The read repeats a watcher's snapshot, and needs only the newest message of each topic.
+    /// Whether this read sends a watcher another snapshot of its last values. Such a read delivers
+    /// only the newest message of each topic.
     is_repeated: bool,
 }
 
 /// The subscriptions of this node's clients that do not have all last values yet.
 #[derive(Debug, Default)]
 pub(crate) struct CatchingUp {
-    /// The unfinished reads, by client and prefix.
+    /// The unfinished reads of last values, by client and subscribed prefix.
     clients: BTreeMap<ClientId, BTreeMap<Vec<u8>, Reading>>,
-    /// The client and the prefix of each request for a page, by the request's id.
+    /// For each request for a page of last values, the client and the subscribed prefix that the
+    /// page is for.
     asked: HashMap<FetchId, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
@@ -73,36 +78,39 @@ impl Reading {
 }
 
 impl CatchingUp {
-    /// Whether any of these clients has not read all last values.
+    /// Whether any of these clients still waits for the last values of a subscription.
     pub(crate) fn is_any_of(&self, ids: &[u32]) -> bool {
         !self.clients.is_empty() && ids.iter().any(|id| self.contains(ClientId(*id)))
     }
 
-    /// Whether a client has not read all last values.
+    /// Whether a client still waits for the last values of any of its subscriptions.
     pub(crate) fn contains(&self, client: ClientId) -> bool {
         self.clients.contains_key(&client)
     }
 
-    /// Whether last values are being read for a client.
+    /// Whether any of a client's unfinished reads of last values has started, rather than only
+    /// being registered.
     pub(crate) fn has_begun(&self, client: ClientId) -> bool {
         let readings = self.clients.get(&client);
         readings.is_some_and(|all| all.values().any(|it| it.is_ready))
     }
 
-    /// Prepares to read last values, because a client has subscribed to a prefix that can have
-    /// some.
+    /// Registers that a client's subscription to `prefix` needs the last values. Their owners are
+    /// not asked until [`start`] is called.
     pub(crate) fn begin(&mut self, client: ClientId, prefix: &[u8]) {
         let readings = self.clients.entry(client).or_default();
         readings.insert(prefix.to_vec(), Reading::new(prefix.to_vec()));
     }
 
-    /// Whether this subscription is to read last values.
+    /// Whether a client's subscription to `prefix` still waits for last values, whether or not
+    /// their read has started.
     pub(crate) fn is_reading(&self, client: ClientId, prefix: &[u8]) -> bool {
         let readings = self.clients.get(&client);
         readings.is_some_and(|all| all.contains_key(prefix))
     }
 
-    /// Ends the read of a prefix, because it is complete or the client has unsubscribed.
+    /// Stops reading last values for a client's subscription to `prefix`, because all have arrived
+    /// or the client has unsubscribed.
     pub(crate) fn end(&mut self, client: ClientId, prefix: &[u8]) {
         if let Some(readings) = self.clients.get_mut(&client) {
             readings.remove(prefix);
@@ -112,7 +120,8 @@ impl CatchingUp {
         }
     }
 
-    /// The client has disconnected.
+    /// Drops all unfinished reads of last values for a client whose connection has ended or was
+    /// replaced.
     pub(crate) fn forget(&mut self, client: ClientId) {
         self.clients.remove(&client);
     }
@@ -132,13 +141,15 @@ impl CatchingUp {
         }
     }
 
-    /// Repeats the open requests to a node, because a new session to or from that node begins.
+    /// Schedules the unanswered requests for last values to `node` to be sent again. A new session
+    /// to or from that node begins, so the requests or their answers may be lost.
     pub(crate) fn handle_session(&mut self, node: Instance) {
         let readings = self.clients.values_mut().flatten();
         readings.for_each(|(_, it)| it.reader.handle_session(node));
     }
 
-    /// Whether a client's current read of a partition's last values may repeat an earlier read.
+    /// Whether a client's subscription to `topic` waits for the last values of `partition`,
+    /// although the client may have received them once before.
     fn reads_again(&self, client: ClientId, partition: PartitionId, topic: &[u8]) -> bool {
         let Some(readings) = self.clients.get(&client) else {
             return false;
@@ -147,8 +158,8 @@ impl CatchingUp {
         readings.any(|it| it.is_again && it.reader.pending.contains(partition))
     }
 
-    /// Whether a client gets a new message, because one of its subscriptions has read the
-    /// partition's last values. `subscribes` says whether it subscribes to a prefix.
+    /// Whether any of a client's subscriptions that match `topic` has received the last values of
+    /// `partition`. `subscribes` returns whether the client subscribes to a given prefix.
     fn has_read(
         &self,
         client: ClientId,
@@ -171,8 +182,9 @@ fn prefixes_of(topic: &[u8]) -> impl Iterator<Item = &[u8]> {
     (0..=topic.len().min(MAX_PREFIX_BYTES)).map(|end| &topic[..end])
 }
 
-/// Starts or stops a named client's reads of last values, depending on which node delivers.
-/// `is_ready` returns whether every member knows a subscription.
+/// Starts a named client's pending reads of last values if this node delivers to the client, and
+/// suspends them if another node does. `is_ready` returns whether all nodes know the subscription
+/// to a prefix.
 pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(&[u8]) -> bool) {
     if context.clients.is_elsewhere(client) {
         stand_by(context, client);
@@ -185,8 +197,9 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
     }
 }
 
-/// Another node reads the last values for a client. If this node takes over before the client has
-/// received them, it reads them from the start.
+/// Suspends this node's reads of last values for a named client, because another node delivers to
+/// that client. The reads start over if this node takes over before the client has received the
+/// values.
 fn stand_by(context: &mut Context, client: ClientId) {
     context.snapshots.doubt(client);
     let progress = context.clients.progress_mut(client);
@@ -217,8 +230,8 @@ fn stand_by(context: &mut Context, client: ClientId) {
     }
 }
 
-/// Reads the last values again that a named client has received only over its connection to another
-/// node. That connection may have belonged to another program with the same name.
+/// Schedules a new read of the last values that a named client has received only from another node.
+/// The connection at that node may have belonged to a different program with the same name.
 pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     let Some(state) = context.clients.get_mut(client) else {
         return;
@@ -233,7 +246,8 @@ pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     }
 }
 
-/// Reads the values of a watcher again, while it keeps getting new messages.
+/// Reads the last values of `prefixes` again, to send a watcher a new snapshot. The watcher keeps
+/// getting newly published messages meanwhile.
 pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSet<Vec<u8>>) {
     let reading = |prefix: &Vec<u8>| Reading {
         is_again: true,
@@ -248,8 +262,9 @@ pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSe
     prefixes.iter().for_each(|it| start(context, client, it));
 }
 
-/// Whether a watcher gets new messages during its snapshot, and so may have a topic that the
-/// snapshot lacks. The watcher would not delete such a topic by itself.
+/// Whether a client is a watcher that gets newly published messages in the middle of its snapshot.
+/// It may then receive a topic that the snapshot lacks, and needs an explicit deletion to remove
+/// that topic.
 pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
     let mut readings = context
         .catching_up
@@ -260,7 +275,8 @@ pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
     context.snapshots.is_watcher(client) && readings.any(|it| it.1.is_again && it.1.is_ready)
 }
 
-/// Every member knows a subscription: its last values can be read.
+/// Starts to request the last values for a client's subscription, which all nodes must know by now.
+/// Does nothing for a named client to which this node does not deliver.
 pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     if context.clients.stands_by(client) {
         return;
@@ -273,17 +289,18 @@ pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     }
 }
 
-/// Whether the next pages for a client can be read.
+/// Whether a client's queue has room for more pages of last values.
 pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
     match context.snapshots.is_watcher(client) {
-        // For a watcher, count only the queued snapshot and missed values. Otherwise, a flood of
-        // new messages could hold the snapshot up.
+        // For a watcher, count only the queued bytes of snapshots and resent values. If newly
+        // published messages counted too, a flood of them could keep the snapshot from finishing.
         true => snapshots::unread_bytes(context, client) < READ_AHEAD_BYTES,
         false => context.clients.waiting(client).1 < READ_AHEAD_BYTES,
     }
 }
 
-/// If a client has room, requests the next pages for all its subscriptions, or for `only` one.
+/// Requests the next pages of last values for a client's subscriptions, if its queue has room.
+/// `only` restricts this to the subscription with that prefix.
 pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) {
     if !has_room(context, client) {
         return;
@@ -301,8 +318,8 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
     for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
-        // When a snapshot is repeated, ask this node only after the others have answered, because
-        // this node may be cut off and have old values.
+        // For a watcher's repeated snapshot, read this node's own values only after the other nodes
+        // have answered. This node may be cut off, and its values outdated.
         let skips_own = reading.is_repeated && (only.is_some() || reading.reader.is_waiting());
         let nodes = nodes[..nodes.len() - usize::from(skips_own)]
             .iter()
@@ -317,7 +334,8 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     }
 }
 
-/// Asks the new owners of partitions at once for the pages that the former owners did not send.
+/// After a change of the ring, asks the new owners at once for the last values that new
+/// subscriptions still lack.
 pub(crate) fn handle_ring(context: &mut Context) {
     let members = context.peers.members();
     let live = members.filter(|it| it.state().standing() == Standing::Alive);
@@ -327,7 +345,8 @@ pub(crate) fn handle_ring(context: &mut Context) {
     retry(context);
 }
 
-/// Asks again for partitions that had no owner, and for late pages.
+/// Repeats the requests for last values that new subscriptions still lack, if an answer is overdue
+/// or no node has answered as a partition's owner.
 pub(crate) fn retry(context: &mut Context) {
     let CatchingUp { clients, asked, .. } = &mut context.catching_up;
     asked.retain(|id, (client, prefix)| {
@@ -340,8 +359,9 @@ pub(crate) fn retry(context: &mut Context) {
         .for_each(|client| ask(context, client, None));
 }
 
-/// Whether a client has already read message `at` of a topic through a subscription other than
-/// `prefix`.
+/// Whether a client already gets the message at index `at` of `topic` through a subscription other
+/// than `prefix`. Only subscriptions that have received the last values of the topic's partition
+/// count.
 pub(crate) fn has_read_other(
     context: &Context,
     client: ClientId,
@@ -363,7 +383,8 @@ pub(crate) fn has_read(
     has_read_except(context, client, partition, topic, None)
 }
 
-/// Whether a client has read a topic's partition through a subscription other than `except`.
+/// Whether a client has received the last values of `partition` for any subscription that matches
+/// `topic`. The subscription to the prefix `except` does not count.
 pub(crate) fn has_read_except(
     context: &Context,
     client: ClientId,
@@ -378,8 +399,8 @@ pub(crate) fn has_read_except(
     }
 }
 
-/// Selects the clients that get a new message on a topic with `keep`. The others will find it in a
-/// page that they have yet to read.
+/// Returns those of the clients `ids` that get a newly published message on a topic with `keep`.
+/// The other clients still wait for the partition's last values, which will include the message.
 pub(crate) fn that_have_read(
     context: &mut Context,
     ids: &[u32],

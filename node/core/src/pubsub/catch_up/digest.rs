@@ -1,7 +1,9 @@
-//! Recognises last values by a hash of their bytes.
+//! Identifies last values by a hash of their bytes, to tell whether a subscriber already has a
+//! value.
 //!
-//! Sequence numbers would not do: a node receives only parts of some records. Equal messages on one
-//! topic leave a subscriber with the same value.
+//! Sequence numbers would not work, because a node may receive only some of the messages of a
+//! record. Two equal messages on one topic get the same hash. That is harmless, because they give a
+//! subscriber the same value.
 
 use std::hash::BuildHasher;
 
@@ -25,8 +27,8 @@ impl Digest {
     }
 }
 
-/// Calls `each` for neighbouring messages of one topic, with its name and the first and the last
-/// of them.
+/// Calls `each` once for every run of consecutive messages on the same topic. It gets the topic's
+/// name, and the first and the last message of the run.
 pub(crate) fn for_each_topic(messages: &[u8], mut each: impl FnMut(&[u8], Span, Span)) {
     let mut run: Option<(&[u8], Span, Span)> = None;
     let parsed = for_each_message(messages, 0..messages.len(), WIDEST, |span| {

@@ -1,5 +1,6 @@
-//! The last value of each topic that this node has passed to its subscribers. Each subscriber has
-//! this value, unless its queue has noted it as [missed](super::missed).
+//! Remembers, for each topic with `keep`, the last value that this node has passed to its
+//! subscribers. Every subscriber of the topic has that value, unless it is noted as
+//! [missed](super::missed) for that subscriber.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
@@ -15,7 +16,7 @@ use crate::memory::{PartitionMap, Shrink};
 use crate::names::deletes;
 use crate::wire::{PartitionId, Stamp};
 
-/// Estimated memory of a topic, without its name.
+/// The estimated bytes that one topic takes in [`Latest`], not counting the topic's name.
 const TOPIC_BYTES: usize = 168;
 
 /// A topic's name and partition, and whether its messages have a single frame.
@@ -40,26 +41,28 @@ impl<'a> Name<'a> {
     }
 }
 
-/// The values of this node's subscribers. Deleted topics have none.
+/// For each topic, the hash and stamp of the last value that this node has passed to its
+/// subscribers.
 ///
-/// Invariant: `names` and `by_partition` have exactly the names of `topics`. No stamp in a
-/// partition is above its entry in `highest`.
+/// Invariant: the indexes `names` and `by_partition` list exactly the keys of `topics`. No topic's
+/// stamp is above its partition's entry in `highest`.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
     topics: HashMap<Rc<[u8]>, Value, RandomState>,
     names: BTreeSet<Rc<[u8]>>,
     by_partition: BTreeSet<(PartitionId, Rc<[u8]>)>,
     bytes: usize,
-    /// The memory that the remembered values may take. A forgotten value can be sent again, and its
-    /// deletion can be missed.
+    /// The most bytes that this table of delivered values may take. Beyond that, it forgets the
+    /// topics that were updated least recently. Subscribers may get the value of such a topic
+    /// twice, or miss its deletion.
     pub(crate) limit: usize,
-    /// Rises whenever a value is set or deleted.
+    /// The version of this table. It rises whenever a topic's value is set or deleted.
     version: u64,
     deletions: Deletions,
     highest: PartitionMap<PartitionId, Stamp>,
 }
 
-/// The value of one topic.
+/// Identifies the last value of a topic that this node has passed to its subscribers.
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
     pub(crate) partition: PartitionId,
@@ -69,11 +72,12 @@ pub(crate) struct Value {
     stamp: OriginStamp,
 }
 
-/// What all subscribers had of a topic before a message, if that is known: a value, or none.
+/// The hash of the value that the subscribers had for a topic before some message replaced it.
+/// `Some(None)` means that they had no value, and `None` that this is unknown.
 pub(crate) type Before = Option<Option<Digest>>;
 
-/// The values that a series of messages replaces: one for each run of consecutive messages on the
-/// same topic. Usually there is only one run.
+/// The previous last values that some published messages overwrite. There is one entry for each run
+/// of consecutive messages on the same topic, and usually only one run.
 #[derive(Debug, Default)]
 pub(crate) struct Replaced {
     first: Before,
@@ -94,8 +98,8 @@ impl Latest {
         self.topics.get(name)
     }
 
-    /// Records the values in messages that go to the subscribers. Returns the values that they
-    /// replace.
+    /// Notes published `messages` as the last values that this node's subscribers now have. Returns
+    /// the hashes of the values that the subscribers had before.
     pub(crate) fn note_published(
         &mut self,
         partition: PartitionId,
@@ -115,8 +119,8 @@ impl Latest {
         replaced.unwrap_or_default()
     }
 
-    /// Whether the subscribers already have this message as their value. For a deletion: whether
-    /// they have no value.
+    /// Whether this message equals the last value that this node's subscribers have for its topic.
+    /// If the message is a deletion, returns whether they have no value.
     pub(crate) fn is_known(&self, message: &[u8]) -> bool {
         let mut is_known = false;
         for_each_topic(message, |name, _, last| {
@@ -128,7 +132,8 @@ impl Latest {
         is_known
     }
 
-    /// The stamp of a topic's value or deletion.
+    /// The stamp of the last value or deletion that subscribers have received for a topic. Returns
+    /// a zero stamp if none is known.
     pub(crate) fn stamp_of(&self, name: &[u8]) -> OriginStamp {
         self.find_stamp(name).unwrap_or_default()
     }
@@ -143,7 +148,8 @@ impl Latest {
         known.or_else(|| self.deletions.get(name))
     }
 
-    /// Lowers the stamp of a topic's value or deletion, if it is `from`. Returns whether it was.
+    /// If the subscribers' value or deletion of a topic has the stamp `from`, lowers that stamp to
+    /// `to` and returns `true`.
     pub(crate) fn lower_stamp(&mut self, name: &[u8], from: Stamp, to: Stamp) -> bool {
         let Some((mut stamp, version)) = self.find(name).filter(|it| it.0.time == from) else {
             return false;
@@ -165,8 +171,8 @@ impl Latest {
         self.find(name).is_some_and(|it| it.1 > since)
     }
 
-    /// Whether any topic of a partition may have a later stamp than `stamp`. This cheap check saves
-    /// a lookup for each message.
+    /// Whether subscribers may have a value with a later stamp than `stamp`, for any topic of a
+    /// partition. If not, the caller need not look up the topic of each arriving message.
     pub(crate) fn may_supersede(&self, partition: PartitionId, stamp: OriginStamp) -> bool {
         let highest = self.highest.get(&partition);
         highest.is_some_and(|it| stamp.time.is_known_before(*it))
@@ -193,8 +199,9 @@ impl Latest {
             stamp,
         };
         if let Some(known) = self.topics.get_mut(name) {
-            // Keep the partition under which `by_partition` lists the topic. The new partition
-            // number comes from another node, and a wrong one would corrupt that index.
+            // Update the value, but keep the topic's stored partition, under which the index
+            // `by_partition` lists it. The partition in `topic` comes from another node, and a
+            // wrong one would corrupt that index.
             let partition = known.partition;
             return Some(Some(
                 std::mem::replace(known, Value { partition, ..value }).digest,
@@ -211,14 +218,15 @@ impl Latest {
         Some(None)
     }
 
-    /// The topics with a prefix.
+    /// The topics whose names begin with `prefix`, each with the value that subscribers have.
     pub(crate) fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (&[u8], &Value)> {
         let names = self.names.range::<[u8], _>((Included(prefix), Unbounded));
         let topics = names.map(|name| (&name[..], &self.topics[name]));
         topics.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
-    /// The names in a partition that have a prefix.
+    /// The names of the topics in `partition` that begin with `prefix`, and of which subscribers
+    /// have a value.
     pub(crate) fn names_in(
         &self,
         partition: PartitionId,
@@ -229,7 +237,8 @@ impl Latest {
         names.map(|it| &it.1[..])
     }
 
-    /// A message that deletes a value, in the form that its subscribers expect.
+    /// Builds a message that tells subscribers that a topic is deleted. It has one frame if the
+    /// topic's last value had one, and two frames otherwise.
     pub(crate) fn deletion_of(&self, name: &[u8]) -> Vec<u8> {
         match self.get(name).is_some_and(|it| it.is_one_frame) {
             true => message(&[&[name, b" "].concat()]),
@@ -260,7 +269,7 @@ impl Latest {
         Some(value)
     }
 
-    /// Forgets the quarter of the topics that has been silent longest.
+    /// Frees memory by forgetting the quarter of the topics that were updated least recently.
     fn forget_oldest(&mut self) {
         let mut versions: Vec<u64> = self.topics.values().map(|it| it.version).collect();
         let quarter = versions.len() / 4;

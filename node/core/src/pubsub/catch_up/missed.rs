@@ -1,5 +1,6 @@
-//! The topics whose last value a subscriber has missed. Its queue reports here which last values it
-//! takes, drops and passes on, and [`refresh`](super::refresh) sends the missed values again.
+//! Tracks the topics whose last value a subscriber has missed. The subscriber's queue reports here
+//! which values it accepts, drops and delivers. [`refresh`](super::refresh) then resends the missed
+//! values.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,21 +15,24 @@ use crate::names::deletes;
 use crate::pubsub::subscribers::held::Held;
 use crate::wire::{PartitionId, PartitionSet};
 
-/// How many topics are remembered for all subscribers together: about 100 MiB. Beyond that, a
-/// subscriber gets the last value of every topic in the partition, even if it has it.
+/// The most topics with missed values that are tracked for all subscribers together: about 100 MiB.
+/// Beyond that, only a topic's partition is noted. The subscriber then gets all its last values in
+/// that partition again, even those that it has.
 const MOST_TOPICS: usize = 1_000_000;
 
-/// A missed deletion is stored whole, and counts as one more topic for each this many bytes.
+/// When a subscriber misses a deletion, the whole message is stored. Its size divided by this
+/// number is how many topics it counts as towards [`MOST_TOPICS`].
 const TOPIC_BYTES: usize = 100;
 
-/// How many topics one search looks at, so that a slow subscriber does not delay the others.
+/// About how many of a subscriber's missed topics are scanned at a time to choose the partitions to
+/// read again. The limit keeps a slow subscriber from delaying the others.
 const MOST_SEARCHED: usize = 10_000;
 
-/// How many partitions are requested at a time if a subscriber may have missed any of their topics.
-/// The limit is a count, because their size is unknown.
+/// How many partitions are read again at a time for a subscriber, if it is unknown which of their
+/// values it has missed. The limit is not in bytes, because their size is unknown, too.
 const WHOLE_AT_ONCE: usize = 64;
 
-/// A partition, and the name of a topic in it.
+/// Identifies a topic by its partition and the hash of its name.
 pub(crate) type Key = (PartitionId, Digest);
 
 /// The number of topics with missed values, summed over all subscribers.
@@ -39,40 +43,41 @@ pub(crate) struct Count(Rc<Cell<usize>>);
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
     topics: BTreeMap<Key, Gap>,
-    /// The deletions that the subscriber has missed. They are stored here, because their owner may
-    /// forget them before the subscriber reads again.
+    /// The deletion messages that the subscriber has missed. They are stored here, because the
+    /// topic's owner may forget a deletion before the subscriber catches up.
     deletions: BTreeMap<Key, Box<[u8]>>,
-    /// Partitions of which the subscriber may have missed any topic.
+    /// The partitions in which the subscriber may have missed values, without a note of which ones.
     whole: PartitionSet,
-    /// The last message of each topic that was written to the client; `None` unless
-    /// [`Missed::record_written`] is in effect.
+    /// For each topic, the hash of the last message written to the subscriber's connection. `None`
+    /// unless [`Missed::record_written`] has turned this tracking on.
     written: Option<BTreeMap<Key, Digest>>,
-    /// The partition at which the next search begins, so that each gets its turn.
+    /// The partition at which the next search for values to resend begins, so that every partition
+    /// gets its turn.
     next: PartitionId,
     count: Count,
 }
 
-/// The missed messages of a topic.
+/// Describes the messages of one topic that a subscriber has missed.
 #[derive(Clone, Copy, Debug)]
 struct Gap {
     start: Start,
     /// The size of the last missed message.
     bytes: usize,
     at: u64,
-    /// Newer messages of the topic may wait in the subscriber's queue before this position. If one
-    /// of them is written, the missed messages need not be sent again.
+    /// A position in the subscriber's queue. Up to there, the queue may have messages of this topic
+    /// that are newer than the missed ones. If one is delivered, no resend is needed.
     until: u64,
-    /// The value that the subscriber had before the gap.
+    /// The value that the subscriber had for the topic before it missed messages, if known.
     before: Before,
 }
 
-/// Where the messages begin that a subscriber has missed on a topic.
+/// The point in a topic's history from which on a subscriber has missed messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// The gap begins at this message, which the queue has dropped.
+    /// The hash of the first message that the subscriber has missed.
     At(Digest),
-    /// The gap begins after this value, which the subscriber has or will get from its queue. `None`
-    /// means that the topic had no value.
+    /// The subscriber has missed the messages after the value with this hash, which it has or will
+    /// get from its queue. `None` means that the topic had no value before them.
     After(Option<Digest>),
 }
 
@@ -88,8 +93,8 @@ impl Gap {
         }
     }
 
-    /// Whether the missed messages must be sent again, because no newer message of their topic can
-    /// wait in the subscriber's queue. `start` is the queue's first position.
+    /// Whether the missed messages must be resent. That is the case once the subscriber's queue
+    /// cannot contain a newer message of their topic. `start` is the position of the queue's front.
     fn is_open(&self, start: u64) -> bool {
         self.until <= start
     }
@@ -106,8 +111,8 @@ impl Missed {
         self.topics.is_empty() && self.whole.is_empty()
     }
 
-    /// Notes messages that enter the subscriber's queue at position `at`. While they wait there,
-    /// the missed older values of their topics are not sent again.
+    /// Notes that the messages in `held` enter the subscriber's queue at position `at`. While they
+    /// wait there, older values that the subscriber has missed on their topics are not resent.
     #[inline]
     pub(crate) fn note_queued(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
@@ -119,7 +124,8 @@ impl Missed {
         }
     }
 
-    /// Notes as missed the messages that a full queue has refused at its end, position `at`.
+    /// Notes that the subscriber has missed the messages in `held`, because its queue was too full
+    /// to accept them. `at` is the position of the queue's end.
     pub(crate) fn note_refused(&mut self, held: &Held, at: u64) {
         let mut replaced = held.replaced();
         for_each_key(held, |key, first, last| {
@@ -132,8 +138,8 @@ impl Missed {
         });
     }
 
-    /// Notes as missed the oldest messages, which the queue has dropped. `queue` spans from their
-    /// position to the queue's end.
+    /// Notes that the subscriber has missed the messages in `held`, which its queue has dropped to
+    /// make room. `queue` is the range of positions from these messages to the queue's end.
     pub(crate) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
         let (at, until) = (queue.start, queue.end);
         let mut replaced = held.replaced();
@@ -163,15 +169,16 @@ impl Missed {
         });
     }
 
-    /// Notes that the messages at position `at` leave the queue for the subscriber. Forgets the
-    /// missed older values of their topics, which are now outdated.
+    /// Notes that the messages in `held` are taken from queue position `at` for delivery. Older
+    /// values that the subscriber has missed on their topics then need no resend.
     #[inline]
     pub(crate) fn note_taken(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
             for_each_key(held, |key, _, last| match self.topics.get_mut(&key) {
                 Some(gap) if gap.at <= at => self.remove(key),
-                // Remember this message as the subscriber's value. It can lie between dropped
-                // messages of its topic, because a value that is sent again is never dropped.
+                // The subscriber gets this message, but has missed a later one of the topic. So
+                // only update which value it has. This happens because a full queue never drops a
+                // resent value, but may drop the messages around it.
                 Some(gap) if !gap.is_open(at) => {
                     gap.before = Some((!is_deletion(last)).then(|| Digest::of(last)));
                 }
@@ -180,21 +187,23 @@ impl Missed {
         }
     }
 
-    /// Notes that the subscriber has `value`, but lacks the topic's `current` message. `at` is the
-    /// end of its queue.
+    /// Notes that the subscriber has missed `current`, the newest message of the topic `key`.
+    /// `value` is the hash of the value that it has instead. `at` is the position of its queue's
+    /// end.
     pub(crate) fn add(&mut self, key: Key, value: Option<Digest>, current: &[u8], at: u64) {
         let (start, before) = match self.topics.get(&key) {
             None => (Start::After(value), None),
             Some(known) if known.until == 0 => (known.start, known.before),
-            // Count only `current` as missed, because it is unknown whether `value` still waits in
-            // the queue or was dropped.
+            // Let the resend begin at `current` rather than after the previous `value`. It is
+            // unknown whether that value still waits in the subscriber's queue or was dropped.
             Some(_) => (Start::At(Digest::of(current)), None),
         };
         self.insert(key, Gap::last(start, current.len(), at, before));
         self.note_message(key, current);
     }
 
-    /// Stores a missed message if it is a deletion.
+    /// Stores a message that the subscriber has missed if it deletes a topic, because the topic's
+    /// owner may forget the deletion before it is resent.
     fn note_message(&mut self, key: Key, message: &[u8]) {
         if is_deletion(message)
             && self.topics.contains_key(&key)
@@ -205,13 +214,15 @@ impl Missed {
         }
     }
 
-    /// The deletions that the subscriber has missed in a partition. Values may have followed them.
+    /// The deletion messages that the subscriber has missed in a partition. Their topics may have
+    /// got new values since.
     pub(crate) fn deletions_in(&self, partition: PartitionId) -> impl Iterator<Item = &[u8]> {
         self.deletions.range(keys_of(partition)).map(|it| &it.1[..])
     }
 
-    /// Forgets a topic's missed messages if a merge has returned the topic to the `value` that the
-    /// subscriber still has. Returns whether it did. `start` is the queue's first position.
+    /// Cancels the resend of a topic's missed messages if the subscriber already has the current
+    /// `value`, as after a merge that restores an old value. Returns whether it was cancelled.
+    /// `start` is the position of the front of the subscriber's queue.
     pub(crate) fn cancel(&mut self, key: Key, value: Option<Digest>, start: u64) -> bool {
         let is_it = |it: &Gap| it.before == Some(value) && it.is_open(start);
         let is_it = self.topics.get(&key).is_some_and(is_it) && !self.lacks_whole(key.0);
@@ -221,7 +232,7 @@ impl Missed {
         is_it
     }
 
-    /// The subscriber may have missed any value.
+    /// Notes that the subscriber may have missed any last value, so that all of them are resent.
     pub(crate) fn add_all(&mut self) {
         self.whole = PartitionSet::all();
     }
@@ -235,23 +246,24 @@ impl Missed {
         self.topics.contains_key(&key)
     }
 
-    /// Whether the subscriber may have missed any value of this partition.
+    /// Whether all of a partition's last values must be resent to the subscriber, because it is
+    /// unknown which ones it has missed.
     pub(crate) fn lacks_whole(&self, partition: PartitionId) -> bool {
         self.whole.contains(partition)
     }
 
-    /// Removes a topic from the missed ones, and returns where its missed messages begin. Does
-    /// nothing if a newer message of the topic may wait in the queue, whose first position is
-    /// `start`.
+    /// Stops tracking a topic as missed, and returns from which message on it must be resent.
+    /// Returns `None` and changes nothing while a newer message of the topic may wait in the
+    /// subscriber's queue. `start` is the position of that queue's front.
     pub(crate) fn take(&mut self, key: Key, start: u64) -> Option<Start> {
         let gap = *self.topics.get(&key).filter(|it| it.is_open(start))?;
         self.remove(key);
         Some(gap.start)
     }
 
-    /// Forgets a partition's missed topics after the subscriber has got all values that the owner
-    /// has: they have expired, or are no longer subscribed to. A topic stays if a newer message of
-    /// it may wait in the queue, whose first position is `start`.
+    /// Forgets the topics that are still noted as missed after a partition's values were resent.
+    /// Such topics have expired, or are no longer subscribed to. A topic stays if a newer message
+    /// of it may wait in the subscriber's queue, whose front is at position `start`.
     pub(crate) fn settle(&mut self, partition: PartitionId, start: u64) {
         self.whole.remove(partition);
         let topics = self.topics.range(keys_of(partition));
@@ -261,7 +273,8 @@ impl Missed {
         }
     }
 
-    /// The next partitions to request, with about this many bytes of missed values.
+    /// Chooses the partitions to read again next for this subscriber, so that they have about
+    /// `most` bytes of its missed values. `start` is the position of the front of its queue.
     pub(crate) fn next_partitions(&mut self, start: u64, most: usize) -> PartitionSet {
         let from = std::mem::take(&mut self.next);
         let later = self.topics.range((from, Digest::MIN)..);
@@ -293,14 +306,16 @@ impl Missed {
         self.written.get_or_insert_default();
     }
 
-    /// Stops remembering which messages are written to the client, and forgets those so far.
+    /// Stops tracking the last message of each topic that is written to the subscriber, and
+    /// discards what was tracked.
     pub(crate) fn forget_written(&mut self) {
         if let Some(written) = self.written.take() {
             self.count.subtract(written.len());
         }
     }
 
-    /// Messages are written to the subscriber's connection.
+    /// Remembers the last message of each topic in `held` as written to the subscriber's
+    /// connection, if [`Missed::record_written`] has turned this tracking on.
     #[inline]
     pub(crate) fn note_written(&mut self, held: &Held) {
         if let Some(written) = &mut self.written {
@@ -312,8 +327,8 @@ impl Missed {
         }
     }
 
-    /// The digest of the last message of a topic that was written to the client since
-    /// [`Missed::record_written`].
+    /// The hash of a topic's last message that was written to the subscriber's connection. Only
+    /// messages since the call of [`Missed::record_written`] are known.
     pub(crate) fn written(&self, key: Key) -> Option<Digest> {
         self.written.as_ref()?.get(&key).copied()
     }
@@ -347,7 +362,8 @@ impl Drop for Missed {
 }
 
 impl Count {
-    /// Counts more topics, if there is room for them.
+    /// Adds `topics` to the number of topics that are tracked for all subscribers. Returns `false`
+    /// and adds nothing if the sum would exceed [`MOST_TOPICS`].
     fn add(&self, topics: usize) -> bool {
         let has_room = self.0.get() + topics <= MOST_TOPICS;
         self.0.set(self.0.get() + topics * usize::from(has_room));
@@ -371,8 +387,8 @@ fn keys_of(partition: PartitionId) -> RangeInclusive<Key> {
     (partition, Digest::MIN)..=(partition, Digest::MAX)
 }
 
-/// If a segment has last values, calls `each` for every run of messages on one topic, with the
-/// run's first and last message.
+/// If `held` contains last values, calls `each` for every run of consecutive messages on one topic.
+/// It gets the topic's key, and the first and the last message of the run.
 pub(crate) fn for_each_key(held: &Held, mut each: impl FnMut(Key, &[u8], &[u8])) {
     if let Some(partition) = held.values_partition() {
         let bytes = held.segment().bytes;

@@ -1,4 +1,5 @@
-//! Reads the last values of topics with a prefix from the owners of all partitions.
+//! Reads the last values of all topics that begin with a given prefix. It requests them page by
+//! page from the owners of the partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,23 +8,25 @@ use crate::pubsub::timers::{READ_RETRY_AFTER, READ_TICK};
 use crate::wire::values::{Fetch, FetchId, Page};
 use crate::wire::{PartitionId, PartitionSet};
 
-/// The partitions that are still to be read, and the nodes to read them from.
+/// The progress of reading the last values under one prefix: which partitions are still missing,
+/// and which nodes were asked for them.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) prefix: Vec<u8>,
-    /// Partitions that are not read yet.
+    /// The partitions whose last values have not arrived yet.
     pub(crate) pending: PartitionSet,
-    /// The unanswered requests to each node.
+    /// For each node, the ids of the requests for pages that it has not answered.
     asked: BTreeMap<Instance, Vec<FetchId>>,
-    /// When the last request was sent, or a page arrived.
+    /// When this reader last requested or received a page.
     active_at: Option<Time>,
-    /// How long to wait for a page before all nodes are asked again. This doubles each time: if
-    /// many subscribers read at the same time, pages can take long, and more requests would only
-    /// add to that.
+    /// How long to wait for a page before all nodes are asked again. The time doubles with each
+    /// retry. Pages can be slow because many subscribers read at once, and more requests would slow
+    /// them further.
     patience: Time,
-    /// Since when pages of former owners have been ignored, by partition.
+    /// For each partition, when this reader first ignored a page as outdated. Such pages probably
+    /// come from a former owner, and are ignored only for a limited time.
     ignored: BTreeMap<PartitionId, Time>,
-    /// The nodes to ask for a further page, once the client has room.
+    /// The nodes to ask for another page of last values, once the client's queue has room.
     more: BTreeSet<Instance>,
 }
 
@@ -40,8 +43,9 @@ impl Reader {
         }
     }
 
-    /// Requests for the next pages, to some of these nodes. `last_id` is the id of the last
-    /// request.
+    /// Returns the requests for pages that are due, each with the node to send it to. The first
+    /// attempt and retries go to all `nodes`. `last_id` is the last request id in use, and is
+    /// advanced for each request.
     pub(crate) fn ask(
         &mut self,
         nodes: impl Iterator<Item = Instance>,
@@ -54,7 +58,8 @@ impl Reader {
         let is_lost = !self.asked.is_empty() && is_late(self.patience);
         let mut to = std::mem::take(&mut self.more);
         if has_no_owner && is_late(READ_TICK) || is_lost {
-            // Ask all nodes, because the missing partitions may have new owners by now.
+            // On the first attempt or a retry, ask all nodes, because any of them may own the
+            // unread partitions by now.
             to = nodes.collect();
         }
         if is_lost {
@@ -74,15 +79,16 @@ impl Reader {
         to.into_iter().map(ask).collect()
     }
 
-    /// Drops the requests to nodes that are not `live`, and schedules requests to the live nodes,
-    /// which may own other partitions now.
+    /// Handles a change of the ring. Stops waiting for pages from nodes that are not in `live`.
+    /// Schedules requests to the live nodes, which may have taken over unread partitions.
     pub(crate) fn handle_ring(&mut self, live: &BTreeSet<Instance>) {
         self.asked.retain(|node, _| live.contains(node));
         let others = live.iter().filter(|it| !self.asked.contains_key(it));
         self.more = others.copied().collect();
     }
 
-    /// A session to or from a node begins, so a request or its page may be lost.
+    /// Schedules another request to `node` if a page from it is outstanding. A new session to or
+    /// from that node begins, so the request or the page may be lost.
     pub(crate) fn handle_session(&mut self, node: Instance) {
         if self.asked.contains_key(&node) {
             self.more.insert(node);
@@ -90,25 +96,26 @@ impl Reader {
         }
     }
 
-    /// Whether a page answers a request to a node.
+    /// Whether `page` answers an open request that this reader has sent to the node `from`.
     pub(crate) fn has_asked_for(&self, from: Instance, page: &Page) -> bool {
         let asked = self.asked.get(&from);
         asked.is_some_and(|ids| ids.contains(&page.id))
     }
 
-    /// Whether a request has not been answered yet.
+    /// Whether this reader still waits for the page that answers the request `id`.
     pub(crate) fn is_waiting_for(&self, id: FetchId) -> bool {
         self.asked.values().flatten().any(|it| *it == id)
     }
 
-    /// Whether a node has not answered yet.
+    /// Whether this reader still waits for a page from any node.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.asked.is_empty()
     }
 
-    /// Handles a page, and returns the partitions that now count as read. The `stale` partitions
-    /// are ignored for a while and requested again: the sender lacks some of their messages, so it
-    /// is probably a former owner.
+    /// Handles a page of last values, and returns the partitions that now count as read.
+    ///
+    /// `stale` names the partitions in which the page lacks newer messages, probably because it
+    /// comes from a former owner. For a limited time, these stay unread and are requested again.
     pub(crate) fn take(
         &mut self,
         from: Instance,
@@ -116,11 +123,13 @@ impl Reader {
         stale: &PartitionSet,
         now: Time,
     ) -> PartitionSet {
-        // Take only the unread partitions, because both the old and the new owner can send one.
+        // Take only the partitions that are still unread, because both the former and the new owner
+        // may send the same partition.
         let mut read = page.partitions.and(&self.pending);
         for partition in read.and(stale).iter() {
-            // Ignore outdated pages of a partition only for a limited time. After that, assume that
-            // the newer messages were lost with their owner, and accept the page.
+            // The page lacks newer messages of this partition, so leave the partition unread, but
+            // only for a limited time. After that, assume that those messages were lost with their
+            // owner, and accept the page.
             let since = *self.ignored.entry(partition).or_insert(now);
             if now.saturating_sub(since) < READ_RETRY_AFTER {
                 read.remove(partition);
@@ -134,8 +143,8 @@ impl Reader {
         }
         self.active_at = Some(now);
         self.pending.subtract(&read);
-        // Ask for the next page only if this one has completed a partition. Otherwise, the sender
-        // would send the same page again.
+        // Ask the sender for its next page only if a partition of this page was accepted. If none
+        // was, the request would be unchanged, and would return the same page.
         if page.more && !read.is_empty() {
             self.more.insert(from);
         }
@@ -152,7 +161,8 @@ mod tests {
 
     const OWNER: Instance = Instance(1);
 
-    /// Asks the only other node, and returns the id of the request, if there is one.
+    /// Lets the reader request a page at the time `seconds`. Returns the id of the request, or
+    /// `None` if no request is due.
     fn ask(reader: &mut Reader, last_id: &mut FetchId, seconds: u64) -> Option<FetchId> {
         let asked = reader.ask([OWNER].into_iter(), last_id, Time::from_secs(seconds));
         asked.first().map(|(_, fetch)| fetch.id)

@@ -1,14 +1,15 @@
-//! Keeps subscribers at the current values of topics with `keep`.
+//! Resends the last values that existing subscribers have missed.
 //!
 //! A subscriber misses a value if its queue drops the message ([`missed`](super::missed)), or if
-//! this node never receives it. The second can happen when a partition gets another owner, when
-//! its owner merges two copies, when a session begins, and while this node is paused or lacks a
-//! rule. In all these cases the node reads the partitions again, once for all its subscribers, and
-//! sends each of them what it lacks (`compare`), or a deletion if no node has the value (`lost`).
-//! An owner also asks for this when a value with `notify-expiry` has expired.
+//! this node never receives it. The latter can happen when a partition gets another owner, when the
+//! owner merges two copies, when a session begins, and while this node is paused or lacks a topic
+//! rule. This node then reads the affected partitions again, once for all its subscribers. It sends
+//! each subscriber the values that it lacks (`compare`), and deletions for values that no node has
+//! any more (`lost`). An owner also triggers such a read when a value with `notify-expiry` has
+//! expired.
 //!
-//! Published messages keep flowing meanwhile. An owner's pages travel in the same session, so they
-//! are never older than the messages before them.
+//! Published messages keep flowing meanwhile. An owner sends its pages and its published messages
+//! in the same session, so a page is never older than the messages that arrived before it.
 
 mod compare;
 mod first_read;
@@ -33,42 +34,52 @@ use crate::wire::pubsub::Restored;
 use crate::wire::values::{Fetch, FetchId, FetchKind};
 use crate::wire::{PartitionId, PartitionSet};
 
-/// About this many bytes of missed values wait for a subscriber at a time.
+/// About how many bytes of missed last values are put into a subscriber's queue at a time.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// The values that this node's subscribers have, and the partitions that it reads again for them.
+/// The state for resending missed last values: which values this node's subscribers have, and which
+/// partitions must be read again from their owners.
 #[derive(Debug, Default)]
 pub(crate) struct Refresh {
     pub(crate) latest: Latest,
-    /// Whether this node is an edge, whose evicted values still exist at the hub.
+    /// Whether this node belongs to an edge. The last values that an edge evicts still exist at its
+    /// hub.
     pub(crate) is_cache: bool,
-    /// A prefix of all subscriptions that can match topics with `keep`, if there are any.
+    /// The common prefix of all local subscriptions that can match topics with `keep`. Only values
+    /// under it are read again. `None` if there are no such subscriptions.
     prefix: Option<Vec<u8>>,
-    /// Partitions of which this node may have missed a value.
+    /// The partitions to read again from their owners, because this node may have missed a last
+    /// value in them.
     unsure: PartitionSet,
-    /// Partitions whose last page could not be used. They are requested again at `retry_at`.
+    /// The partitions whose last read could not bring the subscribers up to date, for example
+    /// because the owner's page was outdated. They are requested again at `retry_at`.
     deferred: PartitionSet,
     retry_at: Time,
-    /// The subscribers that wait for missed values.
+    /// The subscribers that have missed last values, each with the partitions that are being read
+    /// again for it.
     waiting: BTreeMap<ClientId, Waiting>,
-    /// Named clients that have read their values at another node, with the partitions whose values
-    /// this node does not know yet.
+    /// The named clients that got their last values from another node. Each is listed with the
+    /// partitions that this node has not read since, and for which it cannot tell what the client
+    /// has.
     read_elsewhere: BTreeMap<ClientId, PartitionSet>,
-    /// The open request to each owner.
+    /// For each owner, the request for a page of last values that it has yet to answer.
     requests: BTreeMap<Instance, Request>,
     sent: u64,
-    /// The last tick at which no messages from before a cut or a pause could be on their way.
+    /// The time of the last tick at which this node expected no delayed messages from any peer.
+    /// Such messages can arrive after a cut or a pause.
     calm_at: Time,
-    /// Partitions of this node whose values have changed by a merge since the last tick.
+    /// The partitions that this node owns and whose last values a merge has changed. The next tick
+    /// tells all nodes to read them again.
     merged: PartitionSet,
 }
 
-/// The partitions that a subscriber waits for.
+/// The partitions that are being read again for one subscriber, because it has missed last values
+/// in them.
 #[derive(Debug, Default)]
 struct Waiting {
     partitions: PartitionSet,
-    /// Whether the subscriber's queue had no room for the values of some partitions. These are then
-    /// requested again before further partitions are added.
+    /// Whether a page with missed values arrived while the subscriber's queue had no room for them.
+    /// If so, the same partitions are requested again before any others are chosen.
     was_full: bool,
 }
 
@@ -77,50 +88,58 @@ struct Request {
     id: FetchId,
     prefix: Vec<u8>,
     partitions: PartitionSet,
-    /// The partitions that this request has taken out of [`Refresh::unsure`].
+    /// The requested partitions in which this node itself may have missed a value. They go back
+    /// into [`Refresh::unsure`] if the answer does not cover them.
     unsure: PartitionSet,
-    /// The version of [`Refresh::latest`] when the request was sent.
+    /// The version that the table of the subscribers' values had when the request was sent. The
+    /// answer must not undo changes that were made after that version.
     version: u64,
     sent_at: Time,
     patience: Time,
 }
 
 impl Refresh {
-    /// A client has subscribed to a prefix that can match topics with `keep`.
+    /// Makes future reads of missed last values cover a subscription to `prefix`. They all use one
+    /// common prefix, which is shortened as needed.
     pub(crate) fn include(&mut self, prefix: &[u8]) {
-        // Cut the prefix at the first space, where a topic's name ends. A longer prefix would match
-        // only some messages of the topic.
+        // Cut the prefix at its first space, so that whole topics are read. In a message with one
+        // frame, the payload follows that space, so a longer prefix would match only some of a
+        // topic's messages.
         let prefix = stem(prefix);
         let common = self.prefix.get_or_insert_with(|| prefix.to_vec());
         let same = common.iter().zip(prefix).take_while(|(a, b)| a == b);
         common.truncate(same.count());
     }
 
-    /// This node may have missed values of these partitions.
+    /// Schedules these partitions to be read again from their owners, because this node may have
+    /// missed last values in them.
     pub(crate) fn doubt(&mut self, partitions: impl Iterator<Item = PartitionId>) {
         if self.prefix.is_some() {
             self.unsure.extend(partitions);
         }
     }
 
-    /// This node may have missed any value.
+    /// Schedules all partitions to be read again from their owners, because this node may have
+    /// missed any last value.
     pub(crate) fn doubt_all(&mut self) {
         self.doubt(PartitionSet::all().iter());
     }
 
-    /// A named client has read the values of a subscription at another node.
+    /// Notes that a named client got the last values of a subscription from another node. Schedules
+    /// a read of all partitions, so that this node learns these values, too.
     pub(crate) fn note_read_elsewhere(&mut self, client: ClientId) {
         self.read_elsewhere.insert(client, PartitionSet::all());
         self.doubt_all();
     }
 
-    /// Forgets that a watcher has read its values at another node, because it now reads all of them
-    /// here.
+    /// Forgets that a watcher got its last values from another node, because this node now sends it
+    /// a full snapshot.
     pub(super) fn note_snapshot(&mut self, client: ClientId) {
         self.read_elsewhere.remove(&client);
     }
 
-    /// The values of a partition of this node have changed by a merge.
+    /// Notes that a merge has changed the last values of a partition that this node owns. The next
+    /// tick tells all nodes to read that partition again.
     pub(crate) fn note_merged(&mut self, partition: PartitionId) {
         self.merged.insert(partition);
     }
@@ -131,27 +150,29 @@ impl Refresh {
         !self.deferred.is_empty() || !self.unsure.is_empty() || open.any(|it| !it.is_empty())
     }
 
-    /// A client has disconnected.
+    /// Stops reading missed last values for a client that has disconnected.
     pub(crate) fn forget(&mut self, client: ClientId) {
         self.waiting.remove(&client);
         self.read_elsewhere.remove(&client);
     }
 
-    /// Partitions have new owners. Their last messages may be lost with the former ones.
+    /// Schedules another read of the partitions whose owner has changed. The last messages of the
+    /// former owner may never have reached this node.
     pub(crate) fn handle_ring(&mut self, before: &Ring, ring: &Ring) {
         let moved = Partition::all().filter(|it| before.owner(*it) != ring.owner(*it));
         self.doubt(moved.map(PartitionId::from));
         self.discard_requests();
     }
 
-    /// A merge has restored a value that a resent older message had overwritten. If subscribers
-    /// have that resend, lowers its stamp so that the restored value replaces it.
+    /// Handles the news that a merge has restored a value, which a resend of an older message had
+    /// overwritten. If this node's subscribers have that older message, lowers its stamp and reads
+    /// the partition again, so that they get the restored value.
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
         let (name, below) = (&restored.name, restored.current.saturating_sub(1));
         if self.latest.lower_stamp(name, restored.resend, below) {
             self.doubt([PartitionId::of_topic(name)].into_iter());
-            // Discard the open requests for pages, because a page from before the merge would undo
-            // the lowering of the stamp.
+            // Ignore the answers to all open requests for pages. A page that was built before the
+            // merge would bring back the high stamp that was just lowered.
             self.discard_requests();
         }
     }
@@ -162,8 +183,9 @@ impl Refresh {
         }
     }
 
-    /// A session to or from a node begins. Its earlier messages may be lost, and it may not have
-    /// known this node's subscriptions.
+    /// Schedules another read of the partitions that `node` owns, because a new session to or from
+    /// it begins. Its earlier messages may be lost, and it may not have known this node's
+    /// subscriptions.
     pub(crate) fn handle_session(&mut self, node: Instance, ring: &Ring) {
         self.requests.remove(&node);
         let owned = Partition::all().filter(|it| ring.owner(*it) == Some(node));
@@ -171,7 +193,8 @@ impl Refresh {
     }
 }
 
-/// Changes the topic rules. Subscriptions whose topics gain `keep` get the current values.
+/// Runs `change`, which modifies the topic rules. If subscribed topics gain `keep` by that,
+/// schedules a read of their last values for the existing subscribers.
 pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Context)) {
     let have_values = |context: &Context| {
         let all = subscriptions(context).map(|it| context.orders.may_keep(it));
@@ -186,8 +209,9 @@ pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Conte
     }
 }
 
-/// Recomputes the common prefix of all subscriptions to topics with `keep`. If there are none,
-/// forgets the subscribers' values.
+/// Recomputes the common prefix of all subscriptions to topics with `keep`, under which missed
+/// values are read again. If no such subscription is left, forgets which values the subscribers
+/// have.
 pub(crate) fn narrow(context: &mut Context) {
     let mut refresh = std::mem::take(&mut context.refresh);
     let had_subscribers = refresh.prefix.take().is_some();
@@ -201,7 +225,7 @@ pub(crate) fn narrow(context: &mut Context) {
     context.refresh = refresh;
 }
 
-/// The prefixes of all clients, except those of system topics and groups.
+/// The prefixes that this node's clients subscribe to, except those of system topics and groups.
 fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
     let clients = context.clients.values();
     let prefixes = clients
@@ -210,7 +234,8 @@ fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
     prefixes.filter(|it| !is_reserved(it))
 }
 
-/// Announces merges, and requests what this node or its subscribers may have missed.
+/// Tells all nodes which partitions a merge has changed here. Also asks the owners for the last
+/// values that this node or its subscribers may have missed.
 pub(crate) fn handle_tick(context: &mut Context) {
     announce_merged(context);
     if !awaits_old_messages(context) {
@@ -243,21 +268,23 @@ fn awaits_old_messages(context: &Context) -> bool {
     members.any(|it| context.mesh.is_apart_from(it.instance()))
 }
 
-/// Whether pages may change the subscribers' values now. After a cut, published messages may still
-/// be on their way from a former owner. They must arrive before a page that includes them.
+/// Whether pages of last values may change the subscribers' values now. This is `false` for a while
+/// after a cut or a pause, when delayed messages of a former owner may still arrive. Subscribers
+/// must get those messages before a page that includes them.
 pub(super) fn is_calm(context: &Context) -> bool {
     let is_over = context.now >= context.refresh.calm_at + OLD_MESSAGES_TIMEOUT;
     !awaits_old_messages(context) || is_over && !context.mesh.was_paused()
 }
 
-/// A subscriber that has missed values has read its whole queue.
+/// Requests more of the last values that a subscriber has missed, now that its queue is empty.
 pub(crate) fn handle_emptied(context: &mut Context, client: ClientId) {
     if choose(context, client) {
         ask(context);
     }
 }
 
-/// Notifies all nodes, including this one, of the partitions that were merged.
+/// Tells all nodes, including this one, in which partitions a merge has changed last values here.
+/// They then read these partitions again for their subscribers.
 fn announce_merged(context: &mut Context) {
     let merged = std::mem::take(&mut context.refresh.merged);
     context.refresh.doubt(merged.iter());
@@ -268,10 +295,11 @@ fn announce_merged(context: &mut Context) {
     }
 }
 
-/// Chooses the partitions that a subscriber gets next. Returns whether it waits for any.
+/// Chooses the next partitions whose missed last values are resent to a subscriber. Returns whether
+/// there are any to request.
 ///
-/// The subscriber must be reading, and must have read the missed values that it got before. So a
-/// subscriber that has stopped costs nothing, and one that stays slow gets its values at its own
+/// Chooses none unless the subscriber is consuming its queue, and has consumed the values that were
+/// resent before. So a stuck subscriber costs nothing, and a slow one gets its values at its own
 /// pace.
 fn choose(context: &mut Context, id: ClientId) -> bool {
     let must_wait = context.clients.stands_by(id);
@@ -292,7 +320,8 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
     !waiting.partitions.is_empty()
 }
 
-/// Sends a request to each owner that has something to be read, and no open request.
+/// Asks the owners for the partitions in which this node or its subscribers may have missed last
+/// values. Each owner has at most one open request, which is repeated if it times out.
 fn ask(context: &mut Context) {
     let refresh = &context.refresh;
     let mut wanted = match is_calm(context) {

@@ -1,8 +1,10 @@
-//! Snapshots: all values of a watcher between two marks, so that it can delete the other topics.
+//! Sends snapshots to watchers, which are the clients that subscribe to `$zmesh.current`. A
+//! snapshot has all last values of the watcher's subscriptions, between the notices `begin` and
+//! `complete`. So the watcher can delete every topic that the snapshot lacks.
 //!
-//! A snapshot is the first read of a subscription, or a repetition of it. Afterwards, the watcher
-//! has what this node's other subscribers have, and `refresh` keeps it current. Whatever puts
-//! that in doubt makes another snapshot due.
+//! The first snapshot is the read of last values that any new subscription gets. Afterwards,
+//! `refresh` keeps the watcher up to date like any other subscriber. Whenever its values may be
+//! wrong despite that, it gets another snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,25 +23,28 @@ const PENDING: &str = "pending";
 const COMPLETE: &str = "complete";
 const NO_RULE: &str = "no-rule";
 
-/// A full queue still takes `$zmesh.ready` up to this size. Without a limit, a client could fill
-/// the memory by subscribing and never reading.
+/// `$zmesh.ready` is added even to a client's full queue, while that queue has fewer than this many
+/// bytes of messages that cannot be dropped. Without a limit, a client could fill the memory by
+/// subscribing and never reading.
 const MAX_UNREAD_BYTES: usize = 1 << 20;
 
-/// The clients that subscribe to `$zmesh.current`.
+/// The watchers: clients that subscribe to `$zmesh.current` to get snapshots of their last values.
 ///
-/// Invariant: [`COMPLETE`] follows [`BEGIN`] only if each value that a get would have returned is
-/// in the client's queue between them, where it cannot be dropped.
+/// Invariant: the notice [`COMPLETE`] follows [`BEGIN`] only if every value that `$zmesh.get` would
+/// have returned was queued between the two. The client's queue cannot drop these values.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     watchers: BTreeMap<ClientId, Watcher>,
-    /// At an edge, the watchers whose values have not all come from the hub.
+    /// At an edge, the watchers for which last values have yet to arrive from the hub. Their
+    /// snapshots cannot become complete until then.
     awaiting_hub: BTreeSet<ClientId>,
 }
 
 #[derive(Debug, Default)]
 struct Watcher {
     phase: Phase,
-    /// The earliest time to begin the watcher's next snapshot, or to repeat that it is complete.
+    /// The earliest time to begin the watcher's next snapshot, or to repeat the notice that its
+    /// last snapshot is complete.
     next_at: Time,
     backoff: Time,
 }
@@ -66,8 +71,8 @@ impl Snapshots {
         self.watchers.contains_key(&client)
     }
 
-    /// A client needs another snapshot, if it is a watcher. A snapshot in progress will not become
-    /// complete.
+    /// Schedules another snapshot of last values for a client, if it is a watcher. A snapshot in
+    /// progress will not be reported as complete.
     pub(crate) fn doubt(&mut self, client: ClientId) {
         if let Some(watcher) = self.watchers.get_mut(&client) {
             watcher.phase = Phase::Due;
@@ -90,7 +95,8 @@ impl Snapshots {
     }
 }
 
-/// Begins the snapshots that are due. `is_ready` returns whether a subscription may be read.
+/// Begins the watchers' snapshots that are due. `is_ready` returns whether all nodes know a
+/// client's subscription to a prefix, so that its last values may be read.
 pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u8]) -> bool) {
     for client in Vec::from_iter(context.snapshots.watchers.keys().copied()) {
         if !may_complete(context, client) {
@@ -104,8 +110,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         }
         if phase == Phase::Complete {
             if take_skipped_value(context, client) {
-                // Schedule another snapshot: the watcher has got a value from another node, and the
-                // last snapshot may have replaced it with an older one.
+                // Schedule another snapshot. Another node has delivered a value to this watcher,
+                // and this node's last snapshot may have overwritten that value with an older one.
                 context.snapshots.doubt(client);
             } else if context.clients.is_named(client) {
                 enter(context, client, Phase::Complete);
@@ -115,8 +121,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         {
             let with_values = prefixes_with_values(context, client);
             if !with_values.is_empty() {
-                // Put the snapshot off while messages from silent members may still arrive. This
-                // node may be the one that is cut off, and have old values.
+                // Begin the snapshot only if no delayed messages from silent peers are expected.
+                // While peers are silent, this node may itself be cut off and have outdated values.
                 if refresh::is_calm(context) {
                     catching_up::repeat(context, client, &with_values);
                 }
@@ -127,8 +133,9 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
     }
 }
 
-/// After a change of owners, repeats the snapshots of watchers whose values can expire without
-/// `notify-expiry`. For other watchers, `refresh` finds all changes at a lower cost.
+/// After a change of owners, schedules a new snapshot for each watcher whose topics can expire
+/// without `notify-expiry`. Other watchers need none, because the module `refresh` sends them all
+/// changes at a lower cost.
 pub(crate) fn handle_ring(context: &mut Context) {
     for client in Vec::from_iter(context.snapshots.watchers.keys().copied()) {
         if context.snapshots.phase(client) == Some(Phase::Complete)
@@ -139,8 +146,9 @@ pub(crate) fn handle_ring(context: &mut Context) {
     }
 }
 
-/// Begins a snapshot when a watcher's subscription is about to be read, unless another of its
-/// subscriptions has been read already.
+/// Begins a watcher's snapshot just before the last values of one of its subscriptions are read.
+/// Does nothing if the read for another of its subscriptions has begun or finished, because a
+/// snapshot must cover them all.
 pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     if context.snapshots.is_watcher(client)
         && !context.catching_up.has_begun(client)
@@ -155,20 +163,23 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     }
 }
 
-/// Makes a watcher's snapshot incomplete if a page did not come from the owner, or data may be
-/// missing.
+/// Checks a page of last values for a watcher's snapshot. If the page did not come from the
+/// partitions' owner, or the mesh may be missing data, the snapshot counts as incomplete and is
+/// repeated later.
 pub(super) fn handle_page(context: &mut Context, client: ClientId, is_of_owner: bool) {
     if !is_of_owner || !may_complete(context, client) {
         context.snapshots.doubt(client);
     }
 }
 
-/// Whether the open snapshot of a client can still become complete.
+/// Whether a snapshot of last values is being sent to this client, and can still be reported as
+/// complete.
 pub(super) fn is_valid(context: &Context, client: ClientId) -> bool {
     context.snapshots.phase(client) == Some(Phase::Reading) && may_complete(context, client)
 }
 
-/// Tells a watcher whether its snapshot is complete, once all its subscriptions have been read.
+/// Tells a watcher whether its snapshot is complete. Does nothing while last values are still being
+/// read for any of its subscriptions.
 pub(super) fn handle_end(context: &mut Context, client: ClientId) {
     match context.snapshots.phase(client) {
         _ if context.catching_up.contains(client) => {}
@@ -178,8 +189,8 @@ pub(super) fn handle_end(context: &mut Context, client: ClientId) {
     }
 }
 
-/// Sends a client `$zmesh.ready` for a prefix. A watcher first gets `pending` on `$zmesh.current`,
-/// which shows that this node supports snapshots.
+/// Confirms a client's subscription to `prefix` with `$zmesh.ready`. A watcher first gets the
+/// notice `pending` on `$zmesh.current`, from which it learns that this node supports snapshots.
 pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8]) {
     let mut segment = system::ready(prefix);
     if context.snapshots.is_watcher(client) {
@@ -217,13 +228,14 @@ pub(super) fn queue(
     }
 }
 
-/// The bytes of snapshots and missed values that wait in a client's queue.
+/// The bytes in a client's queue that belong to snapshots, or to last values that are resent
+/// because the client had missed them.
 pub(super) fn unread_bytes(context: &Context, client: ClientId) -> usize {
     let client = context.clients.get(client);
     client.map_or(0, |it| it.queue().refill_bytes())
 }
 
-/// The prefixes of a client, without system topics.
+/// The prefixes that a client subscribes to, except those of system topics and groups.
 pub(crate) fn prefixes(context: &Context, client: ClientId) -> impl Iterator<Item = &[u8]> {
     let client = context.clients.get(client).into_iter();
     let all = client.flat_map(|it| it.subscribed().prefixes());

@@ -1,8 +1,9 @@
-//! The stamps of the values that subscribers have, so that no older message follows them.
+//! The stamps of the last values that subscribers have. They keep a late message from overwriting a
+//! newer value.
 //!
-//! Around a network partition, a topic has two owners, and the messages of one can arrive late.
-//! Subscribers get them only if the topic keeps a history. Only a complete page can return a topic
-//! to an older value.
+//! During a network partition, a topic can have two owners, and the messages of one can arrive
+//! late. Subscribers get such messages only if the topic's `keep` is above 1. Only a complete page
+//! of last values can revert a topic to an older value.
 
 use std::collections::HashMap;
 
@@ -12,30 +13,33 @@ use super::digest::Digest;
 use crate::mesh::Instance;
 use crate::wire::Stamp;
 
-/// At least this many of the last deletions are remembered, and at most twice as many: 11 MiB.
+/// The stamps of at least this many recently deleted topics are remembered. At most twice as many
+/// are stored, which takes 11 MiB.
 const DELETIONS: usize = 100_000;
 
-/// The place of a message among those of its topic. The default is unknown.
+/// A message's stamp and origin, which decide whether it is newer than another message of its
+/// topic. In the default value, both are unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OriginStamp {
     /// The message's stamp in the owner's log, or 0 if it is unknown.
     pub(crate) time: Stamp,
-    /// The publisher's node. `None` for a value from a page, which names no origin, and for a
-    /// message from an uplink, which can be older than the messages before it.
+    /// The publisher's node, whose messages are ordered by sequence number instead of by stamp.
+    /// `None` for a value from a page, because pages name no origin. Also `None` for a message from
+    /// an uplink, because it can be older than the messages before it.
     pub(crate) origin: Option<Instance>,
 }
 
 impl OriginStamp {
-    /// Whether this message wins a merge against `other`. Between messages of the same origin,
-    /// sequence numbers decide instead, so the result is `false`.
+    /// Whether this message replaces `other` as a topic's value, because its stamp is later. Always
+    /// `false` if both have the same origin, because sequence numbers order such messages.
     pub(crate) fn supersedes(self, other: Self) -> bool {
         let is_numbered = other.origin.is_some() && self.origin == other.origin;
         other.time.is_known_before(self.time) && !is_numbered
     }
 }
 
-/// The recently deleted topics, each with the stamp of its deletion and the version that the table
-/// of subscribers' values had then.
+/// Remembers recently deleted topics, so that a late message or page does not bring them back. Each
+/// has the stamp of its deletion, and the version of the table `Latest` at that time.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
     recent: HashMap<Digest, (OriginStamp, u64), FixedState>,

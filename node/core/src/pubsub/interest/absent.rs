@@ -1,8 +1,10 @@
-//! Keeps a group subscribed while its members are absent, so that it collects messages for them.
+//! Keeps a group subscribed while its clients are absent, so that its work queue collects messages
+//! for them.
 //!
-//! The group is announced as if it had members, so nodes of the previous release fill its queue,
-//! too. Further announcements, called marks, tell how its last member here has gone, and whether
-//! its members here have no credit, which means that they do not ack messages.
+//! This node announces the group to its peers as if it still had clients, so nodes of the previous
+//! release fill the queue, too. Two other facts are announced as reserved prefixes, called marks.
+//! One is whether the group's last client here has disconnected or unsubscribed. The other is that
+//! its clients here have no credit, which means that they do not ack messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +14,10 @@ use crate::names::groups::{ABSENCE, is_nameless};
 use crate::pubsub::timers::MAX_ABSENCE_SUSPENSION;
 use crate::settings::{RuleSet, WorkQueueRule};
 
-/// How a group member has gone.
+/// How a client has left its group: by disconnecting or by unsubscribing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Departure {
-    /// The member's connection or its node has ended.
+    /// The client's connection has closed, or the node that it was connected to has gone.
     Disconnected,
     Unsubscribed,
 }
@@ -29,41 +31,45 @@ impl Departure {
     }
 }
 
-/// The announcement that a group's members at this node have no credit, and so do not ack. Members
-/// count as having a credit by default, because the previous release never announces this.
+/// The reserved prefix by which a node tells its peers that its clients in the group `name` have no
+/// credit, and so do not ack messages. Without this prefix, peers assume that the clients ack,
+/// because the previous release never sends it.
 pub(crate) fn no_credit_mark(name: &[u8]) -> Vec<u8> {
     mark(b"$zmesh.announced no-credit ", name)
 }
 
-/// Builds an announcement about a group. It contains a hash of the group's name, because the name
-/// alone can have the maximum length.
+/// Builds a reserved prefix by which a node tells its peers a fact about the group `name`. It
+/// consists of `start`, which names the fact, and a hash of the name. The name itself could make
+/// the prefix too long.
 pub(super) fn mark(start: &[u8], name: &[u8]) -> Vec<u8> {
     [start, &blake3::hash(name).to_hex().as_bytes()[..32]].concat()
 }
 
-/// Whether any node has a member with a credit for this group, or waits for such a member to
-/// return.
+/// Whether any node has a client in the group `name` that acks its messages (has a credit), or
+/// waits for such a client to return.
 pub(crate) fn has_credit(nodes: &PrefixIndex, name: &[u8]) -> bool {
     let without = nodes.ids_of(&no_credit_mark(name));
     nodes.ids_of(name).iter().any(|it| !without.contains(it))
 }
 
-/// A group that this node takes over from a node that has gone, from its disk or from a backup.
+/// A group without connected clients that this node takes over. It comes from a node that has gone,
+/// from this node's disk, or from a backup.
 #[derive(Debug)]
 pub(crate) enum Orphan {
-    /// A group that collects messages until its members return.
+    /// A group that keeps collecting messages while it waits for its clients to return.
     Absent {
         name: Vec<u8>,
         departure: Departure,
         has_credit: bool,
     },
-    /// The name of a group whose members have not returned in time.
+    /// The name of a group that has expired, because its clients did not return in time.
     Expired(Vec<u8>),
 }
 
 impl Orphan {
-    /// Describes a group without members from the announcements about it: how the members have
-    /// gone, and whether they had a credit. `announced` returns whether an announcement exists.
+    /// Describes a group whose clients are absent: how they have left, and whether they acked
+    /// messages. The group's former node has announced these facts as reserved prefixes.
+    /// `announced` returns whether it has announced a given prefix.
     pub(crate) fn absent(name: &[u8], announced: impl Fn(&[u8]) -> bool) -> Self {
         Self::Absent {
             name: name.into(),
@@ -79,24 +85,27 @@ impl Orphan {
 #[derive(Debug)]
 struct Absence {
     departure: Departure,
-    /// Whether any of the members that have gone had a credit.
+    /// Whether any of the group's absent clients had a credit, which means that it acked its
+    /// messages.
     has_credit: bool,
-    /// When the wait for the group's members began. The next tick sets it, because the time that is
-    /// known at an unsubscription could be from before a pause of this node.
+    /// When the group began to wait for its clients to return. `None` until the next tick sets it.
+    /// When a client leaves, the core's current time could still be from before a pause of this
+    /// node.
     since: Option<Awake>,
     suspended_for: Time,
 }
 
-/// The groups that wait for members to return.
+/// The groups that keep collecting messages while they wait for their clients to return.
 ///
-/// Invariant: this node has one subscription for each waiting group, and one for each announcement
-/// about a group's members.
+/// Invariant: this node holds one subscription for each waiting group. It also holds one for each
+/// reserved prefix in `marks`, by which it tells its peers about a group's clients.
 #[derive(Debug, Default)]
 pub(super) struct AbsentMembers {
     groups: BTreeMap<Vec<u8>, Absence>,
     marks: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
     rules: Option<RuleSet<WorkQueueRule>>,
-    /// The present members that have a credit.
+    /// For each group, its clients at this node that have a credit, which means that they ack their
+    /// messages.
     with_credit: BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
     ticked_at: Option<Awake>,
 }
@@ -107,7 +116,8 @@ impl AbsentMembers {
         self.rules = Some(RuleSet::new(rules, WorkQueueRule::named("")));
     }
 
-    /// Notes whether a client is a member with a credit. Returns whether that has changed.
+    /// Notes whether a client is in the group `name` with a credit, which means that it acks its
+    /// messages. Returns whether that has changed.
     pub(super) fn set_credit(&mut self, client: ClientId, name: &[u8], has_credit: bool) -> bool {
         let members = self.with_credit.entry(name.into()).or_default();
         let is_changed = match has_credit {
@@ -120,20 +130,23 @@ impl AbsentMembers {
         is_changed
     }
 
-    /// The present members that have a credit, by name.
+    /// For each group name, the group's clients at this node that have a credit, which means that
+    /// they ack their messages.
     pub(super) fn with_credit(&self) -> &BTreeMap<Vec<u8>, BTreeSet<ClientId>> {
         &self.with_credit
     }
 
-    /// Whether a group keeps collecting messages after a member has gone. The group ends only if a
-    /// member without a credit unsubscribes, and no rule sets an `absence` for it.
+    /// Whether a group keeps collecting messages for a client that has left. It does, unless the
+    /// client has unsubscribed, did not ack messages (had no credit), and no rule gives the group
+    /// an `absence` time.
     pub(super) fn outlives(&self, name: &[u8], how: Departure, had_credit: bool) -> bool {
         had_credit
             || how == Departure::Disconnected
             || absence_of(&self.rules, name, false).is_some()
     }
 
-    /// Whether a group can wait for absent members, if at most `most` groups may.
+    /// Whether the group `name` may wait for its absent clients. It may if it already waits, or if
+    /// fewer than `most` groups do.
     pub(super) fn has_room_for(&self, name: &[u8], most: usize) -> bool {
         self.groups.len() < most || self.groups.contains_key(name)
     }
@@ -142,8 +155,8 @@ impl AbsentMembers {
         self.groups.get(name).map(|it| it.departure)
     }
 
-    /// Starts or restarts a group's wait for its members. Returns whether the group was not waiting
-    /// before.
+    /// Starts or restarts the time for which a group waits for its absent clients. Returns `true`
+    /// if the group was not waiting before.
     pub(super) fn begin(&mut self, name: &[u8], departure: Departure, has_credit: bool) -> bool {
         let absence = Absence {
             departure,
@@ -154,9 +167,9 @@ impl AbsentMembers {
         self.groups.insert(name.into(), absence).is_none()
     }
 
-    /// Recomputes the announcements that tell whether a group's members here are absent or have no
-    /// credit. `count` is the number of the group's subscriptions here. Returns the old and the new
-    /// announcements.
+    /// Recomputes the reserved prefixes by which this node tells its peers that its clients in a
+    /// group are absent, or do not ack messages. `count` is the number of this node's subscriptions
+    /// for the group. Returns the old and the new prefixes.
     pub(super) fn set_marks(&mut self, name: &[u8], count: u32) -> [Vec<Vec<u8>>; 2] {
         let absence = self.groups.get(name);
         let has_credit =
@@ -174,7 +187,7 @@ impl AbsentMembers {
         [old.unwrap_or_default(), new]
     }
 
-    /// Ends a group's wait for its members. Returns whether the group was waiting.
+    /// Stops waiting for a group's absent clients. Returns whether the group was waiting.
     pub(super) fn end(&mut self, name: &[u8]) -> bool {
         self.groups.remove(name).is_some()
     }
@@ -183,15 +196,16 @@ impl AbsentMembers {
         self.groups.is_empty()
     }
 
-    /// Restarts a group's wait for its members, if the group is waiting.
+    /// Restarts the time for which a group waits for its absent clients, if the group is waiting.
     pub(super) fn prolong(&mut self, name: &[u8]) {
         if let Some(absence) = self.groups.get_mut(name) {
             (absence.since, absence.suspended_for) = (None, Time::ZERO);
         }
     }
 
-    /// The groups whose members have not returned in time, and whether these had a credit. A node
-    /// that `is_cut_off` cannot see them return.
+    /// Returns the groups whose clients have not returned in time, each with whether those clients
+    /// acked messages. For clients that acked, the wait is extended up to a limit while this node
+    /// `is_cut_off`, because it could not see them return at another node.
     pub(super) fn expired(&mut self, awake: Awake, is_cut_off: bool) -> Vec<(Vec<u8>, bool)> {
         let tick = awake.since(self.ticked_at.replace(awake).unwrap_or(awake));
         let over = self.groups.iter_mut().filter_map(|(name, it)| {

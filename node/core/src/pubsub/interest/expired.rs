@@ -1,7 +1,8 @@
-//! The groups that miss messages, because their members had a credit and have not returned in time.
+//! Tracks expired groups: those whose clients acked their messages, have left, and have not
+//! returned in time. Such a group misses messages, so the operator gets a warning.
 //!
-//! A node announces each such group. So other nodes inherit the announcement and disks store it,
-//! and no restart ends its warning.
+//! A node announces each expired group to its peers as a reserved prefix. Peers take that prefix
+//! over when the node goes, and disks store it. So the warning survives restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,54 +11,62 @@ use super::prefixes::PrefixIndex;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::{GROUP, parts};
 
-/// The start of the announcement of an expired group. The group's name follows.
+/// The start of the reserved prefix by which a node tells its peers that a group has expired. The
+/// group's name follows.
 pub(crate) const EXPIRED: &[u8] = b"$zmesh.announced expired ";
 
-/// How many expired groups are remembered. Further ones are only logged, because the remembered
-/// groups already cause a warning to the operator.
+/// The most groups that are remembered as expired, because their clients did not return in time. A
+/// group beyond this limit is only logged, since the remembered groups already cause a warning to
+/// the operator.
 const MOST_EXPIRED: usize = 1000;
 
-/// The announcement that a group has expired, unless it would be too long.
+/// The reserved prefix by which a node tells its peers that the group `name` has expired. `None` if
+/// it would exceed the maximum length of a prefix.
 pub(crate) fn announcement(name: &[u8]) -> Option<Vec<u8>> {
     Some([EXPIRED, name].concat()).filter(|it| it.len() <= MAX_PREFIX_BYTES)
 }
 
-/// The group's name in the announcement of an expired group.
+/// Extracts the group's name from a reserved prefix that announces an expired group. `None` for any
+/// other prefix.
 pub(crate) fn name_in(announcement: &[u8]) -> Option<&[u8]> {
     announcement
         .strip_prefix(EXPIRED)
         .filter(|it| parts(it).is_some())
 }
 
-/// The groups whose members have not returned in time.
+/// The groups for which this node no longer collects messages, because their clients did not return
+/// in time.
 ///
-/// Invariant: this node announces each of these groups as expired.
+/// Invariant: this node announces each of these groups to its peers as expired.
 #[derive(Debug, Default)]
 pub(super) struct ExpiredGroups {
-    /// The expired groups, and whether each has begun to miss messages. A group misses messages
-    /// once no node waits for its members any longer.
+    /// The names of the groups that have expired at this node, and whether each has begun to miss
+    /// messages. That begins once no other node collects messages for the group either.
     names: BTreeMap<Vec<u8>, bool>,
-    /// The version of the subscriptions at the last review.
+    /// The version of the index of all nodes' subscriptions when [`ExpiredGroups::review`] last
+    /// ran. The review is skipped while that version is unchanged.
     seen: Option<u64>,
 }
 
-/// The result of [`ExpiredGroups::review`].
+/// The expired groups whose state has changed, as found by [`ExpiredGroups::review`].
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// The groups that have begun to miss messages.
+    /// The expired groups that have just begun to miss messages, because no node collects messages
+    /// for them any more.
     pub(super) missing: Vec<Vec<u8>>,
-    /// The groups to forget, because they have members again or exceed the limit.
+    /// The groups to remove from the list of expired groups, because they have clients again or the
+    /// list is full.
     pub(super) over: Vec<Vec<u8>>,
 }
 
 impl ExpiredGroups {
-    /// Returns whether the name is new.
+    /// Notes a group as expired. Returns `false` if it was already noted.
     pub(super) fn insert(&mut self, name: &[u8]) -> bool {
         self.seen = None;
         !self.names.contains_key(name) && self.names.insert(name.into(), false).is_none()
     }
 
-    /// Returns whether the name was there.
+    /// Forgets that a group has expired. Returns whether it was noted as expired.
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         self.names.remove(name).is_some()
     }
@@ -70,8 +79,9 @@ impl ExpiredGroups {
         self.names.iter().filter(|it| *it.1).map(|it| &it.0[..])
     }
 
-    /// Finds the expired groups that have begun to miss messages, and those to forget. A group
-    /// misses nothing while any node subscribes for it with the same prefix or a shorter one.
+    /// Finds the expired groups that have begun to miss messages, and those that need no longer be
+    /// tracked. A group misses nothing while any node still subscribes on its behalf, to the same
+    /// topic prefix or a shorter one.
     pub(super) fn review(&mut self, nodes: &PrefixIndex) -> Changes {
         let (mut changes, version) = (Changes::default(), nodes.changes());
         if self.names.is_empty() || self.seen.replace(version) == Some(version) {

@@ -1,7 +1,8 @@
-//! Tells group members that their group has missed messages, although they stayed connected.
+//! Tells a group's clients that the group has missed messages, although they stayed connected.
 //!
-//! That happens when their node is cut off for so long that the majority of nodes ends the group.
-//! Those nodes then make an announcement, called a mark, that the group has missed messages.
+//! That happens when their node is cut off for so long that the other nodes let the group expire.
+//! Those nodes then announce a reserved prefix, called a mark, which says that the group has missed
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,36 +14,43 @@ use crate::pubsub::timers::MISSED_MARK_LINGERS_FOR;
 
 const MISSED: &[u8] = b"$zmesh.announced missed ";
 
-/// The announcement that a group has missed messages normally outlasts the warning to the operator
-/// for a while. With more such announcements than this, it ends at once with the warning.
+/// A node tells its peers which groups have missed messages. It normally goes on doing so for a
+/// while after the operator's warning about a group has ended. If it announces more groups than
+/// this, it skips that extra time.
 const MOST_MARKS: usize = 2000;
 
 pub(super) fn missed_mark(name: &[u8]) -> Vec<u8> {
     mark(MISSED, name)
 }
 
-/// Tracks which groups have missed messages, and which members know that.
+/// Tracks which groups have missed messages, and which of their clients have been told so.
 ///
-/// Invariant: this node announces the mark of each group in `marked`.
+/// Invariant: for each group in `marked`, this node announces to its peers that the group has
+/// missed messages.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
-    /// The groups that this node announces as having missed messages, each with the time at which
-    /// that announcement ends. `None` while the operator is still warned about the group.
+    /// The groups that this node announces to its peers as having missed messages, each with the
+    /// time at which it stops doing so. That time is `None` while the operator is still warned that
+    /// the group has expired.
     marked: BTreeMap<Vec<u8>, Option<Awake>>,
-    /// The group members that need no further notice of missed messages, each with its group.
+    /// The clients that need not be told that their group has missed messages, each with the
+    /// group's name. They were told already, or joined after the loss.
     told: BTreeSet<(ClientId, Vec<u8>)>,
-    /// The version of the subscriptions that `told` is from.
+    /// The version of the index of all nodes' subscriptions when this node last looked for clients
+    /// to tell about missed messages.
     seen: u64,
 }
 
 impl Gaps {
-    /// Marks a group as having missed messages. Returns whether the mark is new.
+    /// Notes that a group has missed messages. Returns `true` if that is new, so that the caller
+    /// must announce it to the peers.
     pub(super) fn mark(&mut self, name: &[u8]) -> bool {
         self.marked.insert(name.into(), None).is_none()
     }
 
-    /// Removes and returns the groups that need no longer be announced as having missed messages.
-    /// `warns` returns whether a group's warning still stands.
+    /// Removes and returns the groups that this node can stop announcing to its peers as having
+    /// missed messages. `warns` returns whether the operator is still warned about a group, in
+    /// which case the group stays.
     pub(super) fn take_ended(&mut self, warns: impl Fn(&[u8]) -> bool, now: Awake) -> Vec<Vec<u8>> {
         let (is_full, mut ended) = (self.marked.len() > MOST_MARKS, Vec::new());
         self.marked.retain(|name, until| {
@@ -54,7 +62,9 @@ impl Gaps {
         ended
     }
 
-    /// A member joins. Returns whether it is the first since its group has missed messages.
+    /// Notes that a client joins the group `name`, and so needs no notice of messages that the
+    /// group missed earlier. Returns whether the group has missed messages and has had no client
+    /// since.
     pub(super) fn note_join(&mut self, nodes: &PrefixIndex, client: ClientId, name: &[u8]) -> bool {
         let marking = nodes.ids_of(&missed_mark(name));
         if !marking.is_empty() {
@@ -67,8 +77,9 @@ impl Gaps {
         self.told.remove(&(client, name.into()));
     }
 
-    /// Returns the members that have yet to learn that their group has missed messages since they
-    /// joined.
+    /// Returns the clients that must be told that their group has missed messages since they
+    /// joined, each with the group's name. They then count as told. `members` lists each group's
+    /// clients at this node.
     pub(super) fn take_untold(
         &mut self,
         nodes: &PrefixIndex,

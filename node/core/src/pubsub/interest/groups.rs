@@ -1,9 +1,9 @@
-//! Groups: subscribers that share the messages of a prefix. Each message goes to one member in the
-//! whole mesh.
+//! Groups: subscribers that share the messages of a prefix. Each message goes to only one of a
+//! group's clients in the whole mesh.
 //!
-//! Nodes announce groups to each other as prefixes with a special name (`groups::name`). The origin
-//! of a message puts it into the work queue of each matching group, which has the group's name.
-//! So one node decides, once, and the death of a member is handled like that of a worker.
+//! Nodes announce groups to each other as reserved prefixes (`groups::name`). The origin of a
+//! message pushes it into the work queue of each matching group. So only that queue's owner chooses
+//! the client, and a client's failure is handled like that of a worker.
 
 use std::collections::HashMap;
 
@@ -16,24 +16,30 @@ use crate::names::groups::{GROUP, parts};
 use crate::names::is_reserved;
 use crate::output::Grouped;
 
-/// All groups that this node knows.
+/// An index of the subscriber groups of all nodes, which finds the groups that match a topic.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    /// The version of the subscriptions that `names` was built from.
+    /// The version of the index of all nodes' subscriptions from which this list of groups was
+    /// built.
     seen: u64,
-    /// The names, each made of a group and a prefix. They are sorted, so that the names of a group
-    /// are neighbours, and longer prefixes come after shorter ones that they begin with.
+    /// The names of the groups' work queues, in the form `$group.<group> <prefix>`. They are
+    /// sorted. So the queues of one group are adjacent, and a prefix comes before the longer ones
+    /// that begin with it.
     names: Vec<Bytes>,
-    /// For each name, the number of its group.
+    /// For each queue name in `names`, a number that identifies its group. A group with several
+    /// prefixes has several queues, which share that number.
     groups: Vec<u32>,
-    /// For each name, how its members have gone. Only matters in a group with several prefixes.
+    /// For each queue name in `names`, how its clients have left, or `None` if it still has one. It
+    /// is only filled in for groups with several prefixes, to choose among their queues.
     departures: Vec<Option<Departure>>,
-    /// Prefix → index in `names`.
+    /// Maps each topic prefix that a group subscribes to onto the position of the group's queue in
+    /// `names`.
     index: PrefixIndex,
 }
 
 impl Groups {
-    /// Rebuilds the list if subscriptions have changed. Returns whether there are groups.
+    /// Rebuilds the list of groups if the subscriptions of any node have changed. Returns whether
+    /// any group exists.
     #[inline]
     fn refresh(&mut self, nodes: &PrefixIndex) -> bool {
         if self.seen != nodes.changes() {
@@ -84,7 +90,8 @@ impl Groups {
         }
     }
 
-    /// A client's messages, each with the work queue of every group that matches it.
+    /// Matches published messages against the groups. Returns one entry for each message and each
+    /// matching group, with the work queue into which the message must be pushed.
     pub(crate) fn share_out(
         &mut self,
         nodes: &PrefixIndex,
@@ -109,9 +116,11 @@ impl Groups {
         grouped
     }
 
-    /// The work queues of the groups that match a topic, one for each group. If several prefixes of
-    /// a group match, the longest one decides. A prefix whose members have unsubscribed is skipped
-    /// if another matching prefix of the group has members.
+    /// The work queues that get a message on `topic`, one for each matching group.
+    ///
+    /// A group has one queue per prefix, and the longest matching prefix wins. But a prefix whose
+    /// clients have unsubscribed is skipped if another matching prefix of the group still has
+    /// clients.
     fn of(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
         let set = self.index.find(topic);
         let Self {
@@ -133,8 +142,9 @@ impl Groups {
     }
 }
 
-/// How the members of a group have gone, or `None` if any node has a member. An unsubscription at
-/// any node decides, because a node that the member has moved away from only saw a disconnect.
+/// How the clients of a group have left, or `None` if any node still has one. If the nodes
+/// disagree, `Unsubscribed` wins. A client may have moved to another node and unsubscribed there,
+/// while its first node saw only a disconnect.
 pub(crate) fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
     let all = [Departure::Disconnected, Departure::Unsubscribed];
     let [disconnected, unsubscribed] = all.map(|it| nodes.ids_of(&it.mark(name)));

@@ -1,4 +1,5 @@
-//! Finds the prefixes that match a topic: a sorted map with a memo in front.
+//! Finds the subscribed prefixes that match a topic. It uses a sorted map of the prefixes, and
+//! caches the results.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -8,49 +9,56 @@ use std::rc::Rc;
 use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
-/// How many entries the memo may have before it is cleared.
+/// How many topics the cache of match results may have before it is cleared.
 const MEMO_LIMIT: usize = 65_536;
 
-/// The longest beginning of a topic whose matches are cached. This bounds the cache in bytes, too.
+/// The longest key in the cache of match results, where a key is the beginning of a topic. Results
+/// for longer keys are not cached, which bounds the cache's memory.
 const MEMO_KEY_BYTES: usize = 256;
 
-/// How many ids the sets may have together before the memo is cleared: 16 MiB. Thousands of clients
-/// can match each of many topics. Finding them again takes less time than sending them a message.
+/// The cache of match results is cleared when it has this many subscriber ids, which take 16 MiB.
+/// The limit is needed because each of many topics can match thousands of clients. Clearing is
+/// cheap: finding these clients again takes less time than sending them a message.
 const MEMO_IDS: usize = 4 << 20;
 
-/// The bytes of a subscription. Every node stores those of all nodes, so short ones are stored
-/// inline: an allocation for each would double their memory and slow down every search.
+/// A subscribed topic prefix. Every node stores the prefixes of all nodes, so short ones are stored
+/// inline. An allocation for each would double their memory and slow down every search.
 pub(crate) type Prefix = SmallVec<[u8; 24]>;
 
-/// The set of ids that a topic matched, valid until the next change of the index or
-/// [`PrefixIndex::trim`]. Equal sets have equal ids.
+/// A handle for the set of nodes or clients whose prefixes match a topic. Equal sets have equal
+/// handles. A handle is valid until the index changes or [`PrefixIndex::trim`] is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SetId(u32);
 
-/// The beginning of the topic that was last looked up, and the set of ids that it matched.
+/// The previous lookup of [`PrefixIndex::find_next`]: the beginning of its topic, and the set of
+/// nodes or clients that matched.
 pub(crate) type Last<'a> = Option<(&'a [u8], SetId)>;
 
-/// Maps prefixes to ids (of nodes or of client connections).
+/// Maps prefixes to the ids of the nodes or clients that subscribe to them, and finds all
+/// subscribers of a topic.
 #[derive(Debug, Default)]
 pub(crate) struct PrefixIndex {
-    /// The ids of each prefix, ascending.
+    /// For each prefix, the ids of the nodes or clients that subscribe to it, in ascending order.
     prefixes: BTreeMap<Prefix, SmallVec<[u32; 4]>>,
-    /// How many (prefix, id) pairs there are of each prefix length.
+    /// For each prefix length, the number of subscriptions with that length. It yields the longest
+    /// length after a removal.
     lengths: BTreeMap<usize, usize>,
     /// The length of the longest prefix.
     longest: usize,
-    /// The memo. Its key is the beginning of a topic, as long as the longest prefix, because the
-    /// rest cannot change the match. So messages of one frame with different text share an entry.
+    /// The cache of match results. Its key is a topic cut to the length of the longest prefix,
+    /// because the rest cannot change the result. So messages with topic and payload in one frame
+    /// can share an entry although their payloads differ.
     memo: HashMap<Box<[u8]>, SetId, RandomState>,
     sets: Vec<Rc<[u32]>>,
     ids_of_sets: HashMap<Rc<[u32]>, SetId, RandomState>,
-    /// The number of ids in all sets.
+    /// The total number of subscriber ids in all cached match results.
     ids: usize,
     changes: u64,
 }
 
 impl PrefixIndex {
-    /// Adds an id to a prefix. Returns `false` if the prefix had that id.
+    /// Subscribes the node or client `id` to a prefix. Returns `false` if it was already
+    /// subscribed.
     pub(crate) fn insert(&mut self, prefix: &[u8], id: u32) -> bool {
         let ids = self.prefixes.entry(prefix.into()).or_default();
         let Err(at) = ids.binary_search(&id) else {
@@ -62,7 +70,8 @@ impl PrefixIndex {
         true
     }
 
-    /// Removes an id from a prefix. Returns `false` if the prefix did not have that id.
+    /// Unsubscribes the node or client `id` from a prefix. Returns `false` if it was not
+    /// subscribed.
     pub(crate) fn remove(&mut self, prefix: &[u8], id: u32) -> bool {
         let Entry::Occupied(mut ids) = self.prefixes.entry(prefix.into()) else {
             return false;
@@ -84,14 +93,16 @@ impl PrefixIndex {
         true
     }
 
-    /// The ids of all prefixes that the topic begins with.
+    /// Finds the nodes or clients that subscribe to any prefix of `topic`. [`PrefixIndex::ids`]
+    /// turns the result into their ids.
     #[inline]
     pub(crate) fn find(&mut self, topic: &[u8]) -> SetId {
         self.find_key(&topic[..topic.len().min(self.longest)])
     }
 
-    /// Like [`PrefixIndex::find`], but faster for a series of messages whose topics begin alike.
-    /// `last` is empty at first and then holds the previous match.
+    /// Finds the nodes or clients that subscribe to any prefix of `topic`, and reuses the previous
+    /// result if the topic begins alike. `last` stores that result between calls, and must be
+    /// `None` at first.
     #[inline]
     pub(crate) fn find_next<'a>(&mut self, topic: &'a [u8], last: &mut Last<'a>) -> SetId {
         let key = &topic[..topic.len().min(self.longest)];
@@ -113,7 +124,7 @@ impl PrefixIndex {
         }
     }
 
-    /// The ids of a set, ascending.
+    /// The ids of the nodes or clients in a result of [`PrefixIndex::find`], in ascending order.
     #[inline]
     pub(crate) fn ids(&self, set: SetId) -> &[u32] {
         &self.sets[set.0 as usize]
@@ -124,7 +135,7 @@ impl PrefixIndex {
         self.changes
     }
 
-    /// The ids of exactly this prefix.
+    /// The ids of the nodes or clients that subscribe to exactly this prefix.
     pub(crate) fn ids_of(&self, prefix: &[u8]) -> &[u32] {
         self.prefixes.get(prefix).map_or(&[], |ids| ids)
     }
@@ -136,7 +147,8 @@ impl PrefixIndex {
         found.map(|(prefix, _)| prefix.to_vec()).collect()
     }
 
-    /// Clears a full memo. This invalidates every [`SetId`], so call it between batches.
+    /// Clears the cache of match results if it is full. That invalidates every [`SetId`], so call
+    /// this only between batches of messages.
     pub(crate) fn trim(&mut self) {
         if self.memo.len() >= MEMO_LIMIT || self.ids >= MEMO_IDS {
             self.forget_matches();
@@ -165,8 +177,10 @@ impl PrefixIndex {
         set
     }
 
-    /// The ids of all prefixes of a topic. The longest one sorts last, so the search begins at the
-    /// topic and goes backwards. Each step shortens the part of the topic that can still match.
+    /// Collects the ids of the subscribers of all prefixes of `topic`, without using the cache.
+    ///
+    /// The search walks backwards from `topic` through the sorted prefixes, so it finds the longest
+    /// match first. Each step shortens the part of the topic that can still match.
     fn collect(&self, topic: &[u8]) -> Vec<u32> {
         let (mut found, mut rest) = (Vec::new(), Some(topic));
         while let Some(key) = rest

@@ -1,5 +1,5 @@
-//! This node's subscriptions: it notifies the other nodes of changes, and its clients when every
-//! member knows their subscriptions.
+//! Manages this node's subscriptions. Sends each change to the other nodes, and confirms a
+//! subscription to its client once all of them have acked it.
 
 mod members;
 
@@ -22,8 +22,8 @@ use crate::pubsub::limits::Limits;
 use crate::pubsub::remote::Remote;
 use crate::wire::PartitionSet;
 
-/// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
-/// other node stores them, too.
+/// The most bytes of subscribed prefixes for one client and, in the next constant, for a whole
+/// node. They are limited because every other node stores these prefixes, too.
 const CLIENT_PREFIX_BYTES: usize = 8 << 20;
 const NODE_PREFIX_BYTES: usize = 64 << 20;
 
@@ -33,34 +33,37 @@ pub enum SubscribeError {
     /// The prefix is longer than [`MAX_PREFIX_BYTES`].
     #[error("prefix longer than {MAX_PREFIX_BYTES} bytes")]
     TooLong,
-    /// The client or the node has reached its limit.
+    /// The client has too many subscriptions, or the prefixes of the client or of the whole node
+    /// take too many bytes.
     #[error("more subscriptions than max-subscriptions, or too many bytes of prefixes")]
     TooMany,
 }
 
 impl Limits {
-    /// Whether one client may have this many prefixes, of this many bytes.
+    /// Whether one client may subscribe to `count` prefixes with a total length of `bytes`.
     pub(crate) fn allow_prefixes(&self, count: usize, bytes: usize) -> bool {
         count <= self.subscriptions && bytes <= CLIENT_PREFIX_BYTES
     }
 }
 
-/// The subscriptions of this node, and those of group members that may return.
+/// The subscriptions of this node's clients, including those of groups that wait for their clients
+/// to return.
 ///
-/// Invariant: the index of nodes has exactly these prefixes for this node, and each change is
-/// scheduled for every member.
+/// Invariant: `Context::nodes`, the index of all nodes' subscriptions, lists exactly these prefixes
+/// for this node. Each change is queued to be sent to every peer.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     interest: Interest,
     absent: AbsentMembers,
     expired: ExpiredGroups,
     gaps: Gaps,
-    /// The joining group members that will be told that their group is `new`, because it did not
-    /// exist or has missed messages.
+    /// The clients that are joining a group which did not exist or has missed messages, each with
+    /// the group's name. The confirmation of their join will say that the group is `new`.
     founders: BTreeSet<(ClientId, Vec<u8>)>,
     known_clients: BTreeSet<Vec<u8>>,
-    /// At an edge, the subscriptions that wait for the hub, and whether all members know each of
-    /// them.
+    /// At an edge, the subscriptions (client and prefix) whose confirmation is held back until the
+    /// hub knows them. The flag says whether all nodes of the edge have already acked the
+    /// subscription.
     withheld: BTreeMap<(ClientId, Vec<u8>), bool>,
 }
 
@@ -69,23 +72,25 @@ impl Subscriptions {
         &self.interest
     }
 
-    /// Raises the version of the subscriptions without changing them, so that the members' earlier
-    /// answers no longer count.
+    /// Raises the version of this node's subscriptions without changing them, and returns the new
+    /// version. If a peer acks that version, it has certainly answered after this call.
     pub(crate) fn renew(&mut self) -> u64 {
         self.interest.renew()
     }
 
-    /// All prefixes, for a greeting.
+    /// All prefixes that this node subscribes to, which it sends when it greets a peer.
     pub(crate) fn snapshot(&mut self) -> Rc<Vec<Vec<u8>>> {
         self.interest.snapshot()
     }
 
-    /// The named clients that every member has learned of since the last call.
+    /// Returns the names of this node's named clients that have become known to all peers since the
+    /// last call.
     pub(crate) fn take_known_clients(&mut self) -> BTreeSet<Vec<u8>> {
         std::mem::take(&mut self.known_clients)
     }
 
-    /// A client subscribes to a prefix.
+    /// Subscribes a client to a prefix, and tells the other nodes if the prefix is new here. If the
+    /// prefix can match topics with `keep`, also schedules a read of their last values.
     pub(crate) fn subscribe(
         &mut self,
         context: &mut Context,
@@ -98,8 +103,9 @@ impl Subscriptions {
         if !self.has_room_for(context, client, prefix) {
             return Err(SubscribeError::TooMany);
         }
-        // Ignore the reserved prefixes of groups and named clients: no topic begins with them, and
-        // a client cannot join a group or take a name by subscribing to them.
+        // Ignore the reserved prefixes by which nodes announce groups and named clients to each
+        // other. No topic begins with them, and a client must not join a group or take a name by
+        // subscribing to one.
         let is_nobodys = prefix.starts_with(GROUP) || prefix.starts_with(CLIENT);
         if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM) {
             return Ok(());
@@ -121,8 +127,9 @@ impl Subscriptions {
             context.catching_up.begin(client, prefix);
             context.refresh.include(prefix);
         } else {
-            // Even without a `keep` rule, note the values that other subscribers have as missed by
-            // this client. This node can learn of such a rule later than the owners.
+            // This node knows no `keep` rule for the prefix, but the owners may have learned of one
+            // earlier. So if other subscribers have last values under the prefix, note them as
+            // missed by this client, so that it gets them too.
             let (all, none) = (PartitionSet::all(), BTreeSet::new());
             refresh::note_unread(context, client, prefix, &all, &none);
         }
@@ -130,10 +137,12 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// Whether the limits allow a client to subscribe to this prefix, or it already does.
+    /// Whether the limits on subscriptions allow a client to add this prefix. Also `true` if the
+    /// client already subscribes to it.
     fn has_room_for(&self, context: &Context, client: ClientId, prefix: &[u8]) -> bool {
         let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
-        // A restricted client may take no more room for prefixes than it leaves to others.
+        // Once half of the node's memory for prefixes is used, refuse a restricted client that has
+        // more bytes of prefixes than remain free. This leaves room for other clients.
         let is_fair = |free| free >= NODE_PREFIX_BYTES / 2 || share_of(context, client) <= free;
         let node = free.is_some_and(is_fair);
         let limits = context.limits;
@@ -153,7 +162,8 @@ impl Subscriptions {
         self.check_ready(context);
     }
 
-    /// Adds a subscription without a connection.
+    /// Subscribes this node to a prefix on behalf of no client, for example for a group whose
+    /// clients are absent. Tells the other nodes if the prefix is new here.
     pub(crate) fn keep(&mut self, context: &mut Context, prefix: &[u8]) {
         if self.interest.keep(prefix) {
             context.nodes.insert(prefix, SELF);
@@ -161,7 +171,7 @@ impl Subscriptions {
         }
     }
 
-    /// A client unsubscribes from a prefix.
+    /// Removes a client's subscription to a prefix, and stops reading last values for it.
     pub(crate) fn unsubscribe(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
         if !context.clients.unsubscribe(client, prefix) {
             return;
@@ -172,7 +182,8 @@ impl Subscriptions {
         self.end(context, (client, most), prefix, Departure::Unsubscribed);
     }
 
-    /// The node is about to stop: removes all subscriptions of its clients, and returns them.
+    /// Removes the subscriptions of all clients, because this node is about to stop. Returns each
+    /// removed subscription as its client and prefix.
     pub(crate) fn withdraw(&mut self, context: &mut Context) -> Vec<(ClientId, Vec<u8>)> {
         let withdrawn = context.clients.withdraw();
         for (client, prefix) in &withdrawn {
@@ -182,7 +193,7 @@ impl Subscriptions {
         withdrawn
     }
 
-    /// A connection has ended.
+    /// Removes a client whose connection has closed, and ends its subscriptions.
     pub(crate) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
         let most = most_absent(context, client);
         for prefix in context.clients.close(client, &mut context.stats) {
@@ -212,8 +223,8 @@ impl Subscriptions {
         }
     }
 
-    /// Finds the subscriptions that every living member has acked, and notifies their clients. Does
-    /// not wait for a stalled member that flaps, which means that it keeps failing and returning.
+    /// Confirms to their clients the subscriptions that all live peers have acked. Does not wait
+    /// for the ack of a stalled peer that keeps failing and returning.
     pub(crate) fn check_ready(&mut self, context: &mut Context) {
         if !context.has_joined {
             return;
@@ -247,8 +258,8 @@ impl Subscriptions {
                     .outputs
                     .push_back(Output::Inner(Inner::Joined(ready.client, name, is_new)));
             } else if ready.prefix.starts_with(CLIENT) {
-                // This prefix only announces a client's name, so the client gets no `$zmesh.ready`
-                // for it.
+                // This prefix is no real subscription, but announces a named client to the peers.
+                // So only note that all peers know the client, and send no `$zmesh.ready`.
                 self.known_clients.insert(ready.prefix.into());
             } else if let Some(is_known) = self
                 .withheld
@@ -278,7 +289,8 @@ impl Subscriptions {
         }
     }
 
-    /// Whether all members know a subscription, and at an edge also the hub.
+    /// Whether all nodes of the mesh know a client's subscription to `prefix`. At an edge, the hub
+    /// must know it, too.
     pub(crate) fn is_known(&self, client: ClientId, prefix: &[u8]) -> bool {
         self.interest.is_ready(prefix) && !self.withheld.contains_key(&(client, prefix.to_vec()))
     }
@@ -302,7 +314,8 @@ impl Subscriptions {
     }
 }
 
-/// Continues a subscription that all members know: reads its last values, or reports it as ready.
+/// Takes the next step for a subscription that all peers have acked. Starts to read its last values
+/// if it needs any. Otherwise, sends `$zmesh.ready` if the client wants that.
 fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
     if context.catching_up.is_reading(client, prefix) {
         catching_up::start(context, client, prefix);
@@ -315,7 +328,8 @@ fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
     }
 }
 
-/// The bytes of the prefixes of all connections of a restricted client; 0 for other clients.
+/// The total bytes of the prefixes that a restricted client subscribes to, over all its connections
+/// to this node. Returns 0 for a client that is not restricted.
 fn share_of(context: &Context, client: ClientId) -> usize {
     let clients = &context.clients;
     let Some(name) = clients.get(client).and_then(|it| it.share()) else {

@@ -1,4 +1,5 @@
-//! One named client, as this node and the others see it.
+//! Decides whether this node or another one delivers to a named client, based on the reports that
+//! the client's nodes exchange.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use crate::pubsub::timers::{
 use crate::wire::pubsub::{ClientState, Tenure};
 use crate::wire::{SessionEpoch, StreamId};
 
-/// How a node that is about to stop ends its work for a client.
+/// The ways in which a node that is about to stop can end its deliveries to a named client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     /// Another node continues to deliver to the client.
@@ -25,37 +26,44 @@ pub(super) enum End {
     Alone,
 }
 
-/// A client that is connected to this node.
+/// A named client's connection to this node, and what this node knows of the client's other nodes.
 #[derive(Debug)]
 pub(super) struct NamedClient {
     pub(super) client: ClientId,
     since: Time,
     tenure: Tenure,
-    /// Since when nobody delivers, as far as this node knows.
+    /// Since when no node has been delivering to the client, as far as this node knows.
     vacant_since: Option<Time>,
-    /// Since when this node may have missed that another node took over.
+    /// Since when this node has been asking the client's other nodes whether one of them has taken
+    /// over delivery. Meanwhile, this node suspends its own deliveries.
     recheck_since: Option<Time>,
-    /// The client's host did not answer this node.
+    /// Whether this node has given up delivery because the client's host stopped sending TCP acks.
+    /// Reset when the host acks again.
     is_silent: bool,
     is_leaving: bool,
     /// This connection has replaced another one with the same name, less than
     /// [`FORMER_CONNECTION_LASTS`] ago.
     pub(super) has_replaced: bool,
-    /// Another connection with this name is older, so it may belong to another program.
+    /// Whether another node has reported an older connection under the client's name. That
+    /// connection may belong to another program.
     is_younger: bool,
-    /// The client has been connected to three or more nodes, so two nodes may take over at once.
+    /// Whether the client has been connected to three or more nodes at once. If the delivering node
+    /// fails, two others may then take over at the same time.
     has_rivals: bool,
-    /// Earlier connections with this name that stay open, and get nothing.
+    /// Earlier connections to this node under the same client name. They stay open, but get no
+    /// messages.
     pub(super) spares: Vec<ClientId>,
     others: BTreeMap<Instance, Other>,
 }
 
-/// Another node that the client is connected to.
+/// What this node knows about another node to which the same named client is connected.
 #[derive(Debug)]
 struct Other {
-    /// The epoch of the session to the other node. In a new session, everything is reported again.
+    /// Identifies this node's session to the other node. When a new session begins, this node
+    /// reports the client's whole progress again.
     epoch: SessionEpoch,
-    /// The version up to which the other node has been told what the client has received.
+    /// The last version of the client's `Positions` (how far it has received each stream) that this
+    /// node has reported to the other node.
     reported: u64,
     /// Since when the client is connected to the other node.
     since: Time,
@@ -63,7 +71,9 @@ struct Other {
     asks: bool,
     answers: bool,
     has_answered: bool,
-    /// When the other node last returned from a silence, as of the last check for a takeover.
+    /// When this node last heard from the other node again after a silence. If the peer's status
+    /// shows a later time, there was a new silence, in which that node may have taken over
+    /// delivery.
     returned_at: Awake,
 }
 
@@ -85,8 +95,8 @@ impl NamedClient {
         }
     }
 
-    /// Adopts `tenure`, which says which node delivers to the client in which term. If it names
-    /// this node, begins the next term with no delivering node, so that another one can take over.
+    /// Adopts `tenure`, which says which node may deliver to the client. If it names this node,
+    /// adopts a newer tenure that names no node instead, so that another node can take over.
     pub(super) fn give_up(&mut self, tenure: Tenure, me: Instance) {
         self.tenure = match tenure.node == Some(me) {
             true => tenure.next(None),
@@ -94,7 +104,8 @@ impl NamedClient {
         };
     }
 
-    /// The latest known term, and the node that delivers to the client in that term.
+    /// The latest known tenure: which node may deliver to the client, and a term number that rises
+    /// with each change of that node.
     pub(super) fn tenure(&self) -> Tenure {
         self.tenure
     }
@@ -103,8 +114,9 @@ impl NamedClient {
         self.is_leaving = true;
     }
 
-    /// If the node is about to stop: whether it has nothing more to do for the client, and whether
-    /// another node continues.
+    /// For a node that is about to stop: whether another node continues to deliver to the client,
+    /// or the client has no other reachable node. Returns `None` if this node is not stopping, or
+    /// must first finish its deliveries and report them.
     pub(super) fn end(&self, context: &Context) -> Option<End> {
         if !self.is_leaving {
             return None;
@@ -126,15 +138,15 @@ impl NamedClient {
                 .iter()
                 .all(|other| other.reported == version && !other.is_due)
         });
-        // Also wait until all last values are read, because the client's queue can be empty between
-        // two pages.
+        // Also wait until this node has fetched all last values for the client. An empty client
+        // queue is not enough, because the queue can run empty between two pages.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
         let is_mine = self.tenure.node == Some(context.me);
         let is_replaced = !is_mine && !client.is_some_and(Client::is_only_here);
         (is_done || is_replaced).then_some(End::Replaced)
     }
 
-    /// Whether the node is about to stop.
+    /// Whether this node is about to stop.
     pub(super) fn is_leaving(&self) -> bool {
         self.is_leaving
     }
@@ -143,7 +155,7 @@ impl NamedClient {
         self.others.keys().copied()
     }
 
-    /// The nodes that must get a report on this client.
+    /// The client's other nodes to which this node must send a report on the client's state.
     pub(super) fn due(&self) -> impl Iterator<Item = Instance> {
         let due = self.others.iter().filter(|(_, other)| other.is_due);
         due.map(|(node, _)| *node)
@@ -153,9 +165,9 @@ impl NamedClient {
         self.others.values_mut().for_each(|it| it.is_due = true);
     }
 
-    /// Schedules reports to the client's other standby nodes, so that they know that this node is
-    /// alive and do not take over without it. Skips the nodes in `covered`, which already get a
-    /// report.
+    /// Schedules a report for each of the client's other nodes, except the delivering one. The
+    /// report shows that this node is alive, so they do not take over delivery without asking it.
+    /// Skips the nodes in `covered`, which already get a report, and adds the rest to that set.
     pub(super) fn report_to_rivals(&mut self, covered: &mut BTreeSet<Instance>) {
         if self.others.len() > 1 {
             for (node, other) in &mut self.others {
@@ -164,8 +176,8 @@ impl NamedClient {
         }
     }
 
-    /// Makes this node ask the client's other nodes before it delivers again, because one of them
-    /// may have taken over unnoticed.
+    /// Makes this node suspend delivery and ask the client's other nodes who has the tenure,
+    /// because one of them may have taken over unnoticed.
     pub(super) fn recheck(&mut self, now: Time) {
         self.recheck_since = Some(now);
         for other in self.others.values_mut() {
@@ -173,7 +185,8 @@ impl NamedClient {
         }
     }
 
-    /// Finds the other nodes that have announced the client.
+    /// Updates the list of the client's other nodes. These are the members that have the client's
+    /// `name` among their subscriptions.
     pub(super) fn find_others(&mut self, context: &mut Context, name: &[u8]) {
         let was_alone = self.others.is_empty();
         let here = |peer: &&Remote| peer.traffic.interest.prefixes().contains(name);
@@ -204,14 +217,15 @@ impl NamedClient {
         }
     }
 
-    /// Decides whether this node delivers. Returns whether it has just taken over.
+    /// Decides whether this node delivers to the client, and returns whether it has just taken
+    /// over. `is_known` says whether all members know that the client is connected here.
     pub(super) fn review(&mut self, context: &mut Context, is_known: bool) -> bool {
         let me = context.me;
         if self.has_replaced && context.now.saturating_sub(self.since) >= FORMER_CONNECTION_LASTS {
             self.has_replaced = false;
-            // The replaced connection must have closed at all nodes by now. Ask them for their
-            // reports on last values again, which were ignored because they could be about that
-            // connection.
+            // Ask the client's other nodes again which last values the client has. Their reports
+            // were ignored so far, because they could be about the client's previous connections.
+            // Those must have closed by now.
             for other in self.others.values_mut() {
                 (other.asks, other.is_due) = (true, true);
             }
@@ -250,8 +264,8 @@ impl NamedClient {
         takes_over
     }
 
-    /// Makes this node the one that delivers to the client. If a third node may take over at the
-    /// same time, this node asks the client's other nodes before it delivers.
+    /// Makes this node the one that delivers to the client. If another node may take over at the
+    /// same time, this node first asks the client's other nodes who has the tenure.
     fn take_over(&mut self, context: &mut Context) {
         context.snapshots.doubt(self.client);
         if self.may_succeed_another(context) {
@@ -271,8 +285,8 @@ impl NamedClient {
                 other.has_answered = !is_reachable(context, *node);
                 other.asks |= !other.has_answered;
             }
-            // Disregard the other node's earlier silences. Only a silence from now on can hide that
-            // it has taken the client over from this node.
+            // Note when the other node last returned from a silence, so that only a later silence
+            // makes this node suspect that the other node has taken over delivery.
             other.returned_at = context
                 .peers
                 .by_instance(*node)
@@ -280,9 +294,10 @@ impl NamedClient {
         }
     }
 
-    /// Whether the connection that delivered may have belonged to another program with this name:
-    /// it has ended or hangs while its node runs, or its node has failed soon after this connection
-    /// began.
+    /// Whether the previous delivering node may have served another program with the same client
+    /// name, so that this client needs the last values again. That is assumed if no such node is
+    /// known, if it is still reachable, or if it failed soon after this newer connection began. A
+    /// planned stop of that node does not count.
     fn may_succeed_another(&self, context: &Context) -> bool {
         let Some(node) = self.tenure.node else {
             return true;
@@ -316,7 +331,8 @@ impl NamedClient {
         may && !self.is_leaving && !context.has_stood_still()
     }
 
-    /// Checks whether another node may have taken over without this node knowing.
+    /// Starts asking the client's other nodes who has the tenure, if one may have taken over while
+    /// out of contact. Ends that check when all have answered or gone, or after a timeout.
     fn update_recheck(&mut self, context: &Context) {
         let now = context.now;
         let is_stuck = self.stuck_for(context) >= RECHECK_TENURE_AFTER / 2;
@@ -342,8 +358,8 @@ impl NamedClient {
         }
     }
 
-    /// Lets another node take over, because the client's host does not answer. This happens only
-    /// once in each silence: if delivery falls back to this node, it stays here.
+    /// Gives up delivery so that another node can take over, because the client's host sends no TCP
+    /// acks. If delivery returns to this node while the host is still silent, this node keeps it.
     pub(super) fn handle_silent(&mut self, me: Instance) {
         if self.tenure.node == Some(me) && !self.is_silent && !self.others.is_empty() {
             self.is_silent = true;
@@ -361,8 +377,9 @@ impl NamedClient {
     ) {
         let connected = Time::from_millis(state.connected_ms);
         let since = context.now.saturating_sub(connected);
-        // Ignore the report on last values if it may be about a connection from before a restart of
-        // the client's program. The restarted program needs those values again.
+        // Find out whether the sender's connection to the client may date from before a restart of
+        // the client's program. If so, the sender's claim that the client has its last values is
+        // ignored below, because the restarted program needs them again.
         let is_older = since + SAME_CONNECT_TIME < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
@@ -370,8 +387,9 @@ impl NamedClient {
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
                 if stream.1.is_values() && progress.received.get(*stream) < *position {
-                    // A watcher needs another snapshot: the other node has delivered a value, which
-                    // this node will therefore skip.
+                    // If the client gets snapshots of all its last values, schedule a new one. This
+                    // node will skip a value that the other node has delivered, so its own
+                    // deliveries are incomplete.
                     context.snapshots.doubt(self.client);
                 }
                 crossed.extend(progress.crossed(*stream, *position));
@@ -381,8 +399,8 @@ impl NamedClient {
             }
         }
         if state.tenure > self.tenure {
-            // Adopt the later term, but do not deliver in it. If it names this node, it was meant
-            // for an earlier connection of the client, whose queue is gone.
+            // Adopt the sender's newer tenure, but give it up at once if it names this node. It was
+            // then meant for an earlier connection of the client, whose queue is gone.
             self.give_up(state.tenure, context.me);
         }
         let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
@@ -408,8 +426,8 @@ impl NamedClient {
         }
     }
 
-    /// The report on this client for another node, if one is due. It tells what the client has
-    /// received of at most `most` streams.
+    /// Builds the report on this client for `node`: the tenure, and the client's progress in up to
+    /// `most` streams. Returns `None` if no report is scheduled and there is no new progress.
     pub(super) fn state_for(
         &mut self,
         context: &Context,
@@ -437,15 +455,16 @@ impl NamedClient {
         })
     }
 
-    /// For how long the client's host has acked nothing although it should.
+    /// For how long the client's host has sent no TCP ack while written messages await one.
     fn stuck_for(&self, context: &Context) -> Time {
         let progress = context.clients.progress(self.client);
         progress.map_or(Time::ZERO, |it| it.stuck_for(context.now))
     }
 }
 
-/// Whether a peer cannot deliver: it has ended, or it counts as dead and this node has no link to
-/// it although it keeps sending. A peer that has just returned gets time for that link.
+/// Whether a peer is ruled out as the node that delivers to a named client. That is so if its
+/// process has probably ended. It is also so if the peer counts as dead and this node has no link
+/// to it, although its messages have been arriving for long enough to set one up.
 fn is_out(peer: &Remote) -> bool {
     let (state, status) = (peer.state(), peer.status());
     let keeps_sending = status.received_at >= status.returned_at + TAKE_OVER_AFTER;
@@ -453,7 +472,8 @@ fn is_out(peer: &Remote) -> bool {
     peer.has_probably_ended() || !state.is_awaited() && is_one_way
 }
 
-/// Whether a node is alive and was heard lately, so that it has a say in which node delivers.
+/// Whether a peer is alive and this node has heard from it lately. Only such peers have a say in
+/// which node delivers to a named client.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
         !is_out(peer) && context.awake_time().since(peer.status().received_at) < TAKE_OVER_AFTER

@@ -10,7 +10,8 @@ use crate::wire::pubsub::{OriginStream, Position};
 /// How far a named client has received each stream: a series of messages that one origin numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
-    /// How far the client has received each stream, and this table's version at that change.
+    /// For each stream: how far the client has received it, and the value of `version` when that
+    /// entry was last scheduled to be reported to the client's other nodes.
     positions: HashMap<OriginStream, (Position, u64), FixedState>,
     by_version: BTreeMap<u64, OriginStream>,
     version: u64,
@@ -22,7 +23,8 @@ impl Positions {
         known.map_or(Position::default(), |(position, _)| *position)
     }
 
-    /// The client has received everything up to this position from this node.
+    /// Records that the client has received `stream` up to `position`. If that is an advance, it
+    /// will be reported to the client's other nodes.
     pub(crate) fn confirm(&mut self, stream: OriginStream, position: Position) {
         let known = self.positions.entry(stream).or_default();
         if known.0 < position {
@@ -33,30 +35,32 @@ impl Positions {
         }
     }
 
-    /// Another node reports that the client has received everything up to this position.
+    /// Records another node's report that the client has received `stream` up to `position`.
     pub(crate) fn learn(&mut self, stream: OriginStream, position: Position) {
         match self.positions.get_mut(&stream) {
-            // No new version is needed: the reporting node tells the client's other nodes itself.
+            // Advance the position without raising `version`, so that this node does not pass the
+            // change on. The reporting node tells the client's other nodes itself.
             Some((known, _)) => *known = position.max(*known),
             None => self.confirm(stream, position),
         }
     }
 
-    /// Up to `most` positions that have changed since `version`, and the version to pass next time.
+    /// Lists how far the client has received each stream whose entry has changed since `version` of
+    /// this table, for up to `most` streams. Also returns the version to pass next time.
     pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(OriginStream, Position)>, u64) {
         let changes = self.by_version.range(version + 1..).take(most);
         let changes: Vec<_> = changes.collect();
         let last = match changes.last() {
             Some((last, _)) if changes.len() == most => **last,
-            // No change is left, so return the current version. The last listed change can be
-            // older, if streams have been forgotten.
+            // All changes are listed, so return the table's current version. The version of the
+            // last listed change can be lower, if a stream that changed later has been removed.
             _ => self.version,
         };
         let positions = changes.iter().map(|(_, of)| (**of, self.get(**of)));
         (positions.collect(), last)
     }
 
-    /// The version of the last change.
+    /// A counter that rises with each change that the client's other nodes must be told about.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }

@@ -19,8 +19,8 @@ use crate::pubsub::timers::RECHECK_TENURE_AFTER;
 use crate::wire::pubsub::{OriginStream, Position};
 use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 
-/// Writing to a named client stops while this many bytes lack a TCP ack. If the node fails, only
-/// these bytes, one more segment and bytes whose ack it had not reported yet can arrive twice.
+/// Writing to a named client stops while this many bytes lack a TCP ack. That limits duplicates if
+/// this node fails: to these bytes, one segment, and acked bytes not yet reported to other nodes.
 const WINDOW_BYTES: usize = 128 << 10;
 
 /// The stream and the last sequence number of a record that is being delivered.
@@ -29,7 +29,7 @@ pub(crate) type Record = (OriginStream, MessageSeq);
 /// Tracks which messages a named client has received, and which are queued or unacked here.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// The prefix that announces the client to other nodes, while it is announced.
+    /// The reserved subscription, if any, that tells other nodes that the client is connected here.
     name: Option<Vec<u8>>,
     /// Whether this node delivers the client's messages now. Otherwise it stands by.
     is_active: bool,
@@ -37,42 +37,42 @@ pub(crate) struct Progress {
     is_elsewhere: bool,
     /// Another node has taken over for good, because this node is about to stop.
     is_over: bool,
-    /// The place of the latest message for the client in its origin's numbering.
+    /// The stream of the last message that arrived here for the client, and its position in it.
     latest: Option<(OriginStream, Position)>,
-    /// For each queued segment: its position in the queue, and its place in its origin's numbering.
+    /// For each segment in the client's queue: its queue position, its stream, and its end there.
     waiting: VecDeque<(u64, OriginStream, Position)>,
-    /// Written messages that the client's host has not acked.
+    /// The segments that were written to the client's socket and have no TCP ack yet.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
-    /// When the host last acked something, or had nothing to ack.
+    /// When the client's host last sent a TCP ack, or last had nothing to ack.
     acked_at: Time,
     pub(crate) received: Positions,
-    /// Subscriptions whose last values are all queued, but not all received, and the position of
-    /// the queue after these messages.
+    /// The subscribed prefixes whose last values are all in the client's queue, but not all
+    /// received yet. Each comes with the queue position behind its values.
     read: Vec<(Vec<u8>, u64)>,
-    /// Subscriptions whose last values this connection has received.
+    /// The subscribed prefixes whose last values the client has received over this connection.
     read_here: BTreeSet<Vec<u8>>,
-    /// This node knows which values the client lacks, and has reported that it lacks some.
+    /// Whether the client lacks last values that were dropped, and this node must resend them.
     is_behind: bool,
-    /// No other node has the messages before this position of the queue.
+    /// Messages before this position in the client's queue are at none of the client's other nodes.
     alone_until: u64,
     /// While another node delivers: the queue position of the latest message that the client had
     /// received at the last call of [`Progress::forget_old`].
     passed: u64,
-    /// The partitions of the values that this node has written since it took over.
+    /// The partitions whose last values this node has sent the client since it took over delivery.
     written: PartitionSet,
     terms: Terms,
 }
 
 #[derive(Debug)]
 struct Sent {
-    /// The segment's position in the queue.
+    /// The position that the segment had in the client's queue.
     at: u64,
-    /// The number of the segment on its connection.
+    /// The segment's number, counting all segments written to this client connection.
     number: u64,
     bytes: usize,
     position: Option<(OriginStream, Position)>,
-    /// The segment's partition, if it has values.
+    /// The segment's partition, if its messages are last values.
     values_in: Option<PartitionId>,
 }
 
@@ -100,12 +100,12 @@ impl Progress {
         self.is_over
     }
 
-    /// Takes the client's announced name, when this node stops announcing it.
+    /// Removes and returns the subscription that tells other nodes that the client is connected.
     pub(super) fn take_name(&mut self) -> Option<Vec<u8>> {
         self.name.take()
     }
 
-    /// Sets whether this node delivers. Returns whether it begins to.
+    /// Sets whether this node delivers to the client. Returns `true` if delivery starts now.
     pub(super) fn set_active(&mut self, is_active: bool) -> bool {
         !std::mem::replace(&mut self.is_active, is_active) && is_active
     }
@@ -120,19 +120,19 @@ impl Progress {
         self.alone_until = position;
     }
 
-    /// The client's name, and whether this node delivers.
+    /// The client's name for display, and whether this node delivers to the client.
     pub(crate) fn shown(&self) -> (Vec<u8>, bool) {
         let name = self.name.as_ref().map(|it| it[CLIENT.len()..].to_vec());
         (name.unwrap_or_default(), self.is_active)
     }
 
-    /// Whether messages may be written now. `first` is the position of the queue's first entry.
+    /// Whether this node may write to the client now. `first` is the position of its queue's head.
     pub(crate) fn may_write(&self, first: Option<u64>, acks_late: bool) -> bool {
         let has_room = acks_late || self.sent_bytes < WINDOW_BYTES;
         (self.is_active || self.is_only_here(first)) && has_room
     }
 
-    /// Whether no other node has the queue's first entry, at this position.
+    /// Whether only this node has the head of the client's queue, which is at position `first`.
     pub(crate) fn is_only_here(&self, first: Option<u64>) -> bool {
         first.is_some_and(|first| first < self.alone_until)
     }
@@ -142,7 +142,7 @@ impl Progress {
         self.sent.is_empty()
     }
 
-    /// For how long the host has acked nothing although it should.
+    /// For how long the client's host has sent no TCP ack while written messages await one.
     pub(crate) fn stuck_for(&self, now: Time) -> Time {
         match self.sent.is_empty() {
             true => Time::ZERO,
@@ -150,8 +150,8 @@ impl Progress {
         }
     }
 
-    /// Notes the place of the next messages of `record` in their origin's numbering. System
-    /// messages have no record. Returns `false` if the client no longer needs the messages.
+    /// Notes that `messages` more messages of `record` (`None` for system messages) have arrived
+    /// for the client. Returns `false` if the client has them, or gets them from another node.
     pub(crate) fn admit(&mut self, record: Option<Record>, messages: u64) -> bool {
         let Some((stream, last)) = record else {
             self.latest = None;
@@ -167,31 +167,32 @@ impl Progress {
         !self.is_over && self.received.get(stream) < position
     }
 
-    /// Notes that the messages of the last `admit` are at position `at` of the queue. `first` is
-    /// the position of the queue's first entry.
+    /// Notes that the messages last passed to [`Self::admit`] are now at position `at` of the
+    /// client's queue. `first` is the position of that queue's first entry.
     pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
-        // Stop tracking messages before the queue's first entry, which the queue may have dropped.
+        // Stop tracking messages that have left the client's queue: a full queue may drop some.
         self.forget_before(first.unwrap_or(at));
         let latest = self.latest.map(|(stream, position)| (at, stream, position));
         self.waiting.extend(latest);
     }
 
-    /// Forgets the stream positions of messages that the queue refused or dropped, if there are
-    /// many. `len` is the number of entries in the queue, and `holds` returns whether one is at a
-    /// queue position.
+    /// Stops tracking the messages that the client's queue has refused or dropped, once there are
+    /// many. `len` is the number of entries in that queue, and `holds` tells whether it still has
+    /// the entry at a position.
     pub(crate) fn compact(&mut self, len: usize, holds: impl Fn(u64) -> bool) {
         if self.waiting.len() > 2 * len {
             self.waiting.retain(|(at, ..)| holds(*at));
         }
     }
 
-    /// Counts the messages of the last `admit` as received without queuing them, because they are
-    /// duplicates or outdated.
+    /// Counts the messages last passed to [`Self::admit`] as received by the client, without
+    /// queuing them, because they are duplicates or outdated.
     pub(crate) fn skip(&mut self) {
         self.include(self.latest.into_iter().collect());
     }
 
-    /// Notes that a page of last values includes all messages up to these sequence numbers.
+    /// Counts each stream as received up to the given sequence number, because a page of last
+    /// values for the client already reflects those messages.
     pub(crate) fn cover(&mut self, streams: &[(OriginStream, MessageSeq)]) {
         let messages = u32::MAX;
         let position = |(stream, last): &(OriginStream, MessageSeq)| {
@@ -232,21 +233,21 @@ impl Progress {
         is_reported && !self.is_only_here(Some(first))
     }
 
-    /// Whether the entry at this position of the queue will be left out, because the client has
-    /// received it.
+    /// Whether the entry at position `at` of the client's queue will not be written, because the
+    /// client has already received its messages.
     pub(crate) fn will_skip(&self, at: u64) -> bool {
         let found = self.waiting.binary_search_by_key(&at, |it| it.0).ok();
         let found = found.and_then(|index| self.waiting.get(index));
         found.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position)
     }
 
-    /// Whether the client's host has acked the written messages before this position of the queue.
+    /// Whether the client has acked all that was written from before position `until` of its queue.
     pub(crate) fn has_acked(&self, until: u64) -> bool {
         self.sent.front().is_none_or(|it| it.at >= until)
     }
 
-    /// Notes that the segment at queue position `at` is written. Returns the segment without the
-    /// leading messages that the client has already received.
+    /// Notes that the segment at position `at` of the client's queue goes to the socket now.
+    /// Returns it without the leading messages that the client has already received.
     pub(crate) fn send(&mut self, at: u64, number: u64, segment: Segment, now: Time) -> Segment {
         self.forget_before(at);
         let position = match self.waiting.front() {
@@ -275,11 +276,11 @@ impl Progress {
         segment
     }
 
-    /// Forgets the streams of processes that have gone and have no messages in the queue.
+    /// Forgets the client's progress in the streams of gone origins that have nothing queued here.
     ///
-    /// While this node stands by, it also gives up messages if the client had received a later one
-    /// at the last call: the node that delivers never got them, and will not report them. The time
-    /// between two calls is longer than a message can be delayed on a link.
+    /// If another node delivers, also counts a queued message as received if the client had a later
+    /// one at the previous call. No link delays a message that long, so the delivering node never
+    /// got it, and will never report it.
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
         let waiting = self.waiting.iter().map(|(_, (origin, _), _)| *origin);
         let waiting: BTreeSet<Instance> = waiting.collect();
@@ -329,8 +330,8 @@ impl Progress {
         }
     }
 
-    /// The client's host has acked all segments up to `number`. Returns the partitions of values
-    /// that have taken so long that another node may have delivered later ones.
+    /// Handles the client's TCP ack of all segments up to `number`. If the ack was late, returns
+    /// the partitions of their last values: another node may have delivered newer ones first.
     pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<PartitionId> {
         let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_TENURE_AFTER, Vec::new());
         while self.sent.front().is_some_and(|it| it.number <= number)
@@ -373,7 +374,6 @@ mod tests {
         }
     }
 
-    /// Queues messages of a record, unless the client has received them.
     fn push(progress: &mut Progress, at: u64, last: u64, messages: u64) -> bool {
         let is_new = progress.admit(Some((STREAM, MessageSeq::new(last))), messages);
         if is_new {
@@ -465,7 +465,7 @@ mod tests {
         let other = (Instance(1), StreamId::new(8));
         push(&mut progress, 0, 4, 1);
         progress.cover(&[(STREAM, MessageSeq::new(9)), (other, MessageSeq::new(5))]);
-        // A former owner sends an older page.
+        // A page with a lower sequence number, as from a former owner, must not undo progress.
         progress.cover(&[(STREAM, MessageSeq::new(3))]);
         assert_eq!(progress.received.get(STREAM), Position::default());
         assert_eq!(progress.received.get(other).last, MessageSeq::new(5));

@@ -1,7 +1,9 @@
-//! Holds the messages of one publisher on topics with one order, before they form records.
+//! Collects the messages of one publisher on topics with one order, so that they form larger
+//! records.
 //!
-//! An accumulator releases a range of partitions at a time, the one that has waited longest. So a
-//! range leaves with twice the bytes that the average range holds, and records flow without bursts.
+//! The messages wait in buckets, one for each range of partitions. Only the oldest bucket is sent
+//! at a time. So it has grown to about twice the average size by then, and records flow without
+//! bursts.
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
@@ -16,23 +18,25 @@ use crate::mesh::Time;
 use crate::stats::Amount;
 use crate::wire::StreamId;
 
-/// The number of ranges of partitions. With the default budget, a bucket fits into the processor's
-/// cache while it is sorted.
+/// The number of buckets in which a publisher's messages collect, one for each range of partitions.
+/// With the default budget of a publisher, a bucket fits into the processor's cache while it is
+/// sorted.
 const BUCKETS: u16 = 64;
 
-/// Messages that have no sequence numbers yet.
+/// Messages of one publisher that are held back to form larger records. They have no sequence
+/// numbers yet.
 ///
-/// Invariant: `filled` lists exactly the buckets with messages, and `cost` is their sum. Messages
-/// with one key leave in the order in which they were added.
+/// Invariant: `filled` lists exactly the buckets with messages, and `cost` is the sum of those
+/// buckets' memory. Messages on one topic leave in the order in which they were added.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
     buckets: Vec<Bucket>,
-    /// Positions in `buckets`, and when each got its first message, oldest first.
+    /// The index of each non-empty bucket, and when it got its first message, oldest first.
     filled: VecDeque<(usize, Time)>,
     cost: usize,
 }
 
-/// The messages of a range of partitions.
+/// One publisher's messages for a range of partitions, which wait to be sent together.
 #[derive(Debug, Default)]
 pub(crate) struct Bucket {
     bytes: Vec<u8>,
@@ -43,8 +47,8 @@ pub(crate) struct Bucket {
 #[derive(Debug)]
 struct Entry {
     stream: StreamId,
-    /// A hash of the topic's key, for sorting. If a topic's messages are neighbours, nodes need to
-    /// store only the last of them.
+    /// A hash of the part of the topic that determines its partition. Sorting by it makes a topic's
+    /// messages adjacent, so that nodes with last values need to store only the last of them.
     key: u16,
     length: u32,
 }
@@ -87,7 +91,7 @@ impl Accumulator {
         self.filled.front().map(|(_, since)| *since)
     }
 
-    /// Adds the accumulator's messages to an amount.
+    /// Adds the number and the bytes of the accumulated messages to `amount`.
     pub(crate) fn count(&self, amount: &mut Amount) {
         for bucket in &self.buckets {
             amount.add(bucket.entries.len() as u64, bucket.bytes.len());
@@ -121,13 +125,15 @@ impl Bucket {
         self.bytes.len() + self.entries.len() * size_of::<Entry>()
     }
 
-    /// When the bucket's newest message was added, which becomes the stamp of its records. With an
-    /// earlier stamp, that message could lose against a value that was acked before it was sent.
+    /// When the bucket's newest message was added. All its messages are stamped with this time.
+    /// With an earlier stamp, the newest message could lose a merge against a value that was acked
+    /// before that message was published.
     pub(crate) fn added_at(&self) -> Time {
         self.added_at
     }
 
-    /// Copies the messages into a new buffer, sorted by stream. Returns the buffer and its runs.
+    /// Copies the bucket's messages into a new buffer, sorted by stream. Returns the buffer and its
+    /// runs: ranges of messages of one stream, each of which becomes a record.
     pub(crate) fn to_runs(&self) -> (Bytes, Vec<Run>) {
         let mut end = 0;
         let mut sorted = Vec::from_iter(self.entries.iter().map(|entry| {

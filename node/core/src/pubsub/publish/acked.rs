@@ -46,8 +46,9 @@ pub(crate) struct Awaited {
     /// Whether the message enters the outbox of an edge. The ack then reports at least one
     /// receiver.
     is_stored: bool,
-    /// Whether the message waits without a time limit for room in the queues of its groups. If it
-    /// failed instead, its resend would be out of order.
+    /// Whether the message waits without a time limit for room in the queues of the groups that
+    /// match it. If it timed out instead, its resend would arrive behind the publisher's later
+    /// messages.
     pub(crate) is_patient: bool,
 }
 
@@ -55,14 +56,16 @@ pub(crate) struct Awaited {
 #[derive(Debug, Default)]
 pub(crate) struct AckedPublishing {
     awaited: BTreeMap<Receipt, Awaited>,
-    /// Bytes of acked messages in flight, by the partition of their topic.
+    /// The bytes in flight of messages that ask for an ack, by the partition of their topic.
     undone: HashMap<PartitionId, usize, FixedState>,
 }
 
 impl AckedPublishing {
-    /// Whether acked messages on a topic must be refused. Either a node with subscribers of this
-    /// topic reported that their queues are far over their limits, or twice the node's budget is in
-    /// flight and this partition, or the message, has more than the reserve of one publisher.
+    /// Whether a message that asks for an ack must be refused for lack of room. That is so if a
+    /// node with subscribers of `topic` reports queues far over their limits.
+    ///
+    /// It is also so if twice this node's budget is in flight, unless both the message and the
+    /// bytes of such messages in flight for `partition` are small: below `Publishers::reserve`.
     pub(crate) fn is_full_for(
         &self,
         context: &mut Context,
@@ -87,7 +90,7 @@ impl AckedPublishing {
         *self.undone.entry(of_topic).or_default() += bytes;
     }
 
-    /// Subtracts a finished acked message from the bytes in flight of its topic's partition.
+    /// Subtracts a message that asked for an ack from the bytes in flight of its topic's partition.
     pub(crate) fn discharge(&mut self, of_topic: PartitionId, bytes: usize) {
         if let Entry::Occupied(mut undone) = self.undone.entry(of_topic) {
             invariant("an acked message is discharged once", || {
@@ -105,7 +108,8 @@ impl AckedPublishing {
         self.awaited.insert(receipt, awaited);
     }
 
-    /// A group's work queue has taken an acked message, unless there is an error.
+    /// Notes that one group's queue has accepted the message that `receipt` identifies, or has
+    /// failed with `error`. Answers the publisher if no other group or node is outstanding.
     pub(crate) fn handle_group_has(
         &mut self,
         context: &mut Context,
@@ -142,7 +146,8 @@ impl AckedPublishing {
         }
     }
 
-    /// Reports messages as late whose publishers have waited for [`ACKED_PUBLISH_TIMEOUT`].
+    /// Answers with [`PublishError::Late`] each message whose publisher has waited
+    /// [`ACKED_PUBLISH_TIMEOUT`] for its ack, except messages that have no time limit.
     pub(crate) fn give_up_late(&mut self, context: &mut Context) {
         let Some(before) = context.now.checked_sub(ACKED_PUBLISH_TIMEOUT) else {
             return;
@@ -158,7 +163,7 @@ impl AckedPublishing {
         });
     }
 
-    /// A publisher has disconnected: its messages need no answers.
+    /// Forgets the acks that are owed to a publisher that has disconnected.
     pub(crate) fn forget(&mut self, client: ClientId) {
         self.awaited.retain(|_, it| it.client != client);
     }
@@ -192,7 +197,7 @@ impl Awaited {
         (self.is_stored, self.left) = (true, self.left + 1);
     }
 
-    /// The answer to the publisher: the number of nodes and groups, or why the message failed.
+    /// The answer to the publisher: how many nodes and groups got the message, or why it failed.
     fn answer(&self) -> Output {
         match (self.error, self.receivers) {
             (Some(why), _) => self.unpublished(why),

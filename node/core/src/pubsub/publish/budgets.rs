@@ -1,4 +1,5 @@
-//! Budgets for unfinished messages: one for each publisher, and one for the whole node.
+//! Limits the bytes of published messages that their receiving nodes have not acked yet. There is
+//! one budget for each publisher, and one for the whole node.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -8,8 +9,9 @@ use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::peers::Slot;
 
-/// Memory that a record in flight takes in addition to its bytes, at its origin and its owner.
-/// Without it, tiny messages on changing topics would take a multiple of their budget.
+/// The memory overhead of a record in flight, at its origin and its owner. It counts towards the
+/// publisher's budget. If it did not, tiny messages that each form a record would take a multiple
+/// of that budget.
 pub(crate) const RECORD_BYTES: usize = 256;
 
 /// When the node's budget is used up, each publisher may still have its own budget divided by this
@@ -20,33 +22,34 @@ const RESERVE: usize = 16;
 /// multiple of the node's budget, new publishers wait.
 pub(crate) const MOST_LEFT_BEHIND: usize = 4;
 
-/// How many bytes may be in flight.
+/// How many bytes of published messages may be in flight, for each publisher and for the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budgets {
     pub(crate) connection: usize,
     pub(crate) node: usize,
 }
 
-/// What each client has in flight, and whether it may be read.
+/// Tracks the bytes of each client's published messages in flight, and decides whether this node
+/// may read more from the client's socket.
 ///
-/// Invariant: the bytes in flight are those of the connected clients plus those left behind.
+/// Invariant: the node's bytes in flight are those of the connected clients plus those of clients
+/// that have disconnected.
 #[derive(Debug)]
 pub(crate) struct Publishers {
     clients: HashMap<ClientId, Publisher, FixedState>,
     load: Load,
-    /// The publishers that must wait because subscribers' queues are full, by the node of those
-    /// queues.
+    /// For each node with full subscriber queues: the publishers here that it has asked to pause.
     held: BTreeMap<Slot, BTreeSet<ClientId>>,
 }
 
-/// One client, as a publisher.
+/// What one client has published and has in flight, and whether back-pressure has paused it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Publisher {
-    /// Messages that the client has published.
+    /// The number of messages that the client has published.
     pub(crate) taken: u64,
     /// The bytes of the client's messages that are in flight.
     pub(crate) undone: usize,
-    /// The client is not read until it is within its budget again.
+    /// Whether this node has stopped reading from the client's socket, as back-pressure.
     pub(crate) paused: bool,
     is_restricted: bool,
 }
@@ -58,7 +61,7 @@ struct Load {
     undone: usize,
     /// The bytes in flight whose publishers have disconnected.
     left_behind: usize,
-    /// Nodes that reported queues far over their limits, see `Blocked`.
+    /// The nodes that have reported subscriber queues far over their limits, see `Blocked`.
     full: BTreeSet<Slot>,
 }
 
@@ -81,7 +84,8 @@ impl Publishers {
         self.clients.insert(id, Publisher::default());
     }
 
-    /// A client has disconnected. Its messages stay in flight.
+    /// Removes a client that has disconnected. Its messages in flight still count towards the
+    /// node's budget.
     pub(crate) fn close(&mut self, id: ClientId) {
         self.load.left_behind += self.clients.remove(&id).map_or(0, |it| it.undone);
     }
@@ -99,12 +103,14 @@ impl Publishers {
         }
     }
 
-    /// Counts a record that is now in flight.
+    /// Charges a record of `bytes`, plus a fixed overhead, to the budgets of its publisher and of
+    /// the node.
     pub(crate) fn charge(&mut self, id: ClientId, bytes: usize) {
         self.charge_bytes(id, bytes + RECORD_BYTES);
     }
 
-    /// Adds bytes to a publisher's budget in use, without the overhead of a record.
+    /// Charges exactly `bytes` to the budgets of a publisher and of the node. Unlike
+    /// [`Self::charge`], adds no overhead for a record.
     pub(crate) fn charge_bytes(&mut self, id: ClientId, bytes: usize) {
         self.load.undone += bytes;
         match self.clients.get_mut(&id) {
@@ -113,8 +119,9 @@ impl Publishers {
         }
     }
 
-    /// Replaces the list of publishers that must wait because subscribers' queues are full at the
-    /// node in `slot`. Returns the clients that may be read again.
+    /// Replaces the set of publishers that must wait for full subscriber queues at the node in
+    /// `slot`. `is_full` says that those queues are far over their limits. Returns the clients
+    /// whose sockets may be read again.
     pub(crate) fn hold_for(
         &mut self,
         slot: Slot,
@@ -150,13 +157,14 @@ impl Publishers {
             .any(|publishers| publishers.contains(&id))
     }
 
-    /// Gives the budget of a finished record back. Adds the clients that may be read again to
-    /// `resumed`.
+    /// Frees the bytes that a record took of the budgets of its publisher and of the node. Adds the
+    /// clients whose sockets may be read again to `resumed`.
     pub(crate) fn discharge(&mut self, id: ClientId, bytes: usize, resumed: &mut Vec<ClientId>) {
         self.discharge_bytes(id, bytes + RECORD_BYTES, resumed);
     }
 
-    /// Reverses [`Publishers::charge_bytes`].
+    /// Frees exactly `bytes` of the budgets of a publisher and of the node. Adds the clients whose
+    /// sockets may be read again to `resumed`.
     pub(crate) fn discharge_bytes(
         &mut self,
         id: ClientId,
@@ -182,7 +190,8 @@ impl Publishers {
         }
     }
 
-    /// Adds all paused clients that may be read again to `resumed`.
+    /// Unpauses the clients that are within their budgets and wait for no full subscriber queue,
+    /// and adds them to `resumed`.
     pub(crate) fn resume(&mut self, resumed: &mut Vec<ClientId>) {
         invariant(
             "the bytes in flight are those of connected and of disconnected publishers",
@@ -201,7 +210,8 @@ impl Publishers {
         }
     }
 
-    /// Whether a client may be read now. If not, it is marked as paused.
+    /// Whether back-pressure allows reading from a client's socket now. If not, marks the client as
+    /// paused.
     pub(crate) fn may_read(&mut self, id: ClientId) -> bool {
         let is_held = self.is_held(id);
         let Some(client) = self.clients.get_mut(&id) else {
@@ -218,12 +228,14 @@ impl Publishers {
         }
     }
 
-    /// Whether a client that also sends requests, replies or tasks may be read now. Others wait for
-    /// these messages, so only its own published messages can pause it.
+    /// Like [`Self::may_read`], for a client that can also send requests, replies or tasks. Other
+    /// clients wait for those, so this client is paused only because of messages that it has
+    /// published itself.
     pub(crate) fn may_read_dealer(&mut self, id: ClientId) -> bool {
         let free = self.clients.get(&id).is_some_and(|it| it.undone == 0);
-        // A client with nothing in flight is read even if subscribers' queues are far over their
-        // limits. Its acked messages are refused instead.
+        // Keep reading from a client that has no published messages in flight, unless a node has
+        // asked to pause this very client. If subscriber queues are far over their limits, its
+        // messages that ask for an ack are refused instead.
         free && !self.is_held(id) || self.may_read(id)
     }
 
@@ -243,7 +255,7 @@ impl Publishers {
         self.clients.get(&id).copied().unwrap_or_default()
     }
 
-    /// The nodes whose queues are far over their limits.
+    /// The nodes that have reported subscriber queues far over their limits.
     pub(crate) fn full_nodes(&self) -> &BTreeSet<Slot> {
         &self.load.full
     }
@@ -253,9 +265,9 @@ impl Publishers {
         self.load.reserve()
     }
 
-    /// How much may be read from a publisher at once: half of its budget, so that the read before
-    /// can still be in flight. Returns 0 if the publisher could then fill more than half of the
-    /// node's budget.
+    /// The size in bytes of an enlarged read from a publisher's socket: half of a publisher's
+    /// budget, so that the previous read can still be in flight. Returns 0, for no enlarged reads,
+    /// if one more publisher's budget in flight would take the node beyond half of its own.
     pub(crate) fn wide_read(&self) -> usize {
         let Budgets { connection, node } = self.load.budgets;
         match self.load.undone.saturating_add(connection) <= node / 2 {
@@ -264,12 +276,13 @@ impl Publishers {
         }
     }
 
-    /// Whether a publisher has a backlog, and the node has room for the records that its
-    /// accumulated messages will form.
+    /// Whether a publisher's messages may be held back to form larger records. The publisher must
+    /// use more than half of its budget, and the node less than half of its own, which leaves room
+    /// for those records.
     pub(crate) fn may_accumulate(&self, id: ClientId) -> bool {
         let Budgets { connection, node } = self.load.budgets;
-        // Internal clients never accumulate: a hub's value that waited at an edge could replace a
-        // later local write.
+        // Never hold back the messages of an internal client. At an edge, it publishes the hub's
+        // last values, and a delayed one could replace a later local write.
         !id.is_internal() && self.of(id).undone > connection / 2 && self.load.undone < node / 2
     }
 
@@ -292,10 +305,11 @@ impl Load {
         (self.budgets.connection / RESERVE).max(1)
     }
 
-    /// Whether a client is within its budgets.
+    /// Whether the budgets allow reading more messages from a client.
     ///
-    /// Publishers that wait for a full queue with the policy `block` can use up the node's budget.
-    /// They must not stop other publishers, which have little in flight.
+    /// A client with little in flight has room even if the node's budget is used up. Otherwise,
+    /// publishers that wait for a full subscriber queue with the policy `block` could stop all
+    /// others.
     fn has_room(&self, client: &Publisher) -> bool {
         let Budgets { connection, node } = self.budgets;
         let is_known = client.taken > 0;
@@ -303,8 +317,8 @@ impl Load {
             return false;
         }
         if client.is_restricted && self.undone >= node / 2 {
-            // Half of the node's budget is used, so a client with restricted rights gets only a
-            // small reserve. That leaves the other half to unrestricted clients.
+            // Half of the node's budget is used, so allow a restricted client only a few bytes in
+            // flight. That leaves the other half to unrestricted clients.
             let is_flooded = !is_known && self.left_behind >= node / 2;
             return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
         }
@@ -319,7 +333,7 @@ impl Load {
 mod tests {
     use super::*;
 
-    /// A record that takes a quarter of what one client may have on its way.
+    /// The size of a record that takes a quarter of one publisher's budget, with its overhead.
     const QUARTER: usize = (64 << 10) - RECORD_BYTES;
 
     /// Opens publishers with these ids. The node's budget is four times that of a connection.
@@ -333,7 +347,7 @@ mod tests {
         clients
     }
 
-    /// Publishes until the client is not read any more; returns how many records were taken.
+    /// Publishes records until the client is paused, and returns their number.
     fn flood(clients: &mut Publishers, id: u32) -> usize {
         let read = || {
             clients

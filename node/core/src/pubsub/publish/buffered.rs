@@ -1,4 +1,4 @@
-//! Messages that still lie in the buffer in which they arrived.
+//! References to published messages that are still in the read buffer in which they arrived.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ pub(crate) struct Buffered<'a> {
     pub(crate) header: Header,
     pub(crate) chunk: &'a Bytes,
     pub(crate) range: Range<usize>,
-    /// The record's stamp in the owner's log, if it has values.
+    /// The stamp that the partition's owner gave the record, if its messages are last values.
     pub(crate) stamp: Option<Stamp>,
 }
 
@@ -31,7 +31,7 @@ impl<'a> Buffered<'a> {
     }
 }
 
-/// Neighbouring messages of a client, in a buffer.
+/// Consecutive messages of one publisher, as a range of a buffer.
 #[derive(Debug)]
 pub(super) struct Messages<'a> {
     pub(super) chunk: &'a Bytes,

@@ -10,19 +10,21 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::DropReason;
 use crate::wire::{Header, MessageSeq, PartitionId, StreamId};
 
-/// Messages that were read together. Each batch that carries some of them holds a reference, until
-/// its receiver has acked it.
+/// Tracks the acks for one record that this node has sent to the interested nodes. Each batch that
+/// carries some of its messages holds a reference, until the receiving node has acked that batch.
 #[derive(Debug)]
 pub(crate) struct Flight {
     pub(crate) source: Source,
-    /// Sequence number of the last message.
+    /// The sequence number of the record's last message, in its origin's stream.
     pub(crate) number: MessageSeq,
     pub(crate) messages: u64,
     pub(crate) bytes: usize,
     pub(crate) taken_at: Time,
-    /// When the last ack so far would have arrived, if this node had asked for it at once.
+    /// When the latest ack from a receiving node arrived, minus the time for which this node had
+    /// put off asking for that ack. Used for the latency statistics.
     pub(crate) done_at: Cell<Time>,
-    /// Whether a client waits for the acks, or soon will because of its budget.
+    /// Whether the receiving nodes' acks are urgent: a client waits for them, or the publisher will
+    /// soon run out of budget without them.
     pub(crate) is_awaited: Cell<bool>,
     /// The number of interested nodes. It is only counted if the publisher has asked for an ack.
     receivers: u32,
@@ -31,29 +33,32 @@ pub(crate) struct Flight {
     pub(crate) awaited: Cell<u32>,
     /// Whether the messages count towards their publisher's budget.
     pub(crate) charged: Cell<bool>,
-    /// How many living nodes must still ack before the publisher or its node gets an answer.
+    /// How many living nodes must still ack the messages before this node confirms them to their
+    /// publisher or their origin.
     open: Cell<u32>,
     dead: Cell<u32>,
     answered: Cell<Stage>,
-    /// Number of nodes that went away without the messages.
+    /// The number of interested nodes that died or left without acking the messages.
     lost: Cell<u32>,
-    /// An interested node is alive but does not get the messages.
+    /// Whether an interested node misses the messages although it is alive, because this node has
+    /// ended the session to it.
     missed: Cell<bool>,
-    /// The publisher must not wait for slow links.
+    /// Whether the messages may be dropped for a node behind a slow link, instead of making their
+    /// publisher wait.
     pub(crate) is_droppable: bool,
 }
 
-/// How far messages have come.
+/// How far the delivery of a record to the interested nodes has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Sent,
     /// Only nodes that are considered dead lack the messages.
     Reached,
-    /// All nodes have the messages, or never will.
+    /// Each interested node has acked the messages, or never will.
     Done,
 }
 
-/// Who gets the answer when all nodes have the messages.
+/// Where a record in flight came from, and so who is told when all interested nodes have it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source {
     /// A client of this node.
@@ -61,26 +66,29 @@ pub(crate) enum Source {
         client: ClientId,
         /// The partition of the topic, if the publisher has asked for an ack.
         acked_on: Option<PartitionId>,
-        /// The id of a trace, if this is its message.
+        /// The id of the trace, if this is a trace message: a probe that each node on its way
+        /// reports.
         trace: Option<u64>,
     },
-    /// The origin that gave the messages to this node, as the owner of their topic.
+    /// An origin that has sent the messages here because this node owns their topic.
     Stream { origin: Instance, stream: StreamId },
 }
 
-/// The flights and counts to update when a node acks a batch.
+/// The bookkeeping for one batch of published messages to a peer: which records wait for the peer's
+/// ack, and how the batch counts towards budgets.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) flights: Vec<Rc<Flight>>,
-    /// Messages in the batch, and their bytes.
+    /// The number of messages in the batch.
     pub(crate) messages: u64,
     pub(crate) bytes: usize,
-    /// The node is stalled: the batch does not count towards publishers' budgets.
+    /// Whether the batch does not count towards its publishers' budgets, because the receiving node
+    /// is stalled or behind a slow link.
     pub(crate) exempt: bool,
     /// The receiving node is considered dead, so acks to publishers do not wait for this batch.
     pub(crate) excused: bool,
-    /// The link is slow, so the batch counts towards the limit of its queue policy, and not towards
-    /// publishers' budgets.
+    /// Whether the batch may be dropped because its link is slow. It then counts towards the limit
+    /// that the peer has for subscriber queues, and not towards publishers' budgets.
     pub(crate) is_droppable: bool,
     /// When the batch was sent, if it was in the backlog of a slow link.
     pub(crate) sent_at: Option<Time>,
@@ -128,7 +136,8 @@ impl Flight {
         self.dead.set(self.dead.get() + 1);
     }
 
-    /// A node has acked the messages, or never will.
+    /// Stops counting one node as outstanding, because it has acked the messages or never will.
+    /// `excused` says that the node was counted among the dead ones.
     pub(crate) fn close(&self, excused: bool) {
         let count = match excused {
             true => &self.dead,
@@ -137,8 +146,8 @@ impl Flight {
         count.set(count.get() - 1);
     }
 
-    /// Advances the stage once all living nodes have acked. Returns the previous and the new stage,
-    /// if they differ.
+    /// Updates the delivery stage: `Reached` if only dead nodes have yet to ack, and `Done` if no
+    /// node has. Returns the previous and the new stage, if they differ.
     pub(crate) fn advance(&self) -> Option<(Stage, Stage)> {
         let stage = match (self.open.get(), self.dead.get()) {
             (0, 0) => Stage::Done,
@@ -149,7 +158,8 @@ impl Flight {
         (last != stage).then_some((last, stage))
     }
 
-    /// The number of nodes that have the messages, or [`MISSED`].
+    /// The number of nodes that have the messages, or [`MISSED`] if a living node may have missed
+    /// them.
     pub(crate) fn receivers(&self) -> u32 {
         match self.missed.get() || self.receivers == MISSED {
             true => MISSED,
@@ -160,8 +170,8 @@ impl Flight {
         }
     }
 
-    /// Stops waiting for one node. After the last node, the messages leave their publisher's
-    /// budget, and clients that may be read again are added to `resumed`.
+    /// Counts down the nodes that must ack before the messages leave their publisher's budget. At
+    /// zero, frees that budget, and adds the clients that may be read again to `resumed`.
     pub(crate) fn await_less(&self, publishers: &mut Publishers, resumed: &mut Vec<ClientId>) {
         self.awaited.set(self.awaited.get() - 1);
         if self.awaited.get() == 0
@@ -185,7 +195,8 @@ impl Flight {
 }
 
 impl Tally {
-    /// Adds messages of a flight to the batch.
+    /// Counts `messages` of the record `flight` as part of this batch, and makes that record wait
+    /// for the batch's ack.
     pub(crate) fn add(&mut self, flight: &Rc<Flight>, messages: u32, bytes: u32) {
         self.messages += u64::from(messages);
         self.bytes += bytes as usize;

@@ -8,8 +8,9 @@ use zmesh_zmtp::intake::ARENA_BYTES;
 
 use crate::wire::StreamId;
 
-/// Whether a record may continue with more messages. Queues and links handle a record as a whole,
-/// so it grows no larger than an ordinary read buffer.
+/// Whether the messages in the buffer range `next` may be appended to `record`. They must follow it
+/// directly. Queues and links handle a record as a whole, so it also must not outgrow an ordinary
+/// read buffer.
 #[inline]
 pub(crate) fn may_join(record: &Range<usize>, next: &Range<usize>) -> bool {
     record.end == next.start && record.len() + next.len() <= ARENA_BYTES
@@ -23,11 +24,11 @@ pub(crate) struct Run {
     pub(crate) messages: u32,
 }
 
-/// The messages of one buffer, in order.
+/// Collects the messages on topics with one order from one read buffer, to group them by stream.
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
     runs: Vec<Run>,
-    /// How many records the gathered messages have formed so far.
+    /// The number of records formed so far, from all read buffers.
     pub(crate) records: u64,
 }
 
@@ -50,8 +51,9 @@ impl Gathered {
         }
     }
 
-    /// Takes one run for each stream, and the buffer that has them: a new one, unless the
-    /// messages of each stream are neighbours already.
+    /// Takes the messages collected from `chunk`, grouped by stream into ranges that each become a
+    /// record. Also returns the buffer of these ranges: `chunk` if each stream has only one range
+    /// in it, or else a sorted copy.
     pub(crate) fn take(&mut self, chunk: &Bytes) -> (Bytes, Vec<Run>) {
         let mut runs = std::mem::take(&mut self.runs);
         runs.sort_by_key(|run| run.stream);
@@ -67,8 +69,9 @@ impl Gathered {
     }
 }
 
-/// Copies runs with a total of `bytes` into a new buffer, and joins the neighbours of one
-/// stream.
+/// Copies the message ranges `runs`, which have `bytes` in all, from `source` into a new buffer.
+/// Merges consecutive ranges of one stream, up to the size limit of a record. Returns the buffer
+/// and the ranges in it.
 pub(crate) fn join(
     source: &[u8],
     runs: impl Iterator<Item = Run>,

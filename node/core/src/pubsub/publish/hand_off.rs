@@ -15,16 +15,18 @@ use crate::pubsub::timers::HAND_OFF_TIMEOUT;
 use crate::wire::pubsub::Message;
 use crate::wire::{PartitionId, PartitionSet, StreamId, StreamKind};
 
-/// The link version that has [`Message::AskSwitched`].
+/// The first version of the protocol between nodes that has [`Message::AskSwitched`].
 const VERSION: u16 = 15;
 
-/// The hand-off at one origin.
+/// Holds back this origin's messages for partitions whose owner has changed, until all members
+/// confirm that they have finished with the former owners.
 ///
-/// Invariant: only answers for the current ring end a wait before its timeout.
+/// Invariant: only confirmations for the current ring end the wait before its timeout.
 #[derive(Debug, Default)]
 pub(crate) struct HandOff {
     wait: Option<Wait>,
-    /// The number of the last [`Message::AskSwitched`]. It tells apart rings that have the same
+    /// The number that this node puts into [`Message::AskSwitched`]. It rises with each change of
+    /// the ring, so an answer about an earlier ring does not count, even if that ring had the same
     /// members.
     number: u64,
     /// The partitions whose former owner may still have unfinished messages from this node.
@@ -37,18 +39,21 @@ struct Wait {
     until: Awake,
 }
 
-/// The numbers of the [`Message::AskSwitched`] questions between this node and a peer.
+/// Tracks the questions in which this node and a peer ask each other whether they have switched to
+/// the owners of a new ring ([`Message::AskSwitched`]).
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     asked: u64,
     answered: u64,
-    /// The peer's open question: its number, and the digest of its ring.
+    /// The peer's [`Message::AskSwitched`] that this node has yet to answer: the question's number,
+    /// and the digest of the peer's ring.
     theirs: Option<(u64, u64)>,
 }
 
 impl HandOff {
-    /// Holds the records of all partitions after this node has joined, because other origins may
-    /// still use a ring that this node has never had.
+    /// This node has joined. Holds back its messages on topics with one order until all members
+    /// have switched to the current owners. That applies to all partitions, because other origins
+    /// may still use a ring that this node has never seen.
     pub(super) fn handle_joined(&mut self, context: &Context) {
         self.hold(context, |_, _| true);
         self.number += 1;
@@ -76,7 +81,8 @@ impl HandOff {
         }
     }
 
-    /// Whether records wait for some member to switch to the new owners.
+    /// Whether this node holds back messages until all members have switched to the owners of the
+    /// current ring.
     pub(crate) fn is_waiting(&self) -> bool {
         self.wait.is_some()
     }
@@ -90,8 +96,8 @@ impl HandOff {
         }
     }
 
-    /// Ends the wait if all members have switched to the new owners, or the wait has timed out.
-    /// Returns whether it did.
+    /// Stops holding back the messages of moved partitions, if all members have switched to the new
+    /// owners or the wait has timed out. Returns whether this call has ended the wait.
     pub(super) fn end_if_due(&mut self, context: &Context) -> bool {
         let members = context.peers.members();
         let mut open = members.filter(|it| it.traffic.questions.answered != self.number);
@@ -101,8 +107,9 @@ impl HandOff {
         self.wait.take_if(is_over).is_some()
     }
 
-    /// Checks whether the former owners have finished this node's messages. Once all have, wakes
-    /// the links, so that the peers can be told.
+    /// Checks whether the former owners of moved partitions have delivered all messages that this
+    /// node sent them. If so, wakes the links, to tell the asking peers that this node has switched
+    /// to the new owners.
     pub(super) fn review_streams(&mut self, context: &mut Context, outbox: &Outbox) {
         let is_finished = |it: &mut StreamId| !outbox.awaits_former_owner(*it);
         while self.finishing.pop_if(is_finished).is_some() {
@@ -130,8 +137,9 @@ impl HandOff {
             let (number, ring) = (self.number, context.ring.digest());
             return Some(Message::AskSwitched { number, ring });
         }
-        // A joining node counts as switched: it has no records, and asks the others before it sends
-        // any.
+        // Confirm the switch to the new owners once this node has the peer's ring and has finished
+        // with the former owners. A joining node confirms at once: it has sent nothing to any owner
+        // yet, and asks the other members before it does.
         let has_switched = |(_, ring): &mut (u64, u64)| {
             !context.has_joined || self.finishing.is_empty() && *ring == context.ring.digest()
         };
@@ -141,7 +149,8 @@ impl HandOff {
 }
 
 impl Questions {
-    /// Asks the peer again, because the question or its answer may be lost with a session.
+    /// Makes this node ask the peer again whether it has switched to the new owners, because the
+    /// question or its answer may have been lost when a session ended.
     pub(crate) fn repeat(&mut self) {
         self.asked = 0;
     }

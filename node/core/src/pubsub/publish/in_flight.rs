@@ -1,7 +1,7 @@
 //! Published messages that some interested node does not have yet.
 //!
-//! [`InFlight`] knows who waits for them: publishers of acked messages, publishers whose budget
-//! they take, and origins that gave them to this node as their owner.
+//! [`InFlight`] knows who waits for these messages: publishers that want an ack or need their
+//! budget back, and origins that sent the messages here because this node owns their topics.
 
 mod owners;
 
@@ -20,10 +20,11 @@ use crate::stats::Amount;
 use crate::wire::pubsub::RecordAck;
 use crate::wire::{Stamp, StreamId};
 
-/// The unfinished messages of this node, as their origin or owner.
+/// The published messages that this node has sent as their origin or owner, and that some
+/// interested node has yet to ack.
 ///
-/// Invariant: a message of a client is in `outbox` or counts in `direct` until it is done. Its
-/// share of the budgets is given back exactly once.
+/// Invariant: a message of a local client is in `outbox` or counts in `direct` until it is done.
+/// Its share of the budgets is given back exactly once.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     /// Messages on topics with one order, until their owner reports them as done.
@@ -33,23 +34,28 @@ pub(crate) struct InFlight {
     direct: Direct,
     /// Increases whenever the preferred owner of a partition may have changed.
     ring_version: u64,
-    /// Records that must go to an owner before the current input is finished.
+    /// The records to send before the core finishes its current input, each with the owner that
+    /// gets it.
     due: VecDeque<(Instance, Undone)>,
-    /// Whether an origin has no more room to keep messages that only dead nodes lack. It waits for
-    /// this node, their owner, to drop them by ending its sessions to the dead nodes.
+    /// Whether an origin has reported that it has no room to keep the messages that only dead nodes
+    /// lack. This node, as the owner of their topics, must then drop them by ending its sessions to
+    /// the dead nodes.
     is_overfull: bool,
 }
 
-/// Totals of the messages that this node matched itself.
+/// Counts the unacked messages that this node has sent straight to the interested nodes, rather
+/// than to an owner.
 #[derive(Clone, Copy, Debug, Default)]
 struct Direct {
-    /// The unfinished messages of this node's clients.
+    /// The number of messages from this node's clients, on topics without one order, that some
+    /// interested node has yet to ack.
     messages: u64,
     bytes: usize,
-    /// The number of flights that some living node has yet to ack, except those for which a
-    /// publisher here has asked for an ack.
+    /// The number of records that some living node has yet to ack. Messages whose publisher is
+    /// connected here and has asked for an ack do not count.
     unasked: u64,
-    /// When [`InFlight::mark`] was last called.
+    /// The cut-off time that [`InFlight::mark`] has set: a drain waits for the messages that were
+    /// in flight then.
     marked_at: Option<Time>,
     marked: u64,
 }
@@ -59,7 +65,9 @@ impl InFlight {
         self.outbox.set_clock_start(stamp);
     }
 
-    /// Numbers messages on a topic with one order, and chooses their owner.
+    /// Gives sequence numbers to a record on topics with one order, charges it to its publisher's
+    /// budget, and chooses the owner to send it to. Keeps the record until that owner reports it as
+    /// done.
     pub(crate) fn assign(&mut self, context: &mut Context, new: New) -> Assigned {
         context.stats.taken_messages += u64::from(new.count);
         context.stats.taken_bytes += new.body.len() as u64;
@@ -71,7 +79,8 @@ impl InFlight {
         self.outbox.add(new, self.ring_version, desired)
     }
 
-    /// An owner reports that messages from this node are done: `receivers` nodes have them.
+    /// Handles an owner's report that all interested nodes have a record from this node. Forgets
+    /// the record, frees its publisher's budget, and answers a publisher that waits for an ack.
     pub(crate) fn finish(&mut self, context: &mut Context, ack: RecordAck) {
         let RecordAck {
             stream,
@@ -139,7 +148,8 @@ impl InFlight {
         }
     }
 
-    /// A node has acked the messages of a batch, or never will.
+    /// Updates the records of a batch that a peer has acked, or never will. For records that wait
+    /// for no other node, frees their publishers' budgets and sends the acks that are due.
     pub(crate) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
         let (mut resumed, at) = (Vec::new(), context.now.saturating_sub(tally.put_off));
         for flight in tally.flights {
@@ -170,7 +180,8 @@ impl InFlight {
         }
     }
 
-    /// Answers the publisher or its node, if all living interested nodes have the messages.
+    /// Once all living interested nodes have a record, tells whoever waits for that: a local
+    /// publisher that asked for an ack, or the origin that sent the record to this owner.
     fn answer_if_due(&mut self, context: &mut Context, flight: &Flight) {
         let Some((last, stage)) = flight.advance() else {
             return;
@@ -188,8 +199,9 @@ impl InFlight {
                 self.acked.handle_published(context, receipt, receivers);
             }
             Source::Client { .. } => {}
-            // Last values may be reported as done even if dead nodes lack them, because the owner's
-            // log keeps their order. If the origin kept them, a resend could replace a later value.
+            // Report last values to their origin as done even if dead nodes lack them, because the
+            // owner's log preserves their order. Otherwise the origin would keep them, and its
+            // resend could replace a later value.
             Source::Stream { origin, stream } if stream.is_values() => {
                 let record = RecordAck {
                     stream,
@@ -229,9 +241,10 @@ impl InFlight {
         }
     }
 
-    /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. This
-    /// node keeps the record, because a new owner would have to send it to those nodes before newer
-    /// records. If there is no room to keep it, the owner is told to drop it.
+    /// Handles an owner's report that only dead nodes lack a record, and lets its publisher
+    /// continue. This node keeps the record: if those nodes return, a new owner must send it to
+    /// them before newer records. If there is no room to keep it, tells the owner to give up on the
+    /// dead nodes.
     pub(crate) fn handle_reached(
         &mut self,
         context: &mut Context,
@@ -257,7 +270,8 @@ impl InFlight {
         }
     }
 
-    /// An origin has no room to keep records for dead nodes.
+    /// Notes an origin's report that it has no room to keep the records that only dead nodes lack.
+    /// At the next tick, this node ends its sessions to the dead nodes that have unacked messages.
     pub(crate) fn handle_overfull(&mut self) {
         self.is_overfull = true;
     }
@@ -280,7 +294,8 @@ impl InFlight {
         }
     }
 
-    /// Notifies the origin that messages which this node matched as their owner are done.
+    /// As the owner of a record's topics, tells its origin that the record is delivered, so that
+    /// the origin can forget it.
     pub(crate) fn report_done(
         &mut self,
         context: &mut Context,
@@ -297,18 +312,20 @@ impl InFlight {
         }
     }
 
-    /// Copies waiting records out of their read buffers.
+    /// Copies the records that owners have yet to report as done out of their read buffers, so that
+    /// those large buffers can be freed.
     pub(crate) fn compact(&mut self) {
         self.outbox.compact();
     }
 
-    /// The number of messages from this node's clients that are not done.
+    /// The number of messages from this node's clients that some interested node has yet to ack.
     pub(crate) fn undone_messages(&self) -> u64 {
         self.outbox.undone_messages() + self.direct.messages
     }
 
-    /// The unfinished messages of this node's clients, by the node that matches them, except those
-    /// that an owner keeps for dead nodes.
+    /// The count and bytes of local clients' messages in flight, by the owner of their topics.
+    /// Topics without one order count under `me`. Leaves out the messages that, according to their
+    /// owner, only dead nodes lack.
     pub(crate) fn undone_by_owner(&self, me: Instance) -> BTreeMap<Instance, Amount> {
         let mut undone = BTreeMap::<Instance, Amount>::new();
         for (target, record) in self.outbox.undone().filter(|it| !it.1.is_reached) {
@@ -327,8 +344,8 @@ impl InFlight {
         self.outbox.moving()
     }
 
-    /// The number of a partition's unfinished messages, and whether new ones wait for a change of
-    /// owner. `DIRECT` stands for all topics without one order.
+    /// The number of this node's messages in flight in `stream`, and whether new ones wait for a
+    /// change of owner. `StreamId::DIRECT` stands for all topics without one order.
     pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
         match stream {
             StreamId::DIRECT => (self.direct.messages, false),
@@ -361,7 +378,8 @@ impl InFlight {
     }
 }
 
-/// These messages, given by their publishers and lengths, no longer count towards budgets.
+/// Frees the budget that some records took, and wakes the publishers that may continue. Each item
+/// is a record's publisher and its length in bytes.
 fn discharge(context: &mut Context, messages: impl IntoIterator<Item = (ClientId, usize)>) {
     let mut resumed = Vec::new();
     for (client, bytes) in messages {
@@ -370,7 +388,8 @@ fn discharge(context: &mut Context, messages: impl IntoIterator<Item = (ClientId
     context.wake(resumed);
 }
 
-/// Counts a client's messages as done, once all nodes have acked them or never will.
+/// Adds a local client's record to the statistics of completed messages and their latency. Called
+/// once each interested node has acked the record, or never will.
 fn arrive(context: &mut Context, flight: &Flight) {
     let Source::Client { trace, .. } = flight.source else {
         return;

@@ -1,5 +1,5 @@
-//! Which topics have one order for all publishers. Messages on others stay in the order of each
-//! publisher.
+//! Looks up the rule of a topic, which says whether its messages have one order across all
+//! publishers. On other topics, only each publisher's own order is preserved.
 
 use crate::mesh::Time;
 use crate::pubsub::interest::prefixes::PrefixIndex;
@@ -8,7 +8,7 @@ use crate::settings::{TopicOrder, TopicRule};
 /// The topic rules, indexed by prefix.
 #[derive(Debug, Default)]
 pub(crate) struct Orders {
-    /// Sorted by the length of their prefixes.
+    /// The topic rules, shortest prefix first.
     rules: Vec<TopicRule>,
     /// Prefix → position in `rules`.
     index: PrefixIndex,
@@ -51,14 +51,14 @@ impl Orders {
         rules.any(|rule| rule.shows_values() && rule.overlaps(prefix))
     }
 
-    /// Whether values with this prefix can expire without a deletion for their subscribers.
+    /// Whether some last values under `prefix` can expire without their subscribers being notified.
     pub(crate) fn may_expire_silently(&self, prefix: &[u8]) -> bool {
         let mut rules = self.rules.iter().filter(|it| it.overlaps(prefix));
         rules.any(|it| it.keep_for.is_some() && !it.notifies_expiry)
     }
 
-    /// The rules with `notify-expiry`, and the removed rules, whose values are still stored but
-    /// cannot be read.
+    /// The topic rules of two kinds: those with `notify-expiry`, and those that were removed. A
+    /// removed rule hides its last values, which are still stored but cannot be read.
     pub(crate) fn hiding_or_notifying(&self) -> Vec<TopicRule> {
         let rules = self.rules.iter();
         Vec::from_iter(
@@ -72,7 +72,8 @@ impl Orders {
         self.rules.iter().any(|it| it.notifies_expiry)
     }
 
-    /// The `keep-for` of a topic, if its subscribers get a deletion after it.
+    /// The time after which a topic's last values expire (`keep-for`), if its rule notifies
+    /// subscribers of the expiry.
     pub(crate) fn notifies_after(&mut self, topic: &[u8]) -> Option<Time> {
         self.rule_of(topic)?.notifies_after()
     }

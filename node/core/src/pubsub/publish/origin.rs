@@ -47,15 +47,17 @@ use crate::wire::{Batch, Header, MessageSeq, Stamp, StreamId};
 
 /// The state of this node as the origin of its publishers' messages.
 ///
-/// Invariant: a publisher's messages are numbered in the order in which they were read: within each
-/// topic with one order, and across all other topics. Messages that wait to form larger records
-/// count towards their publisher's budget.
+/// Invariant: a publisher's messages on a topic with one order are numbered in the order in which
+/// they were read. So are all its messages on topics without one order, taken together. Messages
+/// that wait to form larger records count towards their publisher's budget.
 #[derive(Debug, Default)]
 pub(crate) struct Origin {
     pub(crate) groups: Groups,
-    /// Messages that arrived while publishers must not be read.
+    /// Published messages that are held back until this node knows the current subscriptions of its
+    /// peers, as after a pause.
     backlog: VecDeque<Waiting>,
-    /// Messages on topics with one order, empty between inputs.
+    /// Collects the messages on topics with one order from the current read buffer, to group them
+    /// by stream. It is empty between two inputs of the core.
     ordered: Gathered,
     /// The messages on topics with one order that wait to form larger records, for each publisher
     /// with a backlog.
@@ -67,7 +69,8 @@ pub(crate) struct Origin {
     pub(crate) in_flight: InFlight,
     pub(crate) storing: Storing,
     pub(crate) unheard: Unheard,
-    /// Whether acked values are refused because the whole mesh stops, which leaves them no owner.
+    /// Whether last values that ask for an ack are refused. Set when the whole mesh stops, because
+    /// no node is left to own them.
     pub(crate) refuses_values: bool,
 }
 
@@ -156,7 +159,8 @@ impl Origin {
         self.send_all(context, owner, receiver, source, messages);
     }
 
-    /// Sends a trace message, which is forwarded like a message on this topic.
+    /// Publishes a trace message: a probe that takes the same way as a message on `topic`, and that
+    /// each node on the way reports.
     pub(crate) fn handle_trace(
         &mut self,
         context: &mut Context,
@@ -258,7 +262,7 @@ impl Origin {
         );
     }
 
-    /// Gives messages on topics with one order to their owner.
+    /// Passes a record on topics with one order to their owner `target`, which may be this node.
     fn give(
         &mut self,
         context: &mut Context,
@@ -299,8 +303,8 @@ impl Origin {
         }
     }
 
-    /// Ends the processing of a buffer: closes the batches that refer to it, and sends records that
-    /// are now due.
+    /// Ends the processing of the read buffer `chunk`: completes the outgoing batches that refer to
+    /// its bytes. Then sends the records that were scheduled for their owners meanwhile.
     fn end_buffer(
         &mut self,
         context: &mut Context,
@@ -313,7 +317,8 @@ impl Origin {
         self.give_due(context, owner, receiver);
     }
 
-    /// Sends records that are due to their owners. This can make further records due.
+    /// Sends each record that is scheduled for sending or resending to its owner, including records
+    /// that get scheduled during this call.
     pub(crate) fn give_due(
         &mut self,
         context: &mut Context,

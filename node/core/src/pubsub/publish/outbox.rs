@@ -17,7 +17,8 @@ use crate::pubsub::timers::RESEND_VALUES_AFTER;
 use crate::stats::Times;
 use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 
-/// Consecutive messages of one publisher that their owner has not yet reported as done.
+/// A record that its origin keeps until the partition's owner reports that all interested nodes
+/// have it.
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) header: Header,
@@ -26,13 +27,15 @@ pub(crate) struct Undone {
     pub(crate) taken_at: Time,
     /// The partition of the record's topic, if the publisher has asked for an ack.
     pub(crate) acked_on: Option<PartitionId>,
-    /// The record waits for a stalled node, and does not count towards its publisher's budget.
+    /// Whether the record no longer counts towards its publisher's budget, because it may be
+    /// waiting for a stalled, slow or dead node.
     pub(crate) exempt: bool,
     /// Whether all living interested nodes have the record, and only dead nodes lack it.
     pub(crate) is_reached: bool,
 }
 
-/// This node's unfinished records in all streams that have an owner.
+/// This origin's records on topics with one order, which it keeps until their owners report them as
+/// done. It is unrelated to the outbox of an edge.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     streams: PartitionMap<StreamId, StreamState>,
@@ -43,13 +46,14 @@ pub(crate) struct Outbox {
     next_stamp: Stamp,
 }
 
-/// The unfinished records of one stream, and the owner that gets them.
+/// This origin's records of one partition that are not yet reported as done, and the owner that
+/// they are sent to.
 #[derive(Debug)]
 pub(crate) struct StreamState {
     next: MessageSeq,
     /// The owner that this partition's records are sent to.
     target: Instance,
-    /// Ring version at which `target` was last looked up.
+    /// The version of the ring at which the partition's owner was last looked up.
     checked: u64,
     undone: VecDeque<Undone>,
     /// How many of `undone`, from the front, were copied out of their read buffers.
@@ -57,14 +61,15 @@ pub(crate) struct StreamState {
     /// How many of `undone`, from the front, were sent to `target`. The others wait for a change of
     /// owner.
     assigned: usize,
-    /// Since when a change of owner has waited for the old owner to finish its records, or for
-    /// other origins to switch.
+    /// Since when new records have been held back for a change of the partition's owner. They wait
+    /// until the old owner has finished the earlier records, and the other origins have switched,
+    /// too.
     moving: Option<Time>,
     /// When the unfinished records were last resent to their owner.
     sent_again: Time,
 }
 
-/// A new record.
+/// A record on topics with one order that has no sequence numbers and no owner yet.
 #[derive(Clone, Debug)]
 pub(crate) struct New {
     pub(crate) stream: StreamId,
@@ -98,8 +103,9 @@ impl Outbox {
         self.clock_start = stamp;
     }
 
-    /// Numbers a record, and keeps it until it is done. Calls `desired` to look up the owner if the
-    /// partition has no unfinished records and the ring's `version` has changed.
+    /// Gives a record its sequence numbers and stamp, and keeps it until its owner reports it as
+    /// done. Calls `desired` to look up that owner if the partition has no unfinished records and
+    /// the ring's `version` has changed since the last lookup.
     pub(crate) fn add(
         &mut self,
         new: New,
@@ -156,8 +162,9 @@ impl Outbox {
         Assigned { header, stamp, to }
     }
 
-    /// The owner has finished the record that ends with this sequence number. Returns the record,
-    /// and whether the partition can now switch to its new owner.
+    /// Removes and returns the record that ends with the sequence number `last`, which its owner
+    /// has reported as done. Also returns whether a pending change of the partition's owner no
+    /// longer waits for any record.
     pub(crate) fn done(&mut self, stream: StreamId, last: MessageSeq) -> (Option<Undone>, bool) {
         let Some(state) = self.streams.get_mut(&stream) else {
             return (None, false);
@@ -167,8 +174,9 @@ impl Outbox {
         let Ok(index) = found else {
             return (None, false);
         };
-        // Lower the count of sent records only if it includes this one. The owner's refusal of a
-        // later record resets that count, and can overtake an ack that waits for disks.
+        // Lower the count of records sent to the owner only if it includes this record. It may not:
+        // the count is reset when the owner refuses a later record, and that refusal can arrive
+        // first, while this record's ack waits for a disk sync.
         state.assigned -= usize::from(index < state.assigned);
         state.compacted -= usize::from(index < state.compacted);
         let record = state.undone.remove(index);
@@ -197,7 +205,8 @@ impl Outbox {
         Some(before)
     }
 
-    /// Whether the record that ends with this sequence number is not done.
+    /// Whether the record that ends with the sequence number `last` still waits for its owner to
+    /// report it as done.
     pub(crate) fn has(&self, stream: StreamId, last: MessageSeq) -> bool {
         let find = |it: &StreamState| it.undone.binary_search_by_key(&last, |it| it.header.last());
         self.streams.get(&stream).is_some_and(|it| find(it).is_ok())
@@ -227,8 +236,9 @@ impl Outbox {
         state.is_some_and(|it| it.moving.is_some()) && !self.is_reached(stream)
     }
 
-    /// Exempts the records published no later than `since` from their publishers' budgets, up to a
-    /// total of `max_bytes`. Returns the publisher and the length of each newly exempt record.
+    /// Exempts records from their publishers' budgets, until all exempt records take `max_bytes`.
+    /// Applies to those published no later than `since`, if `is_meant` accepts their owner and
+    /// publisher. Returns the publisher and the length of each newly exempt record.
     pub(crate) fn exempt(
         &mut self,
         since: Time,
@@ -252,8 +262,9 @@ impl Outbox {
         exempt
     }
 
-    /// Switches a partition to the desired owner, if that is possible now. Returns the owner and
-    /// the records to send to it, in order. Adds the time that the switch has waited to `waited`.
+    /// Redirects a partition's records to the `desired` owner, once the old owner has finished its
+    /// records or is `gone`. Returns the owner and the records to send to it now, in order. Adds
+    /// the duration of the wait to the histogram `waited`.
     pub(crate) fn revise(
         &mut self,
         stream: StreamId,
@@ -281,8 +292,9 @@ impl Outbox {
             return None;
         }
         let since = state.moving.take();
-        // Count the wait in the statistics of owner changes. For last values, do so only if the
-        // owner has really changed, because they also wait after their owner has refused a record.
+        // Add the time for which records were held back to the statistics of owner changes. For
+        // last values, do so only if the owner has really changed, because they are also held back
+        // after an owner has refused a record.
         let has_moved = moves || since.is_some() && !stream.is_values();
         if has_moved && !state.undone.is_empty() {
             waited.observe(now.saturating_sub(since.unwrap_or(now)), 1);
@@ -290,8 +302,8 @@ impl Outbox {
         state.assign_from(state.assigned)
     }
 
-    /// The node that got a stream's records has refused them, because it is not the owner. The
-    /// records wait until the stream's owner is chosen again.
+    /// Marks a stream's records as unsent, because the node that got them has replied that it is
+    /// not their owner. They wait until the stream's owner is chosen again.
     pub(crate) fn refuse(&mut self, stream: StreamId, now: Time) {
         let state = self.streams.get_mut(&stream);
         if let Some(state) = state.filter(|state| !state.undone.is_empty()) {
@@ -300,15 +312,16 @@ impl Outbox {
         }
     }
 
-    /// Records that a node must get again when a session to it begins.
+    /// The records that were sent to the owner `target`, and that it has not reported as done.
     pub(crate) fn assigned_to(&self, target: Instance) -> Vec<Undone> {
         let streams = self.streams.values().filter(|it| it.target == target);
         let records = streams.flat_map(|it| it.undone.iter().take(it.assigned));
         records.cloned().collect()
     }
 
-    /// The records of last values to resend, because their owner has not finished them in time. The
-    /// owner may have refused them in a message that was lost.
+    /// Returns the records of last values that their owner has not reported as done in time, each
+    /// with that owner, and restarts their timer. They must be resent, because the owner may have
+    /// refused them in a reply that was lost.
     pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
         let mut late = Vec::new();
         let streams = self.streams.iter_mut();
@@ -323,7 +336,8 @@ impl Outbox {
         late
     }
 
-    /// Copies records that have waited since the last call out of their read buffers.
+    /// Copies the records added since the last call out of their read buffers, so that those large
+    /// buffers can be freed.
     pub(crate) fn compact(&mut self) {
         for state in self.streams.values_mut() {
             for record in state.undone.iter_mut().skip(state.compacted) {
@@ -333,7 +347,7 @@ impl Outbox {
         }
     }
 
-    /// Partitions with records that are not done.
+    /// The streams with records that their owner has not yet reported as done.
     pub(crate) fn active(&self) -> Vec<StreamId> {
         let active = self
             .streams
@@ -348,13 +362,14 @@ impl Outbox {
         streams.flat_map(|state| state.undone.iter().map(|record| (state.target, record)))
     }
 
-    /// Number of unfinished messages.
+    /// The number of messages that their owners have not yet reported as done.
     pub(crate) fn undone_messages(&self) -> u64 {
         let records = self.undone().map(|(_, record)| record);
         records.map(|record| u64::from(record.header.count)).sum()
     }
 
-    /// The number of a stream's unfinished messages, and whether the stream waits to move.
+    /// The number of a stream's messages that the owner has not reported as done, and whether the
+    /// stream waits for a change of owner.
     pub(crate) fn standing(&self, stream: StreamId) -> (u64, bool) {
         let Some(state) = self.streams.get(&stream) else {
             return (0, false);

@@ -27,14 +27,17 @@ use crate::pubsub::system::{Mark, marked, subject};
 use crate::wire::values::Record;
 use crate::wire::{BadMessage, Batch, Header, Stamp, StreamId};
 
-/// Matches messages, and counts the busiest topics.
+/// Matches published messages against the subscriptions of all nodes, and sends them to the
+/// interested nodes. Also has the statistics of the busiest topics.
 ///
-/// Invariant: each pair of a message and an interested node counts as acked, dropped or unacked.
+/// Invariant: for each interested node, the statistics count a message as either acked, dropped or
+/// unacked.
 #[derive(Debug)]
 pub(crate) struct Owner {
-    /// The traffic of topics.
+    /// The message and byte rates by topic, for the list of the busiest topics.
     topics: Topics,
-    /// Memory for matching, reused for each record.
+    /// The current record's messages, split into ranges that go to the same nodes. It is a field
+    /// only to reuse the allocation.
     runs: Vec<Run>,
     slots: Vec<Slot>,
 }
@@ -118,7 +121,8 @@ impl Owner {
         served
     }
 
-    /// Matches neighbouring messages in a buffer, and sends them to every interested node.
+    /// Matches a record's messages against the subscriptions of all nodes, sends each message to
+    /// the interested nodes, and begins to track their acks.
     pub(crate) fn serve(
         &mut self,
         context: &mut Context,
@@ -168,8 +172,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Adds a local publisher's record to the statistics of the busiest topics, if the record is
-    /// sampled.
+    /// Adds a local publisher's record to the statistics of the busiest topics. Under load, only a
+    /// random sample of the records is counted.
     pub(super) fn count_topics(
         &mut self,
         limits: FrameLimits,
@@ -227,7 +231,7 @@ impl Owner {
         Ok(mark)
     }
 
-    /// Sends all messages to each node of a set.
+    /// Sends the whole record to each node in `set`.
     fn route_whole(
         &mut self,
         context: &mut Context,
@@ -243,7 +247,8 @@ impl Owner {
         }
     }
 
-    /// Sends each node the messages in `runs` that match its subscriptions.
+    /// Sends each node only those messages of the record `whole` that match its subscriptions.
+    /// `self.runs` must contain the result of matching that record.
     fn route_selections(
         &mut self,
         context: &mut Context,
@@ -364,7 +369,8 @@ fn count_receivers(context: &Context, set: SetId) -> u32 {
     }
 }
 
-/// Reports that a trace message was matched.
+/// Reports a step of the trace `id`: this node has matched the trace message, and sends it to the
+/// nodes in `set`.
 fn trace_served(context: &mut Context, id: u64, set: SetId) {
     let instance = |slot: &u32| match *slot {
         SELF => Some(context.me),
@@ -375,7 +381,7 @@ fn trace_served(context: &mut Context, id: u64, set: SetId) {
     context.outputs.push_back(Output::Hop(id, Hop::Served(to)));
 }
 
-/// The message at a position of a buffer, which must contain all of it.
+/// Parses the message that begins at offset `at`. Fails unless `buffer` contains the whole message.
 #[inline]
 pub(crate) fn message_at(
     buffer: &[u8],

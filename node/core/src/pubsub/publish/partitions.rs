@@ -8,15 +8,16 @@ use zmesh_partition::Partition;
 use crate::pubsub::interest::prefixes::Prefix;
 use crate::wire::PartitionId;
 
-/// How many keys are remembered before the cache is cleared.
+/// The cache of topics' partitions is cleared when it has this many entries.
 const MOST_REMEMBERED: usize = 65_536;
 
-/// Maps the keys of topics to their partitions.
+/// Caches the partition of each topic key: the part of a topic, up to its first space, that
+/// determines the partition.
 #[derive(Debug, Default)]
 pub(crate) struct Partitions(HashMap<Prefix, PartitionId, RandomState>);
 
 impl Partitions {
-    /// The partition of all topics with this key.
+    /// The partition for a topic's `key`, which is the part of the topic up to its first space.
     pub(crate) fn of_key(&mut self, key: &[u8]) -> PartitionId {
         if let Some(partition) = self.0.get(key) {
             return *partition;

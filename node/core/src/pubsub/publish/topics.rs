@@ -1,7 +1,7 @@
-//! The busiest topics. Messages are counted at the publisher's node.
+//! Finds the busiest topics. Messages are counted at the publisher's node.
 //!
-//! At low load, every record is counted. Under load, only one in [`Topics::STRIDE`] is, chosen at
-//! random and with a higher weight, so that the cost is bounded.
+//! At low load, every record is counted. To limit the processor time under load, only one random
+//! record in [`Topics::STRIDE`] is then counted, and its counts are multiplied by that number.
 
 use std::collections::HashMap;
 
@@ -12,37 +12,41 @@ use crate::mesh::Time;
 use crate::pubsub::timers::RANK_TOPICS_EVERY;
 use crate::wire::PartitionId;
 
-/// How many messages are counted exactly between two ticks, before sampling begins.
+/// After each tick, this many messages are counted exactly in the statistics of topics. From then
+/// until the next tick, only a random sample is counted.
 const EXACT_A_TICK: u32 = 2000;
 
-/// How many topics are remembered. More are only counted together.
+/// The most topics whose traffic is counted separately. Messages on any other topic go into one
+/// shared counter.
 const REMEMBERED: usize = 4096;
 
 /// How many of the busiest topics are listed.
 pub(crate) const LISTED: usize = 20;
 
-/// Bytes of a key that are remembered.
+/// The statistics of topics truncate each topic to this many bytes.
 const KEY_BYTES: usize = 64;
 
-/// A topic with fewer messages a second is not listed, and forgotten if there are too many.
+/// A topic below this rate, in messages a second, is never listed among the busiest. Its counters
+/// are dropped if too many topics are tracked.
 const FORGOTTEN_BELOW: f64 = 0.05;
 
-/// How much busier a topic must be to replace a listed one. A list that changes with every update
-/// would say little.
+/// The factor by which a topic's message rate must exceed that of a topic in the list of the
+/// busiest, to replace it. This keeps the list from changing with every update.
 const TAKE_OVER: f64 = 1.25;
 
 /// The traffic of one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicStats {
-    /// The topic's key, at most 64 bytes of it.
+    /// The topic up to its first space, truncated to 64 bytes.
     pub key: Vec<u8>,
     /// The topic's partition.
     pub partition: u16,
-    /// Messages since the topic was listed. Never decreases while it is listed.
+    /// The number of messages since the topic entered the list of the busiest topics. It never
+    /// decreases while the topic stays there.
     pub messages: u64,
-    /// Messages a second, lately.
+    /// Messages a second, as a moving average over a few seconds.
     pub messages_per_second: f64,
-    /// Bytes a second, lately.
+    /// Bytes a second, as a moving average over a few seconds.
     pub bytes_per_second: f64,
 }
 
@@ -62,7 +66,7 @@ struct Traffic {
     partition: PartitionId,
     listed: bool,
     listed_messages: u64,
-    /// The messages since the last update of the rates.
+    /// The number of messages on the topic since its rates were last updated.
     messages: u64,
     bytes: u64,
     messages_per_second: f64,
@@ -70,7 +74,7 @@ struct Traffic {
 }
 
 impl Topics {
-    /// Under load, one record in this many is counted.
+    /// Under load, the statistics of topics count only one record in this many, on average.
     pub(crate) const STRIDE: u32 = 16;
 
     pub(crate) fn new(now: Time) -> Self {
@@ -84,8 +88,9 @@ impl Topics {
         }
     }
 
-    /// The weight of the next record, which contains this many messages: 0 if it is not in the
-    /// sample.
+    /// Decides whether the statistics count the next record, which has `messages` messages. Returns
+    /// the factor for its counts: 1 at low load, and under load either [`Self::STRIDE`], or 0 to
+    /// skip it.
     pub(crate) fn weight(&mut self, messages: u32) -> u32 {
         if self.exact_left > 0 {
             self.exact_left = self.exact_left.saturating_sub(messages);
@@ -95,8 +100,9 @@ impl Topics {
             self.skip -= 1;
             return 0;
         }
-        // Uniformly distributed from 0 to 2 · (STRIDE − 1). A fixed stride could always hit the
-        // same topics of a publisher that cycles through them. (Marsaglia, Xorshift RNGs, 2003.)
+        // Draw how many records to skip before the next sample, uniformly from 0 to 2 · (STRIDE −
+        // 1). A fixed number could always hit the same topics of a publisher that cycles through
+        // its topics. (Marsaglia, Xorshift RNGs, 2003.)
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
@@ -104,7 +110,7 @@ impl Topics {
         Self::STRIDE
     }
 
-    /// Counts messages of this key.
+    /// Adds messages and bytes to the traffic of a topic. `key` is the topic up to its first space.
     pub(crate) fn count(&mut self, whole_key: &[u8], messages: u64, bytes: u64) {
         let key = &whole_key[..whole_key.len().min(KEY_BYTES)];
         if !self.topics.contains_key(key) {
@@ -130,7 +136,8 @@ impl Topics {
         }
     }
 
-    /// Restarts exact counting, and updates the rates when that is due.
+    /// Renews the number of messages that are counted exactly before sampling begins. Also updates
+    /// the topics' rates, if that is due.
     pub(crate) fn tick(&mut self, now: Time) {
         self.exact_left = EXACT_A_TICK;
         let since = now.saturating_sub(self.updated_at);
@@ -140,9 +147,11 @@ impl Topics {
         }
     }
 
-    /// Updates the rates and chooses the topics to list.
+    /// Updates each topic's message and byte rates with its counts of the last `seconds`, and
+    /// chooses the busiest topics.
     fn update_rates(&mut self, seconds: f64) {
-        // The rates are moving averages with a half-life of about three seconds.
+        // Compute the weight of the new counts, so that the rates are moving averages with a
+        // half-life of about three seconds.
         let new = 1.0 - (-seconds / 4.0).exp();
         for traffic in self.topics.values_mut() {
             let mix = |old: f64, count: u64| old + new * (count as f64 / seconds - old);
@@ -155,7 +164,8 @@ impl Topics {
                 .retain(|_, traffic| traffic.messages_per_second >= FORGOTTEN_BELOW);
         }
         if self.topics.len() >= REMEMBERED {
-            // All remembered topics are busy, so the quieter half makes room.
+            // The table is full even without idle topics. Drop its quieter half, so that new topics
+            // can be counted.
             let mut rates: Vec<f64> = self.topics.values().map(Traffic::rank).collect();
             let (_, median, _) = rates.select_nth_unstable_by(REMEMBERED / 2, f64::total_cmp);
             let median = *median;
@@ -182,7 +192,7 @@ impl Topics {
         }
     }
 
-    /// The listed topics, the busiest first.
+    /// The statistics of the busiest topics, highest message rate first.
     pub(crate) fn listed(&self) -> Vec<TopicStats> {
         let listed = self.topics.iter().filter(|(_, traffic)| traffic.listed);
         let mut listed: Vec<TopicStats> = listed
@@ -201,7 +211,8 @@ impl Topics {
         listed
     }
 
-    /// Messages on topics that were not among the busiest at the time.
+    /// The number of messages whose topic was not listed among the busiest when they were
+    /// published.
     pub(crate) fn others(&self) -> u64 {
         self.others
     }
@@ -276,7 +287,7 @@ mod tests {
         let listed = topics.listed();
         assert_eq!(listed.len(), 16);
         for topic in listed {
-            // Each topic has 25,000 messages a second.
+            // Compare with the true rate: 400,000 messages a second, spread over 16 topics.
             let wrong = (topic.messages_per_second - 25_000.0).abs() / 25_000.0;
             assert!(wrong < 0.1, "{topic:?}");
         }

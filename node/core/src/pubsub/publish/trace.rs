@@ -12,10 +12,11 @@ use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::system::{Mark, marked};
 
-/// The publisher of the node's own messages: a number that no client has.
+/// The publisher id of messages that the node creates itself, such as traces. No client has this
+/// id.
 pub(crate) const NOBODY: ClientId = ClientId(0);
 
-/// The id of a trace, if a record is a trace message.
+/// The trace id in `record`, if it is a trace message: a probe that each node on its way reports.
 pub(crate) fn trace_of(record: &Undone, limits: FrameLimits) -> Option<u64> {
     if ClientId(record.header.publisher) != NOBODY {
         return None;

@@ -1,5 +1,6 @@
-//! A queue of batches for a link. Batches that may be dropped fall under one of the peer's queue
-//! policies. Those under one policy form a quota, whose bytes are limited.
+//! A queue of batches of published messages for the link to a peer. On a slow link, batches may be
+//! dropped by the peer's policies for subscriber queues. The batches under one policy form a quota,
+//! whose bytes are limited.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -22,22 +23,25 @@ use crate::wire::{Batch, Header, Stamp, StreamId, Trailing};
 /// Memory that a batch takes in addition to its records.
 const BATCH_BYTES: usize = 512;
 
-/// Batches in the order in which they will be sent.
+/// The batches of published messages that wait for the link to a peer, in sending order.
 #[derive(Debug, Default)]
 pub(crate) struct Batches {
     queue: VecDeque<Waiting>,
-    /// The number of the newest batch.
+    /// The number of the newest batch. This queue numbers its batches from 1.
     last: u64,
     compacted: u64,
-    /// The bytes that wait under each of the peer's queue policies, by the policy's topic prefix.
+    /// The bytes that wait for a slow link under each of the peer's policies for subscriber queues,
+    /// by the policy's topic prefix.
     quotas: BTreeMap<Vec<u8>, Quota>,
 }
 
-/// The waiting messages under one policy, which limits their bytes.
+/// Counts the bytes that wait for a slow link under one of the peer's policies for subscriber
+/// queues, and the messages that this policy has dropped.
 #[derive(Debug, Default)]
 struct Quota {
     bytes: usize,
-    /// Counts the messages that were dropped after the last queued batch under this policy.
+    /// Counts the new messages that were dropped because this quota was full, until a report of
+    /// them is queued for the peer.
     gap: Gap,
     gap_policy: Option<Rc<Policy>>,
 }
@@ -45,14 +49,15 @@ struct Quota {
 #[derive(Debug)]
 struct Waiting {
     number: u64,
-    /// For a batch in a slow link's backlog: the number of the batch in the main queue that must be
-    /// sent first.
+    /// For a batch in a slow link's backlog: the number of the last batch that entered the link's
+    /// ordinary queue before it. This batch must not overtake that one.
     after: u64,
     batch: Batch,
     stamps: Trailing<Stamp>,
     kind: Kind,
     tally: Tally,
-    /// The queue policy under which the batch may be dropped, if there is any.
+    /// The peer's policy for subscriber queues by which a slow link may drop this batch. `None` if
+    /// it must not be dropped.
     policy: Option<Rc<Policy>>,
     cost: usize,
     /// The unsent parts of a large batch.
@@ -62,28 +67,30 @@ struct Waiting {
 /// What the peer does with a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Kind {
-    /// The peer matches the messages, as the owner of their topics.
+    /// The peer owns the messages' topics, and forwards the messages to the interested nodes.
     Publish,
     /// The peer delivers the messages to its clients.
     Deliver,
     /// The peer delivers these last values to a new subscriber.
     Page(Box<Page>),
-    /// The peer reports to its clients that messages were dropped here.
+    /// The peer tells its subscribers that messages for them were dropped because of a slow link.
     Gap(Gap),
 }
 
-/// A record for a link.
+/// Describes a record that is to be queued for the link to a peer.
 pub(crate) struct Addition<'a> {
-    /// The flight that waits for the peer's ack. `None` if the peer gets the messages as their
-    /// owner.
+    /// Tracks which nodes have yet to ack the record. `None` if the record goes to the peer as the
+    /// owner of its topics, and not for the peer's subscribers.
     pub(crate) flight: Option<&'a Rc<Flight>>,
     pub(crate) origin: Instance,
     pub(crate) header: Header,
-    /// The record's stamp, if it has values.
+    /// The record's stamp, if its messages are last values.
     pub(crate) stamp: Option<Stamp>,
-    /// The counts and flags to start with, in case the record begins a new batch.
+    /// The initial bookkeeping for the batch, such as whether it is exempt from publishers'
+    /// budgets. Used if the record begins a new batch.
     pub(crate) tally: Tally,
-    /// The policy, if the messages may be dropped.
+    /// The peer's policy for subscriber queues by which a slow link may drop the record. `None` if
+    /// it must not be dropped.
     pub(crate) policy: Option<Rc<Policy>>,
 }
 
@@ -148,22 +155,24 @@ impl Waiting {
 }
 
 impl Batches {
-    /// The number of the first batch.
+    /// The number that this queue gave its oldest waiting batch.
     pub(crate) fn first(&self) -> Option<u64> {
         self.queue.front().map(|it| it.number)
     }
 
-    /// The number of the last batch, which may have been sent.
+    /// The number that this queue gave its newest batch, even if that batch has been sent.
     pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
-    /// The number of the batch in the main queue that must be sent before this queue's first batch.
+    /// For a slow link's backlog: the number of the batch in the link's ordinary queue that must be
+    /// sent before the backlog's first batch.
     pub(crate) fn after(&self) -> Option<u64> {
         self.queue.front().map(|it| it.after)
     }
 
-    /// Whether only some parts of the first batch were sent.
+    /// Whether the first batch is so large that it is sent in parts, and some of them have been
+    /// sent.
     pub(crate) fn has_begun(&self) -> bool {
         self.queue.front().is_some_and(|it| !it.parts.is_empty())
     }
@@ -172,13 +181,14 @@ impl Batches {
         self.quotas.len()
     }
 
-    /// The bytes that wait under one of the peer's queue policies.
+    /// The bytes that wait here under `policy`, one of the peer's policies for subscriber queues.
     pub(crate) fn bytes_of(&self, policy: &Policy) -> usize {
         self.quotas.get(&policy.prefix).map_or(0, |it| it.bytes)
     }
 
-    /// Adds messages to the last batch if it has room and the same kind, origin and policy.
-    /// Otherwise, begins a new batch.
+    /// Queues the messages at `ranges` of `chunk`. They join the last batch if it has room and the
+    /// same kind, origin and drop policy, or else begin a new one. In a slow link's backlog,
+    /// `after` is the batch of the link's ordinary queue that they must not overtake.
     pub(crate) fn add(
         &mut self,
         addition: Addition<'_>,
@@ -236,8 +246,8 @@ impl Batches {
         }
     }
 
-    /// Queues the report of a policy's dropped messages before its next messages. Without a
-    /// `policy`, queues the reports of all policies.
+    /// Queues the report that tells the peer how many messages `policy` has dropped, so that it
+    /// arrives before later messages. With `None`, does so for all policies.
     fn end_gaps(&mut self, policy: Option<&Policy>, chunk: &Bytes) {
         let quotas = self
             .quotas
@@ -262,7 +272,8 @@ impl Batches {
         }
     }
 
-    /// Counts new messages as dropped, because the limit of their queue policy is reached.
+    /// Counts `messages` as dropped instead of queuing them, because the bytes that wait under
+    /// `policy` have reached their limit. The peer gets the counts later.
     pub(crate) fn refuse<'a>(
         &mut self,
         policy: &Rc<Policy>,
@@ -276,8 +287,9 @@ impl Batches {
         quota.gap_policy = Some(Rc::clone(policy));
     }
 
-    /// Replaces the oldest batches under a queue policy by reports of dropped messages, until at
-    /// most `most` bytes are left. Returns the dropped messages.
+    /// Drops the oldest batches that fall under `policy`, until at most `most` bytes wait under it.
+    /// Reports of the loss for the peer take their places in the queue. Returns the dropped
+    /// batches.
     pub(crate) fn drop_oldest(
         &mut self,
         policy: &Rc<Policy>,
@@ -286,7 +298,9 @@ impl Batches {
     ) -> Vec<(Vec<Bytes>, Tally)> {
         let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
         let (mut dropped, mut passed) = (Vec::new(), Vec::<Waiting>::new());
-        // The reports of dropped messages, each with its position in `passed`.
+        // Collect the reports that will replace the dropped batches. Each has its index in
+        // `passed`, the list of entries that return to the queue. While `is_open`, further drops
+        // join the last report.
         let (mut gaps, mut is_open) = (Vec::<(usize, Gap)>::new(), false);
         while quota.bytes > most
             && let Some(oldest) = self.queue.pop_front()
@@ -335,8 +349,8 @@ impl Batches {
         self.queue.push_back(waiting);
     }
 
-    /// Adds to the last batch the bytes of the read buffer `chunk` that it has so far only noted as
-    /// a range. Call this before another buffer is processed.
+    /// Completes the last batch: it gets a slice of the read buffer `chunk` for the messages of
+    /// which it has only noted the offsets. Call this before another buffer is processed.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         if let Some(last) = self.queue.back_mut() {
             last.batch.close(chunk);
@@ -366,8 +380,9 @@ impl Batches {
         Some((message, on_ack))
     }
 
-    /// Subtracts a sent batch from the bytes that wait under its queue policy. If none are left,
-    /// queues the report of the messages that were dropped under this policy.
+    /// Subtracts the `cost` of a sent batch from the bytes that wait under the peer's queue policy
+    /// for `prefix`. If no bytes are left, queues the report of any messages that this policy has
+    /// dropped.
     fn release(&mut self, prefix: &[u8], cost: usize) {
         let quota = self.quotas.get_mut(prefix).expect("it had the batch");
         invariant("a quota includes each of its batches", || {
@@ -381,8 +396,8 @@ impl Batches {
         }
     }
 
-    /// The next part of the first batch, if that batch is large. The last part leaves with the
-    /// batch itself.
+    /// Takes the next part of the first batch, if that batch is too large to be sent whole. Returns
+    /// `None` for the last part, which [`Self::take`] sends when it removes the batch.
     fn take_part(&mut self) -> Option<Part> {
         let first = self.queue.front_mut()?;
         if first.parts.is_empty() && first.bytes() > WHOLE_BYTES {
@@ -391,7 +406,8 @@ impl Batches {
         (first.parts.len() > 1).then(|| first.parts.pop_front())?
     }
 
-    /// The messages for the peer's clients.
+    /// Returns the body and the bookkeeping of each batch of published messages for the peer's
+    /// subscribers. Discards all other batches.
     pub(crate) fn into_deliveries(self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
         let published = self.queue.into_iter().filter(|it| it.kind == Kind::Deliver);
         published.map(|it| (it.batch.body, it.tally))
@@ -401,7 +417,7 @@ impl Batches {
         self.queue.iter().map(|it| &it.tally)
     }
 
-    /// The tallies of batches for the peer's clients.
+    /// The bookkeeping of each waiting batch of published messages for the peer's subscribers.
     pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         let published = self.queue.iter_mut().filter(|it| it.kind == Kind::Deliver);
         published.map(|it| &mut it.tally)
@@ -411,7 +427,8 @@ impl Batches {
         self.queue.iter().map(Waiting::bytes).sum()
     }
 
-    /// Copies the batches that are new since the last call out of their read buffers.
+    /// Copies the batches added since the last call out of their read buffers, so that those large
+    /// buffers can be freed.
     pub(crate) fn compact(&mut self) {
         let compacted = std::mem::replace(&mut self.compacted, self.last);
         let new = self.queue.iter_mut().rev();

@@ -1,4 +1,5 @@
-//! Changes of subscriptions, and other messages that a peer still has to get.
+//! Tracks the control messages that this node has yet to send to a peer, such as changes of its
+//! subscriptions.
 
 use std::collections::VecDeque;
 
@@ -9,37 +10,44 @@ use crate::pubsub::interest::prefixes::Prefix;
 use crate::wire::PartitionSet;
 use crate::wire::pubsub::{Change, RecordAck, Restored};
 
-/// How many changes of subscriptions one message contains at most, so that the peer can process
-/// them without a pause.
+/// The most changes of subscriptions in one message, so that processing it does not block the peer
+/// for long.
 const CHANGES_AT_ONCE: usize = 4096;
 
-/// How many finished records one message reports at most.
+/// The most records that an owner reports to their origin as delivered in one message.
 const MOST_DONE: usize = 4096;
 
-/// How many reports that a merge has restored an overwritten value may wait for a peer. Without its
-/// report, the peer's subscribers get such a value only with the next complete page.
+/// A merge can restore a last value that was overwritten, and peers get a notice of that. At most
+/// this many notices wait for one peer. If one is dropped, the peer's subscribers get the value
+/// only when the peer next reads a complete page of its partition.
 const MOST_RESTORED: usize = 4096;
 
-/// State that must be sent to a peer. The messages are built when its link is ready for them.
+/// Tracks which control messages must be sent to a peer. They are built when its link is ready for
+/// them.
 ///
-/// Invariant: the waiting changes bring the peer to the current version of this node's
+/// Invariant: the entries of `changes` bring the peer to the current version of this node's
 /// subscriptions, unless a greeting with all subscriptions is due instead.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
-    /// Whether to send all subscriptions.
+    /// Whether the peer must get a greeting, which lists all subscriptions of this node.
     greeting: bool,
-    /// Changes of subscriptions, one for each version up to the current one.
+    /// The unsent changes of this node's subscriptions, oldest first: `true` adds the prefix, and
+    /// `false` removes it. Each raises the version of the subscriptions by one.
     changes: VecDeque<(bool, Prefix)>,
-    /// The version of the peer's greeting that needs an answer.
+    /// If this node has yet to answer the peer's greeting: the version of the peer's subscriptions
+    /// in that greeting.
     answer: Option<u64>,
-    /// The digest of the peer's members, from its last greeting.
+    /// A hash of the mesh members that the peer knows, from its last greeting. If this node knows
+    /// the same members, its answer does not list them.
     digest: Option<u64>,
     reached: Vec<RecordAck>,
     overfull: bool,
     done: Vec<RecordAck>,
-    /// Whether to send the list of publishers that have to wait.
+    /// Whether the peer must be told which of its publishers have to wait for full subscriber
+    /// queues at this node.
     pause: bool,
-    /// Partitions of this node whose values have changed by a merge.
+    /// The partitions of this node whose last values a merge has changed, and about which the peer
+    /// has yet to be told.
     merged: PartitionSet,
     restored: VecDeque<Restored>,
 }
@@ -80,7 +88,8 @@ impl Due {
         self.pause = true;
     }
 
-    /// Adds merged partitions. Returns whether any wait.
+    /// Schedules a notice to the peer that a merge has changed the last values of `partitions`.
+    /// Returns whether such a notice is now due for any partition.
     pub(crate) fn queue_merged(&mut self, partitions: &PartitionSet) -> bool {
         self.merged.extend(partitions.iter());
         !self.merged.is_empty()
@@ -96,7 +105,7 @@ impl Due {
         self.restored.pop_front()
     }
 
-    /// Whether subscriptions wait to be sent.
+    /// Whether this node's subscriptions, or changes of them, wait to be sent to the peer.
     pub(crate) fn has_subscriptions(&self) -> bool {
         self.greeting || !self.changes.is_empty()
     }
@@ -117,7 +126,9 @@ impl Due {
         waiting == 1
     }
 
-    /// Returns whether to send all subscriptions. This replaces all earlier changes.
+    /// Returns whether the peer must get a greeting with all of this node's subscriptions, and
+    /// resets that flag. If so, discards the unsent changes of subscriptions, which the greeting
+    /// includes.
     pub(crate) fn take_greeting(&mut self) -> bool {
         let is_due = std::mem::take(&mut self.greeting);
         if is_due {
@@ -126,7 +137,9 @@ impl Due {
         is_due
     }
 
-    /// Takes the next changes of subscriptions, and the version that they bring the peer to.
+    /// Takes as many unsent changes of this node's subscriptions as fit into one message. `version`
+    /// is the current version of the subscriptions. Also returns the version that the peer has
+    /// after these changes.
     pub(crate) fn take_changes(&mut self, version: u64) -> Option<(u64, Vec<Change>)> {
         invariant("each waiting change of subscriptions has a version", || {
             self.changes.len() as u64 <= version

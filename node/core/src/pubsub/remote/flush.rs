@@ -1,8 +1,10 @@
-//! A flush asks a peer to confirm that all messages which it has matched for this node have been
-//! sent. Drains, moving subscriptions and flapping nodes use it.
+//! A flush asks a peer to confirm that it has sent all messages that it has queued for this node so
+//! far. It is used in a drain, when a subscription moves between nodes, and by a node that keeps
+//! failing and returning.
 //!
-//! A peer acks the removal of subscriptions on one link, while its last messages are still on the
-//! other. So the draining node asks for a confirmation that follows those messages.
+//! For a draining node, the peer's ack of the removed subscriptions is not enough. Each direction
+//! has its own link, so that ack can overtake the peer's last messages. The confirmation travels
+//! behind them.
 
 use super::outgoing::{Outgoing, Tail};
 use crate::wire::pubsub::Message;
@@ -15,8 +17,8 @@ use crate::wire::pubsub::Message;
 pub(crate) struct Flush {
     asked: Option<u64>,
     confirmed: Option<u64>,
-    /// The number of the peer's unanswered request, and the last batches that this node must send
-    /// before it confirms that request.
+    /// The peer's flush that this node has yet to confirm: its number, and the last batches that
+    /// must be sent before the confirmation.
     theirs: Option<(u64, Tail)>,
 }
 
@@ -45,7 +47,7 @@ impl Flush {
         self.confirmed = Some(version);
     }
 
-    /// Whether the peer has confirmed this flush, or a later one.
+    /// Whether the peer has confirmed the flush with the number `version`, or a later one.
     pub(crate) fn has_passed(&self, version: u64) -> bool {
         self.confirmed >= Some(version)
     }

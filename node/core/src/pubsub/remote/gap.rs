@@ -10,17 +10,19 @@ use crate::pubsub::system::subject;
 use crate::wire::pubsub::Gap;
 use crate::wire::{StreamId, StreamKind};
 
-/// Memory that a count takes in addition to its prefix.
+/// The memory that one counter of dropped messages takes, in addition to the bytes of its topic
+/// prefix.
 const COUNT_BYTES: usize = 64;
 
 impl Gap {
-    /// The memory that the gap takes.
+    /// The bytes of memory that this report of dropped messages takes.
     pub(crate) fn cost(&self) -> usize {
         self.counts.keys().map(|it| it.len() + COUNT_BYTES).sum()
     }
 
-    /// Counts dropped messages by the longest subscription that matches each. `rule` is the prefix
-    /// of their queue rule.
+    /// Counts each of the dropped `messages` under the longest of the peer's `subscriptions` that
+    /// matches it. `rule` is the topic prefix of the queue rule that dropped them, and is used
+    /// instead if it is longer.
     pub(crate) fn add(&mut self, rule: &[u8], subscriptions: &Prefixes, messages: &[u8]) {
         let read = for_each_message(messages, 0..messages.len(), WIDEST, |span| {
             let topic = subject(span.topic(messages));

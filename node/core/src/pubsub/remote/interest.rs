@@ -11,14 +11,14 @@ use crate::pubsub::interest::expired::{EXPIRED, name_in};
 use crate::pubsub::interest::prefixes::{Prefix, PrefixIndex};
 use crate::wire::pubsub::Change;
 
-/// The subscriptions of a node. They are sorted, which makes inserting them into the index several
-/// times as fast.
+/// The prefixes that a node subscribes to. They are sorted, which makes inserting them into a
+/// [`PrefixIndex`] several times as fast.
 pub(crate) type Prefixes = BTreeSet<Prefix>;
 
-/// The subscriptions that a peer has reported.
+/// The subscriptions that a peer has reported, including its groups.
 ///
-/// Invariant: the index that messages are matched against has either none of them, or all except
-/// the deleted groups.
+/// Invariant: the index that messages are matched against has either none of them or all. It leaves
+/// out groups that an operator has deleted while the peer counted as dead.
 #[derive(Debug, Default)]
 pub(crate) struct PeerInterest {
     prefixes: Prefixes,
@@ -50,12 +50,14 @@ impl PeerInterest {
         self.beginning_with(CLIENT).next().is_some()
     }
 
-    /// Whether messages are matched for subscribers at the peer.
+    /// Whether published messages are currently matched against the peer's subscriptions, and at
+    /// least one of these is for ordinary topics rather than a reserved name.
     pub(super) fn is_matched(&self) -> bool {
         self.is_indexed && self.prefixes.iter().any(|it| !is_reserved(it))
     }
 
-    /// Adds the prefixes to the index.
+    /// Adds the peer's subscriptions to `index`, so that published messages are matched against
+    /// them.
     pub(super) fn index(&mut self, slot: Slot, index: &mut PrefixIndex) {
         if !std::mem::replace(&mut self.is_indexed, true) {
             self.deleted.clear();
@@ -65,7 +67,8 @@ impl PeerInterest {
         }
     }
 
-    /// Removes the prefixes from the index. Returns the groups among them.
+    /// Removes the peer's subscriptions from `index`. Returns the peer's groups, which this node
+    /// must take over.
     pub(super) fn unindex(&mut self, slot: Slot, index: &mut PrefixIndex) -> Vec<Orphan> {
         if !std::mem::replace(&mut self.is_indexed, false) {
             return Vec::new();
@@ -76,7 +79,8 @@ impl PeerInterest {
         self.groups()
     }
 
-    /// The groups that other nodes must continue if the peer has gone.
+    /// The groups among the peer's subscriptions. If the peer goes, the remaining nodes take them
+    /// over, so that the groups outlive it.
     pub(super) fn groups(&self) -> Vec<Orphan> {
         let under = |start| {
             let all = self.beginning_with(start);
@@ -89,14 +93,16 @@ impl PeerInterest {
             .collect()
     }
 
-    /// Ignores a group of a dead peer, unless the peer returns.
+    /// Removes a dead peer's subscription for the group `name` from `index`, because an operator
+    /// has deleted the group. It is restored if the peer returns.
     pub(super) fn delete_group(&mut self, slot: Slot, name: &[u8], index: &mut PrefixIndex) {
         if index.remove(name, slot) {
             self.deleted.insert(name.into());
         }
     }
 
-    /// The peer is alive, so its deleted groups may still have members.
+    /// Puts the groups that were deleted while the peer counted as dead back into `index`. The peer
+    /// is alive after all, so its clients may still be in these groups.
     pub(super) fn restore_groups(&mut self, slot: Slot, index: &mut PrefixIndex) {
         for name in std::mem::take(&mut self.deleted) {
             if self.is_indexed && self.prefixes.contains(&name) {
@@ -105,7 +111,7 @@ impl PeerInterest {
         }
     }
 
-    /// The peer has sent all its prefixes.
+    /// Replaces the peer's subscriptions with the full list that it has sent, here and in `index`.
     pub(super) fn replace(&mut self, slot: Slot, all: &[Vec<u8>], index: &mut PrefixIndex) {
         let fitting = all.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
         let prefixes: Prefixes = fitting.map(|it| it[..].into()).collect();
@@ -121,11 +127,11 @@ impl PeerInterest {
         self.index(slot, index);
     }
 
-    /// The peer has sent changes of its prefixes.
+    /// Applies the changes that the peer has made to its subscriptions, here and in `index`.
     pub(super) fn change(&mut self, slot: Slot, changes: Vec<Change>, index: &mut PrefixIndex) {
         if !self.is_known {
-            // Ignore changes until the peer has sent all its subscriptions, which will include
-            // them.
+            // Ignore the changes, because the peer has not sent its full list of subscriptions yet.
+            // That list will reflect them.
             return;
         }
         let fits = |change: &Change| change.1.len() <= MAX_PREFIX_BYTES;

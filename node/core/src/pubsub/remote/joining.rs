@@ -1,5 +1,6 @@
-//! Decides when this node may join the mesh and when it reads publishers: once all living members
-//! have answered its greeting, which contains its subscriptions.
+//! Decides when this node may join the mesh, and when it may read from publishers again after a
+//! pause. Both wait until all living members have answered its greeting, by which the nodes
+//! exchange their subscriptions.
 
 use std::collections::BTreeSet;
 
@@ -12,22 +13,27 @@ use crate::pubsub::context::Context;
 use crate::pubsub::interest::subscriptions::Subscriptions;
 use crate::pubsub::timers::{GREETING_TIMEOUT, JOINT_START_WAIT};
 
-/// Tracks which members have answered this node's greeting.
+/// Makes this node's join, and its publishers after a pause of the node, wait until the members
+/// have answered its greeting.
 ///
-/// Invariant: each pause of the publishers ends once, and [`Joining::take_resumed`] reports it.
+/// Invariant: each such wait of the publishers ends exactly once, and [`Joining::take_resumed`]
+/// reports the end.
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
-    /// Members have to answer this version of the subscriptions, or a later one.
+    /// A member's answer counts only if it is to a greeting with at least this version of this
+    /// node's subscriptions.
     version: u64,
     /// Since when all members have answered this node's greeting.
     answered_since: Option<Time>,
-    /// While publishers are not read: when this node continued after its last pause.
+    /// When this node woke from its last pause, as long as its publishers wait for the members to
+    /// answer its new greeting.
     paused_since: Option<Time>,
-    /// The current input has allowed reading publishers again.
+    /// Whether the publishers' wait after a pause of this node has ended, and
+    /// [`Joining::take_resumed`] has yet to report that.
     is_resumed: bool,
     may_be_skipped: bool,
-    /// The publishers whose messages ask for an ack, and are held back until a round trip to all
-    /// members (a flush) shows that this node knows their subscriptions.
+    /// The publishers that have sent a message that asks for an ack, and must wait until all
+    /// members have answered a flush. By then, this node knows the members' current subscriptions.
     asking: BTreeSet<ClientId>,
     flush: Option<u64>,
 }
@@ -44,7 +50,8 @@ impl Joining {
             })
     }
 
-    /// The node has joined. Some members may not have answered its greeting.
+    /// Records that this node has joined. Notes the members whose subscriptions it still lacks, and
+    /// warns about the living ones.
     pub(crate) fn handle_joined(&mut self, context: &mut Context) {
         context.has_joined = true;
         let is_greeted = context
@@ -67,7 +74,8 @@ impl Joining {
         self.answered_since = None;
     }
 
-    /// Checks whether all members have answered this node's greeting.
+    /// Records whether all living members have answered this node's greeting. If so, resumes the
+    /// publishers that have waited since a pause of this node.
     pub(crate) fn check_answers(&mut self, context: &Context) {
         let version = Some(self.version);
         let has_answered = |peer: &Remote| {
@@ -82,13 +90,14 @@ impl Joining {
         self.resume_if_due(context.now);
     }
 
-    /// The node did not run for a while. Other nodes may have declared it dead, and their
-    /// subscriptions may have changed. So it greets all of them before it joins or reads
-    /// publishers.
+    /// Greets all members again after a pause of this node, and makes its join and its publishers
+    /// wait for the answers. The members may have declared this node dead, and changed their
+    /// subscriptions meanwhile.
     pub(crate) fn greet_again(&mut self, context: &mut Context, own: &mut Subscriptions) {
         self.version = own.renew();
         self.answered_since = None;
-        // Each pause restarts the wait: no answer could be read during it.
+        // Start the timeout for the members' answers anew, even if it was running: this node could
+        // read no answer while it was paused.
         self.paused_since = Some(context.now);
         for peer in context.peers.members_mut() {
             peer.traffic.due.queue_greeting();
@@ -107,12 +116,14 @@ impl Joining {
         }
     }
 
-    /// Whether publishers must not be read.
+    /// Whether reading from publishers is suspended, because this node was paused and waits for the
+    /// members to answer its new greeting.
     pub(crate) fn is_paused(&self) -> bool {
         self.paused_since.is_some()
     }
 
-    /// Whether the messages of a client must wait.
+    /// Whether a client's published messages must be held back until this node knows the current
+    /// subscriptions of all members.
     pub(crate) fn holds(&self, client: ClientId) -> bool {
         self.is_paused() || self.asking.contains(&client)
     }
@@ -134,32 +145,35 @@ impl Joining {
         self.flush = None;
     }
 
-    /// Whether other nodes may have confirmed subscriptions without waiting for this node, because
-    /// it keeps failing and returning. Before it publishes a message that asks for an ack, this
-    /// node then needs a round trip to all members to learn those subscriptions.
+    /// Whether other nodes may have told their clients that a subscription is in effect before this
+    /// node knew of it. They skip a node that keeps failing and returning. This node then needs a
+    /// flush with all members to learn such subscriptions, before it publishes a message that asks
+    /// for an ack.
     pub(crate) fn may_be_skipped(&self) -> bool {
         self.may_be_skipped
     }
 
-    /// Updates whether members may confirm subscriptions without waiting for this node. They may
-    /// while this node flaps, and afterwards until all agree on a ring that includes it.
+    /// Updates whether other nodes may confirm new subscriptions to their clients without waiting
+    /// for this node's ack. They may while this node keeps failing and returning, and afterwards
+    /// until all agree on a ring that includes it.
     pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
         self.may_be_skipped = mesh.own_standby() == Some(Standby::Flapping)
             || self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed());
     }
 
-    /// Whether reading publishers was allowed again since the last call.
+    /// Whether the publishers' wait after a pause of this node has ended since the last call.
     pub(crate) fn take_resumed(&mut self) -> bool {
         std::mem::take(&mut self.is_resumed)
     }
 }
 
-/// How a peer has responded to this node's greeting and subscriptions in the current session.
+/// Which versions of this node's subscriptions a peer has acked, and has answered a greeting for,
+/// in the current session.
 ///
-/// Invariant: the versions never decrease.
+/// Invariant: these versions never decrease.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    /// The version of this node's greeting that the peer last answered.
+    /// The version of this node's subscriptions in the latest greeting that the peer has answered.
     answered: Option<u64>,
     acked: Option<u64>,
     has_joined: bool,

@@ -20,8 +20,9 @@ use crate::pubsub::publish::in_flight::InFlight;
 
 /// Starts and ends the sessions to other nodes, and exchanges subscriptions with them.
 ///
-/// Invariant: the subscriptions of every member are in the index of nodes. When a session ends, its
-/// published messages are counted as dropped, and no publisher waits for it any longer.
+/// Invariant: published messages are matched against the subscriptions of every member. When a
+/// session ends, its unacked published messages are counted as dropped, and no publisher waits for
+/// that peer any longer.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     pub(crate) joining: Joining,
@@ -29,7 +30,8 @@ pub(crate) struct Members {
     ended: Vec<Instance>,
     /// The processes that gossip has last reported as dead.
     dead: BTreeSet<Instance>,
-    /// The groups of processes that have gone, until this node has inherited them.
+    /// The groups that dead or departed peers had subscribed for, and that this node has yet to add
+    /// to its own subscriptions.
     orphaned_groups: Vec<Orphan>,
 }
 
@@ -52,8 +54,8 @@ impl Members {
             }
         }
         let dead = BTreeSet::from_iter(topology.dead.iter().copied());
-        // Inherit the groups of dead peers at once: a node that joins now cannot learn the groups
-        // from those peers.
+        // Take over the groups of newly dead peers now, before their sessions end. A node that
+        // joins cannot learn the groups from dead peers, so this node must announce them.
         for peer in dead
             .difference(&self.dead)
             .filter_map(|it| context.peers.by_instance(*it))
@@ -75,7 +77,8 @@ impl Members {
         self.joining.check_answers(context);
     }
 
-    /// The slot of a process. A new process becomes a member and is greeted.
+    /// Returns the index of a process in the peer table. If the process is new, adds it, begins a
+    /// session to it, and greets it.
     pub(crate) fn meet(
         &mut self,
         sessions: &mut Sessions,
@@ -91,7 +94,8 @@ impl Members {
         })
     }
 
-    /// A peer is alive. If it has no session, a new one begins.
+    /// Handles a sign of life from a peer: begins a new session to it, unless it has one or has
+    /// left the mesh.
     pub(crate) fn revive(
         &mut self,
         sessions: &mut Sessions,
@@ -133,8 +137,9 @@ impl Members {
         context.catching_up.handle_session(instance);
     }
 
-    /// Ends the session to a process that is gone. A reported death may be wrong, so it only counts
-    /// if the process's address refuses connections.
+    /// Ends the session to a peer whose process has certainly ended, and forgets the peer if it is
+    /// no longer needed. A death reported by gossip may be wrong, so it only counts if the peer's
+    /// address refuses connections.
     pub(crate) fn review(
         &mut self,
         sessions: &mut Sessions,
@@ -149,7 +154,7 @@ impl Members {
         self.forget_if_unused(sessions, context, slot);
     }
 
-    /// Forgets a process without a session and a link, unless gossip considers it alive.
+    /// Forgets a peer that has neither a session nor a link, unless gossip considers it alive.
     pub(crate) fn forget_if_unused(
         &mut self,
         sessions: &mut Sessions,
@@ -174,7 +179,8 @@ impl Members {
         self.orphaned_groups.extend(groups);
     }
 
-    /// An operator has deleted a group. Dead nodes cannot retract it themselves.
+    /// Removes a group that an operator has deleted from the subscriptions of all dead peers, which
+    /// cannot unsubscribe themselves.
     pub(crate) fn delete_group(context: &mut Context, name: &[u8]) {
         for slot in context.peers.slots() {
             let peer = context.peers.get_mut(slot);
@@ -186,7 +192,8 @@ impl Members {
         }
     }
 
-    /// The groups of the processes that have gone since the last call.
+    /// Takes the groups of the peers that have died or left since the last call, so that this node
+    /// can add them to its own subscriptions.
     pub(crate) fn take_orphaned_groups(&mut self) -> Vec<Orphan> {
         std::mem::take(&mut self.orphaned_groups)
     }
@@ -207,8 +214,8 @@ impl Members {
         if has_ended {
             self.unindex(context, slot);
         } else {
-            // Report that this node gives up on the peer, whose clients may be alive and miss
-            // messages.
+            // Tell the driver that this node has given up on a peer that may still be running,
+            // because that peer's subscribers now miss messages.
             context.outputs.push_back(Output::PassedOver(instance));
         }
         for (body, tally) in lost {
@@ -237,8 +244,8 @@ impl Members {
         std::mem::take(&mut self.ended)
     }
 
-    /// Ends sessions to peers that are gone or silent. Before that, lets publishers continue
-    /// without stalled peers.
+    /// Ends the sessions to peers that are gone or have accepted nothing for too long. For peers
+    /// that are only stalled, exempts their unacked messages from the publishers' budgets.
     pub(crate) fn check_sessions(
         &mut self,
         sessions: &mut Sessions,
@@ -291,7 +298,8 @@ impl Members {
         }
     }
 
-    /// If a peer counts as dead, neither acks nor publishers wait for it.
+    /// If the peer counts as dead, lets publishers continue and get their acks without it. If it is
+    /// alive, restores those of its groups that were deleted while it counted as dead.
     fn continue_without_dead(context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
         let peer = context.peers.get_mut(slot);
         if !peer.state().is_awaited() {
@@ -305,10 +313,12 @@ impl Members {
         Self::apply_pause(context, slot);
     }
 
-    /// A peer says which publishers have to wait for its subscribers.
+    /// Handles a peer's request to pause this node's publishers `ids`, because its subscribers'
+    /// queues are full. `is_full` says that those queues are far over their limits.
     pub(crate) fn handle_pause(context: &mut Context, slot: Slot, ids: Vec<u32>, is_full: bool) {
         let peer = context.peers.get_mut(slot);
-        // No publisher waits for a process that has left.
+        // Pause the publishers only if the peer still has a session, so that none waits for a
+        // process that has left.
         if peer.is_member() {
             peer.traffic.pause = (ids.into_iter().map(ClientId).collect(), is_full);
             Self::apply_pause(context, slot);

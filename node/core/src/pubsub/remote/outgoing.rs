@@ -17,11 +17,12 @@ use crate::wire::StreamId;
 use crate::wire::pubsub::Message;
 use crate::wire::values::Page;
 
-/// The lower and the upper bound of the window, which limits the unacked bytes of a slow link's
-/// backlog.
+/// The smallest and the largest size of the send window for a slow link's backlog. The window
+/// limits the bytes that are sent but not yet acked.
 const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
 
-/// The queues of one link.
+/// The published messages that wait for the link to one peer, in two queues: the main one, and a
+/// backlog that is used when the link is slow.
 ///
 /// Invariant: the messages of one publisher in one stream leave in the order in which they came.
 #[derive(Debug, Default)]
@@ -30,20 +31,24 @@ pub(crate) struct Outgoing {
     /// The backlog of a slow link, for topics without one order. Its batches never overtake earlier
     /// batches in `main`.
     backlog: Batches,
-    /// The number of each publisher's last batch in the backlog.
+    /// For each publisher: the number of its last batch in `backlog`. Until that batch is sent, the
+    /// publisher's further messages on topics without one order must queue behind it.
     publishers: HashMap<u32, u64, FixedState>,
     window: Window,
     is_backlogs_turn: bool,
     recent: usize,
-    /// The last batch in `main` that goes before the answer to a barrier.
+    /// The number of the last batch in `main` that must be sent before this node answers the peer's
+    /// barrier.
     before_barrier: u64,
 }
 
-/// The numbers of the last batches in both queues.
+/// The numbers of the newest batches in a link's main queue and in its backlog, at some moment.
+/// They tell later whether all that was queued by then has been sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tail(u64, u64);
 
-/// The state to update when a message is acked or lost.
+/// What this node must update when a peer acks a message, or when the message is lost with its
+/// session.
 #[derive(Debug, Default)]
 pub(crate) enum OnAck {
     /// Nothing waits for this message's ack.
@@ -51,12 +56,14 @@ pub(crate) enum OnAck {
     Other,
     /// With the ack, the peer knows this version of this node's subscriptions.
     Interest(u64),
-    /// The published messages of a batch.
+    /// The message is a batch of published messages, whose budgets and acks to publishers depend on
+    /// the peer's ack.
     Published(Tally),
 }
 
 impl OnAck {
-    /// Whether a client, or the backlog of a slow link, waits for the ack.
+    /// Whether the peer's ack is urgent: a client waits for it, or a slow link needs it to send
+    /// more of its backlog.
     pub(crate) fn is_awaited(&self) -> bool {
         match self {
             Self::Other => false,
@@ -68,7 +75,8 @@ impl OnAck {
     }
 }
 
-/// Limits the bytes of the backlog that are on the link, by the delay of their acks.
+/// The send window for a slow link's backlog, which limits the bytes that are sent but unacked. It
+/// grows while acks come fast, and shrinks when they are delayed.
 #[derive(Debug)]
 struct Window {
     limit: usize,
@@ -87,7 +95,8 @@ impl Default for Window {
 }
 
 impl Outgoing {
-    /// Queues messages. `keeps_order` says that they must not overtake those of other publishers.
+    /// Queues the messages at `ranges` of `chunk` for the peer. `keeps_order` tells whether they
+    /// must also stay behind other publishers' messages in a slow link's backlog.
     pub(crate) fn add(
         &mut self,
         addition: Addition<'_>,
@@ -116,7 +125,8 @@ impl Outgoing {
         self.main.add_page(page);
     }
 
-    /// The queue in which a stream's droppable messages wait.
+    /// The queue for those messages of `stream` that a slow link may drop: the backlog for topics
+    /// without one order, and the main queue for all others.
     pub(crate) fn queue_of(&mut self, stream: StreamId) -> &mut Batches {
         match stream {
             StreamId::DIRECT => &mut self.backlog,
@@ -124,19 +134,21 @@ impl Outgoing {
         }
     }
 
-    /// The number of queue policies under which messages wait, summed over both queues.
+    /// How many of the peer's policies for subscriber queues have messages waiting for this link. A
+    /// policy counts twice if it has some in both the main queue and the backlog.
     pub(crate) fn quotas(&self) -> usize {
         self.main.quotas() + self.backlog.quotas()
     }
 
-    /// Adds to the last batch of each queue the bytes of the read buffer `chunk` that it has so far
-    /// only noted as a range. Call this before another buffer is processed.
+    /// Completes the newest batches: they get slices of the read buffer `chunk` for the messages of
+    /// which they have only noted the offsets. Call this before another buffer is processed.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         self.main.close_batch(chunk);
         self.backlog.close_batch(chunk);
     }
 
-    /// The next batch for the link, or a part of it. The two queues take turns.
+    /// Takes the next batch to send, or the next part of a large one. The main queue and a slow
+    /// link's backlog take turns.
     pub(crate) fn take(&mut self, now: Time) -> Option<(Message, OnAck)> {
         let Some(after) = self.backlog.after() else {
             return self.main.take();
@@ -170,8 +182,9 @@ impl Outgoing {
             tally.bytes <= window.unacked
         });
         window.unacked -= tally.bytes;
-        // Grow the window if the ack came fast, and shrink it otherwise. Over one round trip, these
-        // steps double or halve the window.
+        // Grow the backlog's send window if the ack came fast, and shrink it if not, so that the
+        // backlog uses the link without delaying other messages for long. Over one round trip,
+        // these steps double or halve the window.
         let limit = match delay <= window.least_delay + MAX_BACKLOG_DELAY {
             true => window.limit + tally.bytes,
             false => window.limit.saturating_sub(tally.bytes / 2),
@@ -184,7 +197,8 @@ impl Outgoing {
         self.recent -= self.recent / THROUGHPUT_TICKS;
     }
 
-    /// Drops all batches. Returns the messages for the peer's clients.
+    /// Empties the link's queues when the session ends. Returns the batches that were meant for the
+    /// peer's subscribers, so that they can be counted as lost.
     pub(crate) fn end(&mut self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
         let Self { main, backlog, .. } = std::mem::take(self);
         main.into_deliveries().chain(backlog.into_deliveries())
@@ -194,13 +208,14 @@ impl Outgoing {
         self.main.tallies().chain(self.backlog.tallies())
     }
 
-    /// The tallies of batches for the peer's clients.
+    /// The bookkeeping of each unsent batch of published messages for the peer's subscribers.
     pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         self.main.tallies_mut().chain(self.backlog.tallies_mut())
     }
 
-    /// Notes the batches that must leave before the answer to a barrier. A slow link's backlog does
-    /// not count: it has no last values, and can take very long.
+    /// Notes that the batches queued so far must be sent before this node answers the peer's
+    /// barrier. The answer does not wait for a slow link's backlog, which has no last values and
+    /// can take very long to send.
     pub(crate) fn note_barrier(&mut self) {
         self.before_barrier = self.main.last();
     }
@@ -213,7 +228,8 @@ impl Outgoing {
         Tail(self.main.last(), self.backlog.last())
     }
 
-    /// Whether the link has taken all batches up to these numbers.
+    /// Whether all batches up to the number `main` in the main queue, and up to `backlog` in the
+    /// slow link's backlog, have left those queues.
     pub(super) fn has_sent(&self, Tail(main, backlog): Tail) -> bool {
         let is_past = |queue: &Batches, last| queue.first().is_none_or(|it| it > last);
         is_past(&self.main, main) && is_past(&self.backlog, backlog)
@@ -232,7 +248,9 @@ impl Outgoing {
         self.main.bytes() + self.backlog.bytes()
     }
 
-    /// Copies all batches out of their read buffers, and forgets publishers without a backlog.
+    /// Copies the waiting batches out of their read buffers, so that those large buffers can be
+    /// freed. Also stops tracking the publishers that have no batch left in the slow link's
+    /// backlog.
     pub(crate) fn compact(&mut self) {
         self.main.compact();
         self.backlog.compact();
@@ -245,7 +263,7 @@ impl Outgoing {
         }
     }
 
-    /// The bytes that the peer has acked lately.
+    /// The bytes of published messages that the peer has acked in about the last 10 s.
     pub(crate) fn recent(&self) -> usize {
         self.recent
     }

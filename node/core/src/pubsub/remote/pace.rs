@@ -1,14 +1,15 @@
-//! The load and the queue policies that nodes tell each other so that they can handle [slow
-//! links](super::slow_links).
+//! What nodes tell each other to handle [slow links](super::slow_links): whether they are busy or
+//! have a slow link, and the limits and drop policies of their subscribers' queues.
 
 use std::rc::Rc;
 
 use crate::pubsub::subscribers::rules::Rules;
 use crate::wire::pubsub::{Message, Pace, Policy};
 
-/// The load and the queue policies that this node and a peer have told each other.
+/// What this node and a peer have told each other to handle slow links: their load, and the limits
+/// and drop policies of their subscribers' queues.
 ///
-/// Invariant: the first message after [`Told::repeat`] includes the policies.
+/// Invariant: the first report to the peer after [`Told::repeat`] includes the policies.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
     /// The peer's last report of its load, if it has sent any.
@@ -21,7 +22,8 @@ pub(crate) struct Told {
 }
 
 impl Told {
-    /// Makes the next tick send this node's load and queue policies again.
+    /// Makes the next tick send the peer this node's load and its policies for subscriber queues
+    /// again, even if they have not changed.
     pub(crate) fn repeat(&mut self) {
         (self.sent, self.has_policies) = (None, false);
     }
@@ -33,7 +35,8 @@ impl Told {
         }
     }
 
-    /// The peer's queue policy for a topic, and the policy's position in the peer's list.
+    /// The limit and drop policy of the peer's subscriber queues for `topic`, with its index among
+    /// the policies that the peer has sent.
     pub(crate) fn policy_of(&self, topic: &[u8]) -> Option<(usize, &Rc<Policy>)> {
         let matching = self.policies.iter().enumerate();
         let matching = matching.filter(|(_, it)| topic.starts_with(&it.prefix));
@@ -44,18 +47,20 @@ impl Told {
         self.theirs.as_ref()
     }
 
-    /// Whether the peer has reported a slow link.
+    /// Whether the peer has reported that one of its links, to any node, is slow.
     pub(crate) fn has_slow_link(&self) -> bool {
         self.theirs().is_some_and(|it| it.has_slow_link)
     }
 
-    /// Schedules this node's state if it has changed. Returns whether it has.
+    /// Schedules a report of this node's load, `pace`, if it differs from the last one sent to the
+    /// peer. Returns whether a report is now due.
     pub(super) fn schedule(&mut self, pace: Pace) -> bool {
         self.due = Some(pace).filter(|it| Some(it) != self.sent.as_ref());
         self.due.is_some()
     }
 
-    /// The scheduled report of this node's load, with the queue policies if the peer lacks them.
+    /// Takes the scheduled report of this node's load. Adds this node's policies for subscriber
+    /// queues if the peer lacks them.
     pub(super) fn take_due(&mut self, rules: &Rules) -> Option<Message> {
         let pace = self.due.take()?;
         self.sent = Some(pace.clone());

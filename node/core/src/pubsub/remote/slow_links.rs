@@ -1,8 +1,9 @@
 //! Treats a node behind a slow link like a slow subscriber.
 //!
-//! A PUB socket that is not read drops messages for all its subscribers. So if others want its
-//! messages, too, it does not wait for such a node. The deliveries to that node form a backlog,
-//! with the limits and policies of its subscribers' queues. All other publishers wait as usual.
+//! If a node stops reading from a PUB socket, the socket drops messages, and all subscribers miss
+//! them. So a slow link does not pause a PUB socket that also has faster receivers. The messages
+//! for that link form a backlog, with the limits and drop policies of the peer's subscriber queues.
+//! All other publishers get back-pressure as usual.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
@@ -29,15 +30,15 @@ use crate::settings::QueuePolicy;
 use crate::wire::pubsub::{Pace, Policy};
 use crate::wire::{Header, StreamId};
 
-/// The backlogs of all slow links may take `queue-budget` divided by this number, in addition to
-/// that budget.
+/// Together, the messages that wait for slow links may take `queue-budget` divided by this number.
+/// That memory is in addition to what the subscribers' queues take of that budget.
 const BACKLOGS: usize = 4;
 
-/// When a slow link's backlog reaches the limit of a `drop-oldest` policy, it drops that limit
-/// divided by this number at a time.
+/// When a slow link's backlog is full under the policy `drop-oldest`, old messages are dropped
+/// until the free room is its byte limit divided by this number.
 const FREED: usize = 8;
 
-/// A publisher's node, and its connection there.
+/// Identifies a publisher in the mesh: its node, and its client id at that node.
 type Publisher = (Instance, u32);
 
 /// Whether a link is too slow for the messages that it has to carry.
@@ -45,12 +46,14 @@ type Publisher = (Instance, u32);
 pub(crate) enum Speed {
     #[default]
     Fast,
-    /// The link was congested at the last tick.
+    /// At the last tick, the unacked bytes for the peer were at least half of a publisher's budget.
+    /// If that still holds at the next tick, the link counts as slow.
     Congested,
-    /// The link has been congested since this time, while neither node was busy.
+    /// The link has counted as slow since this time: unacked messages piled up, although neither
+    /// node's data thread was busy.
     Slow(Time),
-    /// The link is slow, and the peer has kept acking, so it does not hang. Messages may be
-    /// dropped.
+    /// The link has stayed slow while the peer kept acking, which rules out a peer that hangs. Only
+    /// in this state may messages for the peer be dropped.
     Certain,
 }
 
@@ -63,21 +66,23 @@ pub(crate) enum Verdict {
     Dropped,
 }
 
-/// The state of this node's slow links.
+/// The state for deciding which messages may be dropped for peers behind slow links.
 ///
-/// Invariant: no dropped batch is left here between two inputs.
+/// Invariant: `dropped` is empty between two inputs of the core.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLinks {
     /// Whether the data thread is hardly ever idle; `None` if the driver does not measure this.
     is_busy: Option<bool>,
-    /// This node's clients that drop messages when they are not read.
+    /// The ids of this node's clients whose sockets, such as PUB, drop messages while this node
+    /// does not read from them.
     lossy: Rc<BTreeSet<u32>>,
     /// The number of slow links at the last tick.
     links: usize,
     quotas: usize,
     /// When each publisher last had a receiver that is not behind a slow link.
     shared_at: HashMap<Publisher, Time, FixedState>,
-    /// Batches that were dropped during this input. Their flights have to be released.
+    /// The batches that slow links have dropped during the core's current input. Their records have
+    /// yet to stop waiting for the peer's ack.
     dropped: Vec<Tally>,
 }
 
@@ -99,7 +104,9 @@ impl SlowLinks {
         }
     }
 
-    /// A publisher has receivers that are not behind a slow link.
+    /// Notes that a publisher also has receivers that are not behind a slow link. If it is a PUB
+    /// socket, slow links then must not pause it for a while, because those receivers would lose
+    /// messages.
     pub(crate) fn note_shared(&mut self, publisher: Publisher, now: Time) {
         if self.is_any() {
             self.shared_at.insert(publisher, now);
@@ -110,13 +117,15 @@ impl SlowLinks {
         self.is_busy == Some(true)
     }
 
-    /// A batch that was dropped during this input.
+    /// Takes the bookkeeping of a batch that a slow link has just dropped. The caller must stop
+    /// waiting for that batch's ack.
     pub(crate) fn take_dropped(&mut self) -> Option<Tally> {
         self.dropped.pop()
     }
 
-    /// The report of this node's load for a peer. `with_lossy` adds the publishers that drop
-    /// messages when they are not read, which only a peer with a slow link needs to know.
+    /// Builds the report of this node's load for a peer. `with_lossy` adds this node's publishers
+    /// whose sockets, such as PUB, drop messages under back-pressure. Only a peer with a slow link
+    /// needs that list.
     fn pace(&self, with_lossy: bool) -> Option<Pace> {
         Some(Pace {
             is_busy: self.is_busy?,
@@ -129,7 +138,8 @@ impl SlowLinks {
     }
 }
 
-/// Finds the slow links, and reports this node's state to the others.
+/// Updates which links count as slow, and frees the budgets of publishers that wait for them.
+/// Reports this node's load to the peers if it has changed.
 pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     invariant("dropped batches are released within their input", || {
         context.slow_links.dropped.is_empty()
@@ -141,7 +151,9 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         peer.traffic.outgoing.handle_tick();
         let before = std::mem::replace(&mut peer.traffic.speed, speed);
         if speed != before && matches!(speed, Speed::Slow(_) | Speed::Certain) {
-            // Release the publishers, whose budgets the slow link may have used up by now.
+            // The link has turned out to be slow. Exempt its unacked messages from their
+            // publishers' budgets, which they may have used up, so that the publishers can
+            // continue.
             context.exempt(*slot);
         }
     }
@@ -153,8 +165,9 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         .sum();
     own.shared_at
         .retain(|_, at| now < *at + PUBLISHER_SHARED_FOR);
-    // Exempt the messages of PUB sockets from their budgets if they went to an owner with a slow
-    // link. That owner reports them as done only when the link has carried or dropped them.
+    // Exempt the messages of PUB sockets from their publishers' budgets if their topic's owner has
+    // a slow link. The sockets would be paused otherwise, because that owner reports a message as
+    // done only when the slow link has carried or dropped it.
     let has_slow_link = |it: &&Remote| it.traffic.told.has_slow_link();
     let owners = peers
         .members()
@@ -210,8 +223,8 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     }
 }
 
-/// A number that is equal for two topics if all slow peers have the same queue policy for both.
-/// Only such messages may share a record, because a record is dropped as a whole.
+/// A hash of the subscriber queue policies that the peers behind slow links have for `topic`. Only
+/// messages with equal hashes may share a record, because a policy drops a record as a whole.
 pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
     let slow = context.peers.iter().filter(|peer| peer.traffic.is_slow());
     let numbers = slow.filter_map(|peer| peer.traffic.told.policy_of(topic));
@@ -220,8 +233,9 @@ pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
     })
 }
 
-/// Whether the publisher of a record must not wait for slow links. `sets` are the nodes that its
-/// messages match.
+/// Whether slow links may drop a record rather than pause its publisher. That is so for a socket
+/// such as PUB that has lately also had receivers that are not behind a slow link. `sets` are the
+/// sets of nodes that want the record's messages.
 pub(crate) fn must_not_wait(
     context: &mut Context,
     origin: Instance,
@@ -252,7 +266,9 @@ pub(crate) fn must_not_wait(
     context.slow_links.shared_at.contains_key(&publisher)
 }
 
-/// Applies a peer's policy to messages whose publisher must not wait for a slow link.
+/// Decides whether messages from a socket such as PUB join the backlog of a peer's slow link, are
+/// dropped, or count towards their publisher's budget as usual. Follows the peer's policy for
+/// subscriber queues, which may drop older messages to make room.
 pub(crate) fn judge(
     context: &mut Context,
     slot: Slot,
@@ -295,27 +311,30 @@ pub(crate) fn judge(
     Verdict::Queue(policy)
 }
 
-/// The most bytes that may wait for a slow link under one queue policy, whatever the policy's own
-/// limit is.
+/// This node's cap on the bytes that wait for a slow link under one of the peer's policies for
+/// subscriber queues. It applies even if the policy allows more.
 fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     let limits = &context.limits;
     let mut all = match header.stream {
         StreamId::DIRECT => limits.queue_budget / BACKLOGS,
-        // On topics with one order, allow only a fraction of the origin's memory. The origin keeps
-        // these messages until they are done, and needs room for those at all owners.
+        // On topics with one order, limit the backlog to one member's share of the memory that an
+        // origin may exempt from publishers' budgets. The origin keeps each message while it waits
+        // here, and also needs room for those that wait at other owners.
         _ => limits.node_budget / EXEMPT_SHARE / (2 + context.peers.members().count()),
     };
     if let Some(peer) = context.peers.get(slot)
         && (header.stream != StreamId::DIRECT || peer.traffic.interest.has_named_clients())
     {
-        // Allow only about as much as the link has carried lately. Messages that ask for an ack
-        // cannot overtake this backlog, and must not time out behind it.
+        // Limit the backlog to about the bytes that the link has carried lately. With one order or
+        // named clients, messages that ask for an ack cannot overtake the backlog, and must not
+        // time out behind it.
         all = all.min(peer.traffic.outgoing.recent().max(limits.connection_budget));
     }
     all / context.slow_links.quotas.max(1)
 }
 
-/// The peer's policy for these messages, if it is the same for all of them.
+/// The peer's subscriber queue policy for the messages at `ranges`, if their topics all have the
+/// same one.
 fn common_policy(peer: &Remote, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
     let (mut first, mut is_common) = (None, true);
     for range in ranges {

@@ -1,4 +1,5 @@
-//! The state of publish/subscribe for all peers, in the same slots as their sessions.
+//! The table of each peer's publish/subscribe state. A peer has the same index, called its slot,
+//! here and in the table of sessions.
 
 use std::collections::HashMap;
 
@@ -8,18 +9,22 @@ use super::{Remote, Traffic};
 use crate::mesh::{Instance, Mesh};
 use crate::peers::{Sessions, Slot};
 
-/// A [`Remote`] for each peer, by slot and by instance.
+/// The publish/subscribe state of each peer, by its instance and by its slot (its index in
+/// [`Sessions`]).
 ///
-/// Invariant: between two inputs, each slot has the same status here as in [`Sessions`].
+/// Invariant: between two inputs of the core, each peer has the same status here as in
+/// [`Sessions`].
 #[derive(Debug, Default)]
 pub(crate) struct Remotes {
-    /// Includes forgotten processes, whose subscriptions apply again if they return.
+    /// The peers, at the same indexes as in [`Sessions`]. Includes processes that this node has
+    /// given up on, because their subscriptions apply again if they return.
     slots: Vec<Option<Remote>>,
     by_instance: HashMap<Instance, Slot, FixedState>,
 }
 
 impl Remotes {
-    /// Fills the slot that the sessions have just given to a new or returning process.
+    /// Adds the entry for a new or returning peer, at the index `slot` that `sessions` has just
+    /// given it.
     pub(super) fn add(&mut self, sessions: &Sessions, slot: Slot) {
         let status = sessions
             .get(slot)
@@ -36,14 +41,16 @@ impl Remotes {
         self.by_instance.insert(status.instance, slot);
     }
 
-    /// Forgets a peer that the sessions have just forgotten.
+    /// Removes a peer from the lookup by instance, after [`Sessions::forget`]. Its entry stays as
+    /// long as `sessions` keeps one for it.
     pub(super) fn forget(&mut self, sessions: &Sessions, slot: Slot) {
         let instance = self.get_mut(slot).instance();
         self.by_instance.remove(&instance);
         self.update(sessions, slot);
     }
 
-    /// Copies a peer's status from the sessions, or frees the slot if the sessions have freed it.
+    /// Copies the status of the peer at index `slot` from `sessions`. Removes the peer's entry if
+    /// `sessions` no longer has one.
     pub(crate) fn update(&mut self, sessions: &Sessions, slot: Slot) {
         match sessions.get(slot) {
             Some(peer) => self.get_mut(slot).status = peer.status(),
@@ -71,7 +78,8 @@ impl Remotes {
         self.slots.get(slot as usize)?.as_ref()
     }
 
-    /// Panics if the slot is free. A slot stays in use at least until its peer is forgotten.
+    /// The peer at index `slot`. Panics if there is none. An index stays valid at least until
+    /// [`Self::forget`] is called for it.
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Remote {
         self.slots[slot as usize]
             .as_mut()
@@ -110,7 +118,7 @@ impl Remotes {
         self.iter_mut().filter(|peer| peer.is_member())
     }
 
-    /// The members that operations wait for, which excludes members that count as dead.
+    /// The members that do not count as dead. This node waits only for their acks and answers.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = &Remote> {
         self.members().filter(|peer| peer.state().is_awaited())
     }

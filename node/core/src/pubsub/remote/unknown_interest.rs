@@ -1,7 +1,8 @@
-//! Counts what subscribers miss because one node has continued without another.
+//! Counts the messages that a peer's subscribers may have missed while this node published without
+//! the peer's subscriptions, as in a network partition.
 //!
-//! Nobody has matched those messages against the subscriptions, and they are gone when the nodes
-//! meet again. So the count is an upper bound: all that this node's clients published meanwhile.
+//! Those messages are gone when the nodes meet again, so nobody can tell which would have matched.
+//! The count is therefore an upper bound: all that this node's clients published meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -10,33 +11,39 @@ use crate::mesh::{Instance, Mesh, Time};
 use crate::pubsub::{DropReason, Stats};
 use crate::stats::Amount;
 
-/// The limit on samples of how much had been published by a given time. At the limit, every second
-/// sample is dropped, which can only make a count of missed messages higher.
+/// The most entries in the history of how much this node's clients had published by each time. At
+/// the limit, every second entry is dropped. That can only overstate how many messages a peer has
+/// missed since a given time.
 const MOST_SAMPLES: usize = 1024;
 
-/// The data for counting missed messages when a process returns.
+/// Tracks when this node and its peers lacked each other's subscriptions, to count the messages
+/// that subscribers may have missed meanwhile.
 ///
-/// Invariant: the samples ascend, and a process is remembered only while gossip knows it or it is a
-/// peer.
+/// Invariant: `samples` is sorted by time, and a process is tracked only while gossip knows it or
+/// it is in the peer table.
 #[derive(Debug, Default)]
 pub(crate) struct UnknownInterest {
-    /// How much had been published here by each time.
+    /// A history of running totals: the messages and bytes that this node's clients had published
+    /// by each time.
     samples: Vec<(Time, Amount)>,
-    /// Processes whose subscriptions are no longer matched, and what was published until then.
+    /// The peers against whose subscriptions this node has stopped matching messages, each with the
+    /// total that this node's clients had published by then.
     unmatched: BTreeMap<Instance, Amount>,
-    /// For each known process, which subscriptions it lacks that this node has already confirmed to
-    /// its clients.
+    /// For each known process: since when it has lacked subscriptions that this node has already
+    /// confirmed to its clients, and the version of the subscriptions that it must ack to have them
+    /// all.
     unaware: BTreeMap<Instance, Lack>,
-    /// The confirmed subscriptions of this node that any process lacks which this node has never
-    /// heard of, for example because of a network partition.
+    /// Since when this node has had subscribers that expect all messages, and the version of the
+    /// newest such subscription. A process that this node first hears of later, as after a network
+    /// partition, has lacked the subscriptions since then.
     unknown: Lack,
 }
 
-/// Since when a process has lacked subscriptions that this node has confirmed to its clients, and
-/// the version of the newest of them.
+/// Since when a peer has lacked subscriptions that this node has confirmed to its clients, and the
+/// version of this node's subscriptions that includes them all. `None` if it lacks none.
 type Lack = Option<(Time, u64)>;
 
-/// All that this node's clients have published.
+/// The count and bytes of all messages that this node's clients have published.
 pub(super) fn published(stats: &Stats) -> Amount {
     Amount {
         messages: stats.taken_messages,
@@ -54,7 +61,8 @@ impl UnknownInterest {
         }
     }
 
-    /// Notes the processes that may be running, and forgets those that cannot return.
+    /// Begins to track, for each process that may be running, whether it lacks this node's
+    /// subscriptions. Stops tracking the processes that cannot return.
     pub(super) fn handle_topology(&mut self, mesh: &Mesh, peers: &Remotes) {
         let is_current = |it: &Instance| mesh.state_of(*it).standing().is_current();
         self.unmatched.retain(|it, _| is_current(it));
@@ -63,27 +71,30 @@ impl UnknownInterest {
         mesh.current().for_each(|it| self.note_known(it));
     }
 
-    /// Begins to track a process, which lacks all subscriptions so far. If it has only just
-    /// started, it has published nothing, and so counts nothing as missed.
+    /// Begins to track `peer`, if it is new, as having lacked all of this node's subscriptions so
+    /// far. The peer will count what it has published meanwhile as missed, which is nothing if it
+    /// has only just started.
     pub(super) fn note_known(&mut self, peer: Instance) {
         self.unaware.entry(peer).or_insert(self.unknown);
     }
 
-    /// Messages are no longer matched against the subscriptions of a process.
+    /// Notes that this node stops matching messages against the subscriptions of `peer`. Remembers
+    /// the total published so far, to count what the peer has missed if it returns.
     pub(super) fn note_unmatched(&mut self, peer: Instance, stats: &Stats) {
         self.unmatched.entry(peer).or_insert(published(stats));
     }
 
-    /// Messages are matched against a process's subscriptions again. Counts all that was published
-    /// in between as dropped.
+    /// Notes that this node matches messages against the subscriptions of `peer` again. Counts all
+    /// that its clients have published since the matching stopped as dropped.
     pub(super) fn note_matched(&mut self, peer: Instance, stats: &mut Stats) {
         if let Some(from) = self.unmatched.remove(&peer) {
             count(from, published(stats), stats);
         }
     }
 
-    /// Notes that this node confirms its subscriptions up to `version` to its clients, although
-    /// some processes may not have them.
+    /// Called when this node tells its clients that their subscriptions, up to `version`, are in
+    /// effect. Records which processes have not acked that version, because the clients may miss
+    /// their messages.
     pub(crate) fn note_ready(&mut self, peers: &Remotes, version: u64, now: Time) {
         for (node, lack) in &mut self.unaware {
             let peer = peers.by_instance(*node);
@@ -93,27 +104,30 @@ impl UnknownInterest {
         }
     }
 
-    /// Notes that a subscriber, or a group whose members ack, expects all messages from now on,
-    /// even from nodes that this node does not know. `version` is that of this node's
-    /// subscriptions.
+    /// Notes that a local subscriber, or a group whose workers ack, expects all messages from now
+    /// on. Nodes that this node only meets later will count their messages since then as missed.
+    /// `version` is the current version of this node's subscriptions.
     pub(crate) fn note_subscriber(&mut self, version: u64, now: Time) {
         self.unknown.get_or_insert((now, version)).1 = version;
     }
 
-    /// If a peer had lacked confirmed subscriptions of this node and has now acked them all,
-    /// returns since when it had lacked them.
+    /// If `peer` had lacked subscriptions that this node had confirmed to its clients, and has them
+    /// all now, returns since when it had lacked them. `acked` is the version of this node's
+    /// subscriptions that the peer has acked.
     pub(crate) fn aware_again(&self, peer: Instance, acked: Option<u64>) -> Option<Time> {
         let (since, version) = (*self.unaware.get(&peer)?)?;
         (acked >= Some(version)).then_some(since)
     }
 
-    /// Notes that a process has been told since when it had lacked subscriptions.
+    /// Forgets that `peer` had lacked subscriptions of this node, because the peer has now been
+    /// told for how long.
     pub(super) fn note_reported(&mut self, peer: Instance) {
         self.unaware.insert(peer, None);
     }
 
-    /// Counts as dropped what was published here while this node lacked a peer's subscriptions:
-    /// from the time `since` until the total had reached `until`.
+    /// Counts as dropped what this node's clients published while this node lacked a peer's
+    /// subscriptions. That period began at the time `since`. `until` is the running total of
+    /// published messages and bytes at its end.
     pub(super) fn count_missed(&self, since: Time, until: Amount, stats: &mut Stats) {
         count(self.published_by(since), until, stats);
     }

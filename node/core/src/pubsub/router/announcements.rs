@@ -1,23 +1,29 @@
-//! Short texts that a node shows to all members, for as long as it runs.
+//! Announcements: short texts that a node makes known to all other nodes, until it retracts them or
+//! stops.
 //!
-//! The texts travel as subscriptions to a reserved prefix. So a node knows those of all members
-//! before it joins.
+//! The texts travel as subscriptions to a reserved prefix. So a starting node learns the texts of
+//! all other nodes together with their subscriptions, before it joins.
 
 use super::Router;
 use crate::mesh::Instance;
 
-/// The prefix of all announcements. Clients' subscriptions to system topics stay at their node, so
-/// no client can announce anything.
+/// A node announces a text to the other nodes by subscribing to this prefix followed by the text.
+/// Clients cannot forge an announcement, because their subscriptions to system topics are not sent
+/// to other nodes.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
 
 impl Router {
-    /// Announces a text to all members, until each call has been matched by a call of `retract`.
+    /// Makes a text known to all nodes of the mesh. The text stays announced until `retract` has
+    /// been called for it as often as `announce`.
     pub(crate) fn announce(&mut self, text: &str) {
         self.subscriptions.keep(&mut self.context, &prefix(text));
     }
 
-    /// The announced texts that begin with `start`, without that start. Returns `None` if no
-    /// subscription has changed since `version`, which it updates.
+    /// The texts that any node announces and that begin with `start`, with `start` stripped.
+    ///
+    /// Announcements travel as subscriptions, and `version` is the version of the mesh's
+    /// subscriptions that the caller saw last. Returns `None` if `version` is still current, and
+    /// updates it otherwise.
     pub(crate) fn changed_announcements(
         &self,
         start: &str,
@@ -35,7 +41,8 @@ impl Router {
         self.subscriptions.release(&mut self.context, &prefix(text));
     }
 
-    /// Whether every member that can be reached has received this announcement of this node.
+    /// Whether this node has joined the mesh and announces `text`, and every reachable peer has
+    /// acked that announcement.
     pub(crate) fn is_announced(&self, text: &str) -> bool {
         let (context, interest) = (&self.context, self.subscriptions.interest());
         let peers = context.peers.members();
@@ -58,14 +65,16 @@ impl Router {
         })
     }
 
-    /// The announced texts that begin with `start`, without that start, each with its node.
+    /// The texts that this node or its peers announce and that begin with `start`. Returns each
+    /// announcing node and its text, with `start` stripped.
     pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
         let (whole, own) = (prefix(start), self.subscriptions.interest().prefixes());
         let own = own.filter_map(|(it, _)| Some((self.context.me, rest_after(&whole, it)?)));
         own.chain(self.announcements_of_peers(start)).collect()
     }
 
-    /// The texts of other nodes that begin with `start`, without that start, each with its node.
+    /// The texts that other nodes announce and that begin with `start`. Returns each announcing
+    /// node and its text, with `start` stripped.
     pub(crate) fn announcements_of_peers(&self, start: &str) -> Vec<(Instance, String)> {
         let start = &prefix(start);
         let rests = self.context.peers.iter().flat_map(|peer| {

@@ -8,38 +8,42 @@ use crate::pubsub::publish::origin::Origin;
 use crate::settings::{QueuePolicy, TopicOrder};
 use crate::wire::StreamId;
 
-/// How many prefixes and clients are listed at most.
+/// `zmesh explain` lists at most this many of a topic's subscribed prefixes, and at most this many
+/// of its subscribers.
 const LISTED: usize = 20;
 
 /// Who subscribes to a topic, and what happens to its messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explained {
-    /// This node's subscriptions that match the topic, shortest first, and the names of matching
-    /// groups with members here; at most 20.
+    /// The prefixes that this node's clients subscribe to and that match the topic, and the names
+    /// of their groups that match it. The list is sorted, and has at most 20 entries.
     pub prefixes: Vec<Vec<u8>>,
     /// Number of this node's clients that subscribe to the topic.
     pub subscribers: usize,
     /// Up to 20 of this node's clients that subscribe to the topic.
     pub clients: Vec<ClientId>,
-    /// The policy that full subscribers' queues apply to the topic.
+    /// What happens to a message on this topic if a subscriber's queue is full.
     pub policy: QueuePolicy,
-    /// The node that matches new messages and sends them to the subscribers' nodes: this one,
-    /// unless the topic has one order for all publishers. Then it is the owner, or a successor
-    /// while the link to the owner is down.
+    /// The node that matches the topic's messages against the subscriptions, and sends them to the
+    /// subscribers' nodes. For a topic with one order, that is the topic's owner, or the owner's
+    /// successor while the link to the owner is down. For other topics, it is this node.
     pub sends_to: Instance,
     /// Whether the topic has one order for all publishers or one for each.
     pub order: TopicOrder,
-    /// Whether new messages wait until the partition's old owner has finished.
+    /// Whether the topic's partition is changing its owner, so that this node holds new messages
+    /// back until the former owner has finished the earlier ones.
     pub moving: bool,
-    /// Messages from this node's clients that are not done: those of the partition if it has one
-    /// order, otherwise those of all topics without one.
+    /// The number of messages that this node's clients have published, and that have not reached
+    /// all subscribers' nodes yet. For a topic with one order, the count covers the topic's
+    /// partition. For any other topic, it covers all topics that are ordered only per publisher.
     pub undone_messages: u64,
-    /// When and why the partition last dropped a message here.
+    /// Why and when this node last dropped a message of the topic's partition.
     pub last_drop: Option<(DropReason, Time)>,
 }
 
 impl Router {
-    /// Explains a topic. It looks at every prefix, so it must not be called often.
+    /// Describes who subscribes to a topic at this node, and how its messages are routed. The call
+    /// scans all prefixes of this node, so it must not be made often.
     pub fn explain(&mut self, topic: &[u8], now: Time) -> Explained {
         let context = self.context.at(now);
         let partition = context.partitions.of_topic(topic);

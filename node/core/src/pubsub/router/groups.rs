@@ -1,4 +1,5 @@
-//! The groups of the mesh, for disks, backups, queues and operators.
+//! Lists, restores and ends the subscriber groups that exist in the mesh. The disk, backups, work
+//! queues and operators' commands use these functions.
 
 use std::collections::BTreeSet;
 
@@ -18,13 +19,17 @@ use crate::settings::WorkQueueRule;
 use crate::wire::edges::MAX_GROUPS;
 
 impl Router {
-    /// The groups that miss messages, because their members with a credit have not returned.
+    /// The names of the groups that have stopped collecting messages, because their clients were
+    /// absent for too long. Only groups whose clients ack their messages are listed.
     pub fn expired_groups(&self) -> impl Iterator<Item = &[u8]> {
         self.subscriptions.expired_groups()
     }
 
-    /// The groups as disks and backups store them. Each name is followed by entries that say if its
-    /// members have no credit or have unsubscribed. The entries for expired groups come last.
+    /// The list of the mesh's groups, in the form that disks and backups store.
+    ///
+    /// A group's name is followed by one extra entry if its clients do not ack, and by one if they
+    /// have unsubscribed. The list ends with an entry for each group that has expired because its
+    /// clients stayed away.
     pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
         let nodes = &self.context.nodes;
         let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
@@ -36,15 +41,16 @@ impl Router {
         groups.chain(nodes.beginning_with(EXPIRED)).collect()
     }
 
-    /// Returns [`Router::stored_groups`] if the subscriptions have changed since `version`, which
-    /// it updates.
+    /// Returns [`Router::stored_groups`] if any subscription in the mesh has changed since the
+    /// caller last asked. `version` is the version of the subscriptions that the caller saw last,
+    /// and the call updates it.
     pub(crate) fn changed_groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
         let has_changed = std::mem::replace(version, self.context.nodes.changes()) != *version;
         has_changed.then(|| self.stored_groups())
     }
 
-    /// Whether the members of a group have a credit, and so ack their messages. Also true for a
-    /// group that has expired while it waited for such members.
+    /// Whether any client of a group has a credit, which means that it acks its messages. Also true
+    /// if the group waits for such a client to return, or has expired during that wait.
     pub(crate) fn is_durable(&self, name: &[u8]) -> bool {
         has_credit(&self.context.nodes, name) || self.has_expired(name)
     }
@@ -57,7 +63,9 @@ impl Router {
         self.subscriptions.set_group_rules(rules);
     }
 
-    /// Announces stored groups for as long as their members may take to return.
+    /// Restores the groups that a disk or a backup lists. This node subscribes on behalf of each
+    /// group for a limited time, so that the group collects messages until its clients reconnect.
+    /// Expired groups stay expired.
     pub(crate) fn keep_groups(&mut self, stored: Vec<Vec<u8>>, now: Time) {
         let stored = BTreeSet::from_iter(stored);
         let valid = stored.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
@@ -69,8 +77,9 @@ impl Router {
             .inherit_groups(self.context.at(now), groups.collect());
     }
 
-    /// Announces the groups in a part of a backup. A backup of the previous release lists no
-    /// groups, so they are derived from its `queues`.
+    /// Restores the groups that one part of a backup lists in `stored`, so that they collect
+    /// messages again. A backup of the previous release has no such list, so groups are also
+    /// derived from the names of the backup's `queues`.
     pub(crate) fn restore_groups<'a>(
         &mut self,
         mut stored: Vec<Vec<u8>>,
@@ -84,15 +93,18 @@ impl Router {
         self.keep_groups(unknown.map(|it| it.to_vec()).collect(), now);
     }
 
-    /// The announcement that a group's members have no credit, or `None` if any member has a
-    /// credit.
+    /// The text by which nodes tell each other that a group's clients have no credit, and so do not
+    /// ack. Returns `None` if any client of the group has a credit.
     pub(crate) fn mark_of_group(&self, name: &[u8]) -> Option<Vec<u8>> {
         (!has_credit(&self.context.nodes, name)).then(|| no_credit_mark(name))
     }
 
-    /// Warns of each group with acking members that an edge remembers and the mesh lacks, if its
-    /// prefix overlaps `topics`. `remembered` has the groups' names, and the announcements that
-    /// tell which groups do not ack.
+    /// At a hub: finds the groups that an edge remembers but the hub no longer has. Notes them as
+    /// expired, so that the operator is warned. Only groups whose clients ack and whose prefix
+    /// overlaps `topics` count.
+    ///
+    /// `remembered` is the edge's list of group names, with an extra entry for each group that does
+    /// not ack.
     pub(crate) fn note_lost_groups(&mut self, remembered: &[Bytes], topics: &Prefixes, now: Time) {
         let all = BTreeSet::from_iter(remembered.iter().map(|it| &it[..]));
         let lost = all.iter().filter(|name| {
@@ -109,9 +121,10 @@ impl Router {
             .inherit_groups(self.context.at(now), lost);
     }
 
-    /// Ends the groups whose members have been absent for too long. The wait restarts for the
-    /// `busy` groups, in which a member still works on messages: the program that replaces this
-    /// member may start only after the member has ended.
+    /// Ends the groups whose clients have been absent for too long.
+    ///
+    /// `busy` returns the groups in which a client still works on a message. Their time of absence
+    /// restarts, because the client's replacement may start only after that client has exited.
     pub(crate) fn review_groups(
         &mut self,
         busy: impl FnOnce() -> BTreeSet<Bytes>,
@@ -123,7 +136,8 @@ impl Router {
             .release_absent(self.context.at(now), is_cut_off);
     }
 
-    /// Counts the acked messages that new groups have missed while this node was cut off.
+    /// Counts as dropped the acked messages that this node published while it was cut off, and that
+    /// a group has missed because this node did not know of the group yet.
     pub(crate) fn count_unheard(&mut self, mesh: &Mesh, is_cut_off: bool, has_met_all: bool) {
         let context = &mut self.context;
         let missed = self
@@ -141,8 +155,8 @@ impl Router {
         &mut self.origin.unheard
     }
 
-    /// Stops waiting for the members of a queue, if it is that of a group. Returns whether this
-    /// node has known the group.
+    /// If `queue` belongs to a group, stops collecting messages for the group's absent clients.
+    /// Returns whether `queue` named a group that this node knew.
     pub(crate) fn delete_group(&mut self, queue: &[u8]) -> bool {
         let is_known = !self.context.nodes.ids_of(queue).is_empty()
             || self.expired_groups().any(|it| it == queue);

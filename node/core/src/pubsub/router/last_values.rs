@@ -1,4 +1,5 @@
-//! The connection between publish/subscribe and last values.
+//! The functions through which the last values (`values`) pass their messages, pages and notices to
+//! publish/subscribe.
 
 use bytes::Bytes;
 
@@ -13,32 +14,36 @@ use crate::wire::pubsub::{RecordAck, Restored};
 use crate::wire::values::Page;
 use crate::wire::{Header, PartitionId, Stamp, StreamId};
 
-/// The least memory for remembering the subscribers' values. Subscribers get the values of all
-/// nodes, however few their own node stores.
+/// A node may use at least this many bytes to remember which last values its subscribers have
+/// received. The minimum is needed because subscribers get the values of the whole mesh, even if
+/// their own node may store only few.
 const MIN_LATEST_BYTES: usize = 1 << 20;
 
 impl Router {
-    /// Sets the current time. `stamp` is the offset from that time to the nodes' shared clock,
-    /// which stamps last values.
+    /// Sets the current time, and the clock that stamps last values. `stamp` is the offset to add
+    /// to `now` to get the time of that clock, which all nodes share.
     pub(crate) fn set_clock(&mut self, stamp: Stamp, now: Time) {
         self.context.at(now).clock_start = stamp;
         self.origin.in_flight.set_clock_start(stamp);
     }
 
-    /// Sets the memory for the values that this node's subscribers have.
+    /// Sets how many bytes this node may use to remember which last values its subscribers have
+    /// received. The limit is at least [`MIN_LATEST_BYTES`].
     pub fn handle_kept_size(&mut self, bytes: usize) {
         self.context.refresh.latest.limit = bytes.max(MIN_LATEST_BYTES);
     }
 
-    /// The values of a partition of this node have changed by a merge. All nodes with subscribers
-    /// will read them again.
+    /// Notes that a merge of copies has changed the last values of a partition that this node owns.
+    /// All nodes with subscribers will be told to read that partition again.
     pub fn handle_merged(&mut self, partition: PartitionId) {
         self.context.refresh.note_merged(partition);
     }
 
-    /// Tells all nodes that a merge has restored a value which a resent older message had
-    /// overwritten. Otherwise, subscribers would keep the older message until the owner's mesh
-    /// counts as whole again, which takes ten minutes while a host is down.
+    /// Tells all nodes that a merge has restored a last value, which the resend of an older message
+    /// had overwritten.
+    ///
+    /// Without this notice, subscribers would keep the older message until the owner counts no node
+    /// as missing. While a host is down, that takes ten minutes.
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
         let context = &mut self.context;
         context.refresh.handle_restored(restored);
@@ -51,8 +56,8 @@ impl Router {
         }
     }
 
-    /// Sends messages that this node owns to all interested nodes. `Inner::MarkDelivered` follows
-    /// when they have them.
+    /// At the owner of a partition: sends a replicated record of last values to all nodes with
+    /// matching subscribers. `Inner::MarkDelivered` follows when these nodes have the record.
     pub fn handle_replicated(
         &mut self,
         origin: Instance,
@@ -78,27 +83,31 @@ impl Router {
         self.send_accumulated();
     }
 
-    /// Notifies an origin that its record is done.
+    /// At the owner of a partition: acks a record of last values to its origin, which then no
+    /// longer keeps the record for a resend.
     pub fn report_done(&mut self, origin: Instance, record: RecordAck, now: Time) {
         let context = self.context.at(now);
         self.origin.in_flight.report_done(context, origin, record);
         self.propagate();
     }
 
-    /// A node has refused messages, because another node owns their partition. The messages are
-    /// sent again.
+    /// Resends this node's unfinished messages of a stream. The node that they were sent to has
+    /// refused them, because it does not own their partition.
     pub fn handle_elsewhere(&mut self, stream: StreamId, now: Time) {
         let context = self.context.at(now);
         self.origin.in_flight.handle_elsewhere(context, stream);
         self.propagate();
     }
 
-    /// Whether any watcher lacks a complete snapshot.
+    /// Whether any client that watches last values still waits for a complete snapshot of these
+    /// values.
     pub(crate) fn has_waiting_watchers(&self) -> bool {
         self.context.snapshots.waiting().next().is_some()
     }
 
-    /// At an edge, no snapshot is complete while one of its prefixes `awaits_hub`.
+    /// At an edge: keeps a watcher's snapshot of last values from being reported as complete while
+    /// some of the values have yet to come from the hub. `awaits_hub` tells whether that is so for
+    /// a subscribed prefix.
     pub(crate) fn hold_snapshots(&mut self, awaits_hub: impl Fn(&[u8]) -> bool) {
         let context = &mut self.context;
         let waiting = context.snapshots.waiting();
@@ -107,7 +116,8 @@ impl Router {
         context.snapshots.set_awaiting_hub(held);
     }
 
-    /// Sends last values to a node, behind all earlier messages for it.
+    /// Sends a page of last values to the node `to`, behind the published messages that are already
+    /// queued for that node.
     pub fn handle_page(&mut self, to: Instance, mut page: Page, now: Time) {
         let context = self.context.at(now);
         if to == context.me {

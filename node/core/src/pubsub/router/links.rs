@@ -66,7 +66,9 @@ impl Router {
         }
     }
 
-    /// A peer has answered a ping: it reads the link.
+    /// Handles a peer's answer to a ping, which proves that the peer reads its link. The answer
+    /// counts as progress of the session to that peer, or begins a new session if the last one has
+    /// ended.
     pub fn handle_link_alive(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
@@ -105,8 +107,8 @@ impl Router {
         session.number(Carried::PubSub(message), is_awaited, now)
     }
 
-    /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
-    /// them.
+    /// Notes which published messages are queued for a peer now. The peer has sent a barrier, and
+    /// this node may answer it only after these messages.
     pub(crate) fn note_barrier(&mut self, peer: Instance) {
         if let Some(peer) = self.context.peers.by_instance_mut(peer) {
             peer.traffic.outgoing.note_barrier();
@@ -122,7 +124,9 @@ impl Router {
         })
     }
 
-    /// A peer has acked messages. Releases the publishers and subscriptions that waited for them.
+    /// Handles a peer's ack of session messages. The published messages among them no longer wait
+    /// for that peer, which can resume their publishers. The subscriptions among them now count as
+    /// known to the peer.
     pub fn handle_ack(&mut self, sessions: &Sessions, ack: &Ack, now: Time) {
         let (context, slot) = (self.context.at(now), ack.slot);
         context.peers.update(sessions, slot);
@@ -157,8 +161,8 @@ impl Router {
         self.propagate();
     }
 
-    /// A message of any pattern is arriving from a peer. Returns the peer's slot, if the peer is
-    /// known.
+    /// Notes that a peer is alive, because a message of any pattern is arriving from it. Returns
+    /// the peer's index in the table of peers, or `None` if the peer is unknown.
     pub fn handle_sign_of_life(
         &mut self,
         sessions: &mut Sessions,
@@ -167,8 +171,9 @@ impl Router {
     ) -> Option<Slot> {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = context.peers.find(from)?;
-        // Begin a new session to the peer only if the link that this node dialed is up. Otherwise,
-        // a peer that can only dial out would get one session after the other, and ack none.
+        // If the session to the peer has ended, begin a new one, but only while this node's
+        // outgoing link to the peer is up. A peer that can dial but cannot be dialed would
+        // otherwise get one session after another, and each would time out.
         if context.peers.get_mut(slot).state().is_up() {
             self.members.revive(sessions, context, in_flight, slot);
         }
@@ -180,7 +185,8 @@ impl Router {
         Some(slot)
     }
 
-    /// A peer's session has begun or resumed, or has brought a message of this pattern.
+    /// Handles an event in the session from a peer: the session has begun or resumed, or a message
+    /// has arrived. Messages of other patterns than publish/subscribe are ignored.
     pub fn handle_arrival(
         &mut self,
         sessions: &mut Sessions,
@@ -255,11 +261,12 @@ impl Router {
         Ok(())
     }
 
-    /// A peer has begun a new session to this node.
+    /// Handles the start of a new session from a peer. Sends the peer again the notices, questions
+    /// and unfinished messages that it may have forgotten when its previous session ended.
     fn handle_new_session(&mut self, from: Instance, slot: Slot) {
         let peer = self.context.peers.get_mut(slot);
-        // The peer resumed its publishers when it ended its last session, so tell it again which
-        // must wait.
+        // Tell the peer again which of its publishers must wait for full subscriber queues here.
+        // The peer has resumed those publishers when its previous session ended.
         peer.traffic.due.queue_pause();
         peer.traffic.told.repeat();
         peer.traffic.flush.repeat();
@@ -268,7 +275,8 @@ impl Router {
         self.origin.in_flight.give_again(from);
     }
 
-    /// An origin has sent messages to this node, as the owner of their topics.
+    /// Handles a batch that an origin has sent here because this node owns its topics. After a
+    /// pause, the batch is held back until this node has learned the current subscriptions.
     fn handle_given_batch(
         &mut self,
         sessions: &mut Sessions,

@@ -9,18 +9,21 @@ use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
 
-/// The first number that [`Router::request_flush`] uses. A drain numbers its final request by the
-/// version of the subscriptions, which never gets this high, so the two cannot collide.
+/// The id of the first flush that [`Router::request_flush`] sends. A draining node also sends a
+/// flush, whose id is the version of its subscriptions. No version gets this high, so the ids
+/// cannot collide.
 const FIRST_FLUSH: u64 = 1 << 63;
 
 impl Router {
-    /// The subscriptions of some clients may move to other nodes from now on.
+    /// Prepares this leaving node for the move of its edges' subscriptions to other nodes. From now
+    /// on, it tracks up to which sequence numbers it has delivered messages, so that the next node
+    /// can continue there.
     pub(crate) fn expect_moves(&mut self) {
         self.context.gates.begin_counting();
     }
 
-    /// Asks all members to confirm that they have sent the messages that they have matched so far.
-    /// Returns the number of this flush.
+    /// Sends a flush to all peers. Each answers behind the published messages that it has already
+    /// queued for this node. Returns the id of the flush, for [`Router::has_passed`].
     pub(crate) fn request_flush(&mut self) -> u64 {
         let context = &mut self.context;
         let links = context
@@ -31,28 +34,31 @@ impl Router {
         *(context.flush).insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
     }
 
-    /// Whether all living members have answered the [`Router::request_flush`] with this number.
-    /// `None` if this node has removed its subscriptions in order to stop.
+    /// Whether all living peers have answered the flush with this id, which
+    /// [`Router::request_flush`] has returned. Returns `None` if this node is stopping, and has
+    /// already removed its subscriptions.
     pub(crate) fn has_passed(&self, flush: u64) -> Option<bool> {
         let mut peers = self.context.peers.awaited();
         let has_passed = peers.all(|it| it.traffic.flush.has_passed(flush));
         (!self.context.clients.is_withdrawn()).then_some(has_passed)
     }
 
-    /// Stops queuing messages for a client that moves to another node. Returns the sequence numbers
-    /// up to which this node has delivered, if they are known, so that the new node can continue
-    /// there.
+    /// Stops queuing messages for a client that moves to another node. Returns the sequence number
+    /// of the last message that this node has delivered from each stream, so that the new node can
+    /// continue there. Returns `None` if these numbers were not all tracked.
     pub(crate) fn shut_gate(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.context.gates.shut(client)
     }
 
-    /// The messages for a new client wait for [`Router::open_gate`].
+    /// Holds back the published messages for a client that is moving here from another node, until
+    /// [`Router::open_gate`] is called. Last values are not held back.
     pub(crate) fn hold_gate(&mut self, client: ClientId) {
         self.context.gates.hold(client);
     }
 
-    /// Queues the messages that were held back for a client that has moved here, except those that
-    /// its former node has delivered according to `passed`. Returns `None` if some are lost.
+    /// Queues the messages that were held back for a client while it moved here from another node.
+    /// Skips those up to the sequence numbers in `passed`, which the former node has delivered.
+    /// Returns `None` if messages were lost, because there were too many to hold back.
     pub(crate) fn open_gate(
         &mut self,
         client: ClientId,
@@ -64,7 +70,8 @@ impl Router {
             let first = message_at(&segment.bytes, 0, WIDEST).ok()?;
             let set = context.clients.matcher.find(first.topic(&segment.bytes));
             let lane = context.clients.matcher.wanted_by(set).1;
-            // The client is an uplink, for which no publisher waits, so a full queue is ignored.
+            // Queue the segment, and ignore the list of full queues that `push` returns. The client
+            // belongs to an uplink, and publishers never wait for an uplink's queue.
             push(context, &[client.0], lane, None, segment);
         }
         Some(())

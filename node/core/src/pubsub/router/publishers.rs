@@ -1,4 +1,5 @@
-//! The inputs from publishers, and when they have to wait.
+//! Handles the messages of this node's publishers, and decides when the node must stop reading from
+//! a publisher.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
@@ -11,7 +12,8 @@ use crate::pubsub::DropReason;
 use crate::pubsub::publish::origin::{Acked, Waiting};
 
 impl Router {
-    /// A client has published messages. `spans` are their positions in the buffer.
+    /// Routes messages that a client has published. `spans` are the positions of these messages in
+    /// the read buffer `chunk`.
     pub fn handle_publish(
         &mut self,
         sessions: &mut Sessions,
@@ -32,9 +34,9 @@ impl Router {
             .handle_publish(context, owner, receiver, client, chunk, spans);
     }
 
-    /// A client publishes an acked message: `Inner::Published` or `Inner::Unpublished` with this
-    /// id follows. `key` is its deduplication key, and `rest` are the frames after the topic, with
-    /// their headers.
+    /// Publishes a message for which the client wants an ack. The outcome follows as
+    /// `Inner::Published` or `Inner::Unpublished` with the same `id`. `key` is the message's
+    /// idempotency key, and `rest` has the frames after the topic, with their ZMTP headers.
     pub fn handle_acked_publish(
         &mut self,
         sessions: &mut Sessions,
@@ -65,19 +67,23 @@ impl Router {
             .handle_acked_publish(context, owner, receiver, client, acked);
     }
 
-    /// A client has published a message over the limits, which the reader skipped.
+    /// Counts a published message as dropped, because it was too large or had too many frames. The
+    /// driver has already skipped its bytes.
     pub fn handle_excess(&mut self) {
         self.context.stats.taken_messages += 1;
         self.context.stats.drop(DropReason::OverLimit, 1, 0);
     }
 
-    /// A group's work queue has taken an acked message, unless there is an error.
+    /// Notes that the work queue of one group has accepted an acked message, or has refused it with
+    /// `error`. `receipt` identifies the message. The publisher gets its answer once the message
+    /// waits for no other group or node.
     pub fn handle_group_has(&mut self, receipt: Receipt, error: Option<PublishError>) {
         let acked = &mut self.origin.in_flight.acked;
         acked.handle_group_has(&mut self.context, receipt, error);
     }
 
-    /// Sends a trace message, which is forwarded like a message on this topic.
+    /// Sends a trace: a probe that takes the same route as a message on `topic`. Each node on that
+    /// route reports the trace, and no subscriber receives it.
     pub fn handle_trace(&mut self, id: u64, topic: &[u8], now: Time) {
         let (owner, receiver) = (&mut self.owner, &mut self.receiver);
         let context = self.context.at(now);
@@ -85,9 +91,8 @@ impl Router {
             .handle_trace(context, owner, receiver, id, topic);
     }
 
-    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may.
-    ///
-    /// [`Output::Client`]: crate::output::Output::Client
+    /// Whether the driver may read more messages from a publisher's socket now. If not,
+    /// [`Output::Client`](crate::output::Output::Client) follows when the driver may continue.
     pub fn may_read(&mut self, client: ClientId) -> bool {
         if self.members.joining.holds(client) {
             self.context.publishers.pause(client);
@@ -96,15 +101,17 @@ impl Router {
         self.context.publishers.may_read(client)
     }
 
-    /// Whether a client with a REQ, DEALER or REP socket may be read now. Only its own published
-    /// messages can pause it.
+    /// Whether the driver may read from a client's REQ, DEALER or REP socket now. Back-pressure
+    /// stops such a client only for messages that it has published itself, not for those of other
+    /// publishers.
     pub fn may_read_dealer(&mut self, client: ClientId) -> bool {
         !self.members.joining.holds(client) && self.context.publishers.may_read_dealer(client)
             || self.may_read(client)
     }
 
-    /// Publishes the messages that were held back while this node may have lacked subscriptions, as
-    /// after a pause. Does nothing until the wait for the members' answers is over.
+    /// Publishes the messages that were held back because this node may have missed subscriptions
+    /// of other nodes, for example during a pause. Does nothing while this node still waits for the
+    /// peers' answers that bring it up to date.
     pub(super) fn resume(&mut self) {
         let flush = self.members.joining.flush();
         let has_passed = flush.is_some_and(|it| self.has_passed(it) != Some(false));

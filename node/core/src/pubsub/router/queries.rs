@@ -1,4 +1,5 @@
-//! Questions about a [`Router`] that change nothing.
+//! The read-only methods of the [`Router`], such as its statistics and the conditions for joining
+//! and stopping.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +13,15 @@ use crate::pubsub::system::EVENT_TOPIC;
 use crate::pubsub::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::stats::Amount;
 
-/// Messages that this node still has to hand over.
+/// The amounts of published messages that this node has yet to get to the subscribers' nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Left {
-    /// Messages from this node's clients that are not done, by the node that matches them.
+    /// The messages of this node's publishers that have not reached all subscribers' nodes yet. The
+    /// key is the node that routes them: the owner for a topic with one order, and this node for
+    /// other topics.
     pub undone: BTreeMap<Instance, Amount>,
-    /// Messages that this node matched and sent, by the node that has not acked them. A message
-    /// counts once for each such node.
+    /// For each peer, the published messages that this node has routed to it, and that the peer has
+    /// not acked yet. A message counts once for each such peer.
     pub unacked: BTreeMap<Instance, Amount>,
 }
 
@@ -33,9 +36,11 @@ impl Router {
         self.members.joining.may_join(&self.context, now)
     }
 
-    /// The subscriptions that can be removed ahead of closing a client, in no order. A named client
-    /// has none: this node would report the messages that no longer match as received, and the
-    /// client's other nodes would skip them.
+    /// The prefixes of a disconnected client that the driver may unsubscribe in small steps before
+    /// it removes the client, in no order.
+    ///
+    /// Empty for a named client. After an unsubscription, this node would report messages as
+    /// received that the client never got, and the client's other nodes would skip them.
     pub fn separable_prefixes(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
         let clients = &self.context.clients;
         let state = clients.get(client).filter(|_| !clients.is_named(client));
@@ -43,7 +48,7 @@ impl Router {
         prefixes.map(|it| &it[..]).filter(|it| !is_reserved(it))
     }
 
-    /// Counters and sizes.
+    /// This node's counters of publish/subscribe, and the current amounts of waiting messages.
     pub fn stats(&self) -> Stats {
         let (clients, publishers) = (&self.context.clients, &self.context.publishers);
         let in_flight = &self.origin.in_flight;
@@ -69,13 +74,15 @@ impl Router {
         self.context.stats.matched_bytes
     }
 
-    /// How many records the publishers' messages on topics with one order have formed. Each
-    /// accumulated message counts as one.
+    /// The number of records that this node has formed from its publishers' messages on topics with
+    /// one order. A message that was held back to form a larger record counts as a record of its
+    /// own.
     pub fn ordered_records(&self) -> u64 {
         self.origin.ordered_records()
     }
 
-    /// Whether the data thread of this node or of a peer is hardly ever idle.
+    /// Whether this node or `peer` is overloaded, which means that its data thread is hardly ever
+    /// idle.
     pub fn is_either_busy(&self, peer: Instance) -> bool {
         let (own, peers) = (&self.context.slow_links, &self.context.peers);
         let theirs = peers.by_instance(peer);
@@ -83,7 +90,8 @@ impl Router {
         own.is_busy() || theirs.is_some_and(|it| it.is_busy)
     }
 
-    /// The approximate memory of the messages that wait for nodes and subscribers.
+    /// The approximate memory, in bytes, of the published messages that are in flight to other
+    /// nodes or wait in subscribers' queues.
     pub(crate) fn held_bytes(&self) -> usize {
         let context = &self.context;
         context.publishers.undone() + context.clients.memory().bytes()
@@ -100,8 +108,9 @@ impl Router {
         self.context.clients.stats(client, publisher)
     }
 
-    /// The prefixes that a client subscribes to, in no order. Of the system topics, only events
-    /// count: libraries subscribe to the others by themselves.
+    /// The prefixes that a client subscribes to, in no order. System topics other than
+    /// `$zmesh.event.…` are left out, because client libraries subscribe to them without the user
+    /// asking.
     pub fn prefixes_of(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
         let client = self.context.clients.get(client).into_iter();
         let all = client.flat_map(|it| it.subscribed().prefixes());
@@ -109,7 +118,7 @@ impl Router {
             .filter(|it| !it.starts_with(SYSTEM) || it.starts_with(EVENT_TOPIC))
     }
 
-    /// The messages in the queue of one client.
+    /// The number and the bytes of the messages that wait in one subscriber's queue.
     pub fn client_waiting(&self, client: ClientId) -> Amount {
         let (messages, bytes) = self.context.clients.waiting(client);
         Amount {
@@ -123,25 +132,27 @@ impl Router {
         self.context.orders.may_keep(prefix)
     }
 
-    /// Whether a node that is about to stop may disconnect a client: it has no name, or another
-    /// node delivers its messages.
+    /// Whether a stopping node may disconnect a subscriber without waiting for a takeover. That is
+    /// so if the subscriber is not a named client, or if another of its nodes has taken it over for
+    /// good.
     pub fn is_free(&self, client: ClientId) -> bool {
         let progress = self.context.clients.progress(client);
         progress.is_none_or(|progress| progress.is_over())
     }
 
-    /// Whether publishers wait for a client whose queue is full.
+    /// Whether any publisher is paused because the queue of this subscriber is full.
     pub fn holds_back(&self, client: ClientId) -> bool {
         self.receiver.blocked.lanes().any(|(id, _)| id == client)
     }
 
-    /// Whether all messages that a client has published are done.
+    /// Whether a client has no published message in flight to the subscribers' nodes, and waits for
+    /// no ack of a published message.
     pub fn has_published_all(&self, client: ClientId) -> bool {
         let acked = &self.origin.in_flight.acked;
         self.context.publishers.of(client).undone == 0 && !acked.is_awaited_by(client)
     }
 
-    /// Counters and sizes of every peer that is alive, or may be.
+    /// The traffic counters of the link to each peer that is alive, or may be.
     pub fn peer_stats(&self, sessions: &Sessions) -> impl Iterator<Item = PeerStats> {
         self.context
             .peers
@@ -149,20 +160,24 @@ impl Router {
             .filter_map(|it| it.stats(sessions))
     }
 
-    /// Whether a message of this size may be read. A publisher with nothing in flight is within its
-    /// budget, but many of them must not exhaust the memory with one large message each.
+    /// Whether the driver may read a published message of this size now. A large message must wait
+    /// while the node is far over its budget for messages in flight. The budgets of single
+    /// publishers are not enough: many publishers could exhaust the memory with one large message
+    /// each.
     pub fn has_room_for(&self, bytes: usize) -> bool {
         let publishers = &self.context.publishers;
         bytes <= publishers.reserve() || !publishers.is_overfull()
     }
 
-    /// How many bytes the budgets allow for one read of a publisher's backlog.
+    /// How many bytes the driver may read in one large read from a publisher's socket that has much
+    /// data waiting. Returns 0 if the node's budget for messages in flight leaves no room for large
+    /// reads.
     pub fn wide_read(&self) -> usize {
         self.context.publishers.wide_read()
     }
 
-    /// This node's subscriptions: each prefix, the number of connections that subscribe to it, and
-    /// whether every member knows it.
+    /// This node's subscriptions. Each item has a prefix, the number of connections that subscribe
+    /// to it, and whether all other nodes know of that subscription.
     pub fn subscriptions(&self) -> impl Iterator<Item = (&[u8], u32, bool)> {
         let interest = self.subscriptions.interest();
         let prefixes = interest
@@ -171,12 +186,13 @@ impl Router {
         prefixes.map(|(prefix, connections)| (prefix, connections, interest.is_ready(prefix)))
     }
 
-    /// Whether subscribers wait for an owner that lacks a message which this node has received.
+    /// Whether this node has yet to read some partition from its owner again, because this node's
+    /// subscribers may have missed a last value in it.
     pub fn awaits_values(&self) -> bool {
         self.context.refresh.is_waiting()
     }
 
-    /// Whether every linked member knows the current subscriptions of this node.
+    /// Whether every peer to which the link is up has acked the current subscriptions of this node.
     pub fn is_interest_known(&self) -> bool {
         let version = self.subscriptions.interest().version();
         let mut linked = self
@@ -187,8 +203,9 @@ impl Router {
         linked.all(|peer| peer.traffic.answers.acked() >= Some(version))
     }
 
-    /// Whether this node has removed its subscriptions, and has received and acked the last
-    /// messages for them from every living, linked member.
+    /// Whether this stopping node has removed its subscriptions, and no message for them is still
+    /// on its way here. Each living peer with a link must have sent its last such message, and this
+    /// node must have acked it.
     pub fn is_withdrawn(&self, sessions: &Sessions) -> bool {
         let (context, version) = (&self.context, self.subscriptions.interest().version());
         let mut linked = context.peers.awaited().filter(|it| it.is_linked());
@@ -201,7 +218,8 @@ impl Router {
         peer.is_some_and(|peer| peer.traffic.interest.is_known())
     }
 
-    /// The prefixes of a client, without its groups.
+    /// The prefixes that a client subscribes to, without the subscriptions by which it joins
+    /// groups.
     pub(crate) fn subscriptions_of(&self, client: ClientId) -> BTreeSet<Vec<u8>> {
         let state = self.context.clients.get(client);
         state.map_or_else(BTreeSet::new, |it| {
@@ -214,8 +232,8 @@ impl Router {
         })
     }
 
-    /// The messages that this node still has to hand over. The call looks at every message, so it
-    /// must not be called often.
+    /// The amounts of published messages that this node has yet to get to the subscribers' nodes.
+    /// The call scans all messages in flight, so it must not be made often.
     pub fn left(&self) -> Left {
         let peers = self.context.peers.iter();
         let unacked = peers.map(|it| (it.instance(), it.unacked_amount()));
@@ -231,11 +249,12 @@ impl Router {
         }
     }
 
-    /// Whether all messages from this node's clients are done, and other nodes have acked
-    /// everything.
+    /// Whether a drain has no published message left to wait for: the messages of this node's
+    /// publishers have reached the subscribers' nodes, and peers have acked all that this node has
+    /// routed to them.
     ///
-    /// Two kinds of messages count only once the drain disconnects the clients: those that ask for
-    /// an ack, whose publishers keep sending until then, and those for dead nodes, which are
+    /// Two kinds of messages are ignored until the drain disconnects the clients. One kind asks for
+    /// an ack, and its publishers keep sending until then. The other kind is for dead nodes, and is
     /// dropped only then.
     pub fn is_drained(&self) -> bool {
         let ignores_acked = !self.context.clients.is_withdrawn();

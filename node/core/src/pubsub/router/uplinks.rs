@@ -11,18 +11,19 @@ use crate::pubsub::{DropReason, Guarded, Storing, system};
 use crate::wire::Stamp;
 
 impl Router {
-    /// A number that changes with the subscriptions of any member.
+    /// A counter that changes whenever the subscriptions of any node in the mesh change.
     pub(crate) fn interest_version(&self) -> u64 {
         self.context.nodes.changes()
     }
 
-    /// The range of positions in a subscriber's queue. Each new entry gets the next position.
+    /// The positions in a subscriber's queue, from its oldest waiting entry to its end. Positions
+    /// number the entries in the order in which they were queued.
     pub(crate) fn client_positions(&self, client: ClientId) -> std::ops::Range<u64> {
         self.context.clients.positions(client)
     }
 
-    /// The subscribed prefixes of all members. The flag is set on a prefix of this node that has
-    /// exactly one subscription here.
+    /// The prefixes that this node and its peers subscribe to, once for each subscribing node. The
+    /// `bool` is true only for a prefix of this node that has exactly one subscriber here.
     pub(crate) fn all_subscriptions(&self) -> impl Iterator<Item = (&[u8], bool)> {
         let own = self
             .subscriptions
@@ -32,7 +33,7 @@ impl Router {
         own.chain(self.subscriptions_of_peers().map(|it| (it.1, false)))
     }
 
-    /// The prefixes of each other member.
+    /// The prefixes that other nodes subscribe to, each with the subscribing node.
     pub(crate) fn subscriptions_of_peers(&self) -> impl Iterator<Item = (Instance, &[u8])> {
         self.context.peers.iter().flat_map(|peer| {
             let prefixes = peer.traffic.interest.beginning_with(b"");
@@ -50,8 +51,9 @@ impl Router {
             .filter(|it| !is_reserved(it))
     }
 
-    /// The prefixes of this node's clients for which an edge's outbox waits. Internal clients and
-    /// those that subscribe to [`CASUAL_TOPIC`] do not count.
+    /// At a hub: the prefixes of the local subscribers that edges wait for before they send the
+    /// messages in their outboxes. Internal clients are left out, and so are clients that opt out
+    /// by subscribing to [`CASUAL_TOPIC`].
     pub(crate) fn awaited_subscriptions(&self) -> impl Iterator<Item = &[u8]> {
         let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
         let sets = programs.map(|it| it.1.subscribed().prefixes());
@@ -62,7 +64,8 @@ impl Router {
             .filter(|it| !is_reserved(it))
     }
 
-    /// The stamp of a topic's value, if this node's subscribers have that message.
+    /// The stamp of the last value of the topic `name`, if `message` is the value that this node's
+    /// subscribers currently have.
     pub(crate) fn stamp_of(&self, name: &[u8], message: &[u8]) -> Option<Stamp> {
         let latest = &self.context.refresh.latest;
         Some(latest.stamp_of(name).time).filter(|it| *it > Stamp::ZERO && latest.is_known(message))
@@ -73,7 +76,8 @@ impl Router {
         self.context.clients.subscribes(client, prefix)
     }
 
-    /// Whether all subscriptions of a client are ready.
+    /// Whether all nodes know of all subscriptions of a client, and the initial last values of
+    /// these subscriptions have been queued for the client.
     pub(crate) fn is_ready(&self, client: ClientId) -> bool {
         let mut prefixes = self
             .context
@@ -85,8 +89,8 @@ impl Router {
             && prefixes.all(|it| is_reserved(it) || self.subscriptions.interest().is_ready(it))
     }
 
-    /// The client's next subscription gets its last values and becomes ready only after
-    /// [`Router::release_ready`].
+    /// Delays a client's upcoming subscription to `prefix`: the client gets neither its last values
+    /// nor its `$zmesh.ready` until [`Router::release_ready`] is called.
     pub(crate) fn withhold_ready(&mut self, client: ClientId, prefix: &[u8]) {
         self.subscriptions.withhold(client, prefix);
     }
@@ -96,7 +100,8 @@ impl Router {
             .release_withheld(self.context.at(now), client, prefix);
     }
 
-    /// Names the internal client that forwards an edge's messages to its hub.
+    /// At an edge: sets the internal client that forwards published messages to the hub. That
+    /// client gets no messages that have come from the hub.
     pub(crate) fn set_uplink(&mut self, client: ClientId) {
         self.receiver.uplink = Some(client.0);
     }
@@ -106,14 +111,14 @@ impl Router {
         self.context.refresh.is_cache = true;
     }
 
-    /// Which acked messages an edge stores for its hub.
+    /// At an edge: the state that decides which acked messages go into the outbox for the hub.
     pub(crate) fn storing(&mut self) -> &mut Storing {
         &mut self.origin.storing
     }
 
-    /// The hub has groups for these prefixes. Counts the acked messages that they have missed,
-    /// because the edge was offline and had not heard of them.
-    /// `new` has the prefixes of the groups that the edge has only just heard of.
+    /// At an edge: counts as dropped the acked messages that a group at the hub has missed, because
+    /// the edge was offline and did not know of that group. `prefixes` are the topic prefixes of
+    /// all groups at the hub, and `new` those of the groups that the edge has just learned of.
     pub(crate) fn count_unstored(&mut self, prefixes: &Prefixes, new: &Prefixes) {
         let storing = &mut self.origin.storing;
         let [prefixes, new] = [prefixes, new].map(|it| it.and(&storing.wanted));
@@ -131,8 +136,8 @@ impl Router {
         (self.origin.storing.is_full, self.origin.storing.overflowed)
     }
 
-    /// Pairs the internal publisher and subscriber of one edge, so that the edge does not get its
-    /// own messages back.
+    /// At a hub: notes that two internal clients publish and subscribe for the same edge, so that
+    /// the edge does not get its own messages back. `None` removes the pair.
     pub(crate) fn set_sibling(&mut self, publisher: ClientId, subscriber: Option<ClientId>) {
         match subscriber {
             Some(it) => self.receiver.siblings.insert(publisher.0, it.0),
@@ -140,7 +145,8 @@ impl Router {
         };
     }
 
-    /// Whether an acked message with this many bytes would be published at once.
+    /// Whether an acked message of this size on `topic` would be published now, instead of being
+    /// held back or refused.
     pub(crate) fn takes_acked(&mut self, topic: &[u8], bytes: usize, now: Time) -> bool {
         let context = self.context.at(now);
         !context.has_stood_still()
@@ -154,12 +160,15 @@ impl Router {
         self.origin.groups.queues_of(&self.context.nodes, topic)
     }
 
-    /// Whether an acked message waits for room in its groups, instead of failing.
+    /// Whether the acked message that `receipt` identifies waits if the work queue of a group is
+    /// full, instead of failing.
     pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
         self.origin.in_flight.acked.is_patient(receipt)
     }
 
-    /// Subscribers get no more messages of a node's internal client. Returns whether that is new.
+    /// From now on, skips the messages that the internal client `client` at `node` publishes,
+    /// because its uplink has been replaced. Last values still pass. Returns `false` if that client
+    /// was fenced off already.
     pub(crate) fn fence(&mut self, node: Instance, client: ClientId) -> bool {
         self.receiver.fenced.insert((node, client.0))
     }
@@ -168,7 +177,8 @@ impl Router {
         self.receiver.fenced.remove(&(node, client.0));
     }
 
-    /// Begins or ends a group that needs no member.
+    /// Creates or removes a group that collects published messages even though no client has joined
+    /// it. An edge uses such groups to fill its outbox.
     pub(crate) fn set_group(&mut self, name: &[u8], exists: bool) {
         match exists {
             true => self.subscriptions.keep(&mut self.context, name),
@@ -176,7 +186,8 @@ impl Router {
         }
     }
 
-    /// Publishes values of the hub at an edge. The group that fills the outbox does not get them.
+    /// At an edge: publishes last values that have come from the hub. They are not put into the
+    /// edge's outbox, so that they do not go back to the hub.
     pub(crate) fn publish_for_hub(
         &mut self,
         client: ClientId,
@@ -196,8 +207,8 @@ impl Router {
         }
     }
 
-    /// Publishes values of the hub at an edge. Their owner stores them only if its current value is
-    /// one that `run.guard` allows them to replace.
+    /// At an edge: publishes last values that have come from the hub, as a conditional write. The
+    /// topic's owner stores them only if the topic's current value meets the condition `run.guard`.
     pub(crate) fn publish_guarded(&mut self, client: ClientId, run: &Guarded, now: Time) {
         let (context, origin) = (self.context.at(now), &mut self.origin);
         if !origin.publish_guarded(context, &mut self.owner, &mut self.receiver, client, run) {
@@ -205,7 +216,8 @@ impl Router {
         }
     }
 
-    /// Tells the subscribers of these topics that an uplink has lost messages.
+    /// Tells the subscribers of `topics` that an uplink has lost messages. The report goes only to
+    /// clients that subscribe to `$zmesh.dropped`, and not to the client `except`.
     pub(crate) fn report_gap(&mut self, topics: &Prefixes, except: ClientId, now: Time) {
         let context = self.context.at(now);
         let concerned = context.clients.iter().filter(|(id, client)| {

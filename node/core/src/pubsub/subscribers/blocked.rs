@@ -1,7 +1,8 @@
-//! Full queues with the policy `block`, and the publishers that wait for them.
+//! Pauses the publishers whose messages go into a full subscriber queue with the policy `block`.
 //!
-//! The origin considers a message as done once it is in its subscribers' queues, even in a full
-//! one. So the node of a full queue tells the origins which publishers they must not read from.
+//! A subscriber's node acks a message even if it enters a full queue, so the origin's usual
+//! back-pressure does not apply. Instead, the subscriber's node tells each origin which publishers
+//! it must stop reading from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,24 +14,29 @@ use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::publish::budgets::MOST_LEFT_BEHIND;
 use crate::wire::pubsub::Message;
 
-/// A publisher's connection, and its node.
+/// Identifies a publisher in the mesh: its node, and its connection at that node.
 type Publisher = (Instance, ClientId);
 
-/// Full lanes, and the publishers with messages in them.
+/// The full lanes with the policy `block` in this node's subscriber queues, and the publishers that
+/// are paused until these lanes have room.
 ///
-/// Invariant: `waiting` counts the entries of `lanes`, and has no publisher without one.
+/// Invariant: for each publisher, `waiting` has the number of `lanes` that list the publisher. That
+/// number is never 0.
 #[derive(Debug, Default)]
 pub(crate) struct Blocked {
     lanes: BTreeMap<ClientLane, BTreeSet<Publisher>>,
-    /// For how many full lanes each publisher waits.
+    /// For each paused publisher, the number of full lanes that must get room before the publisher
+    /// may continue.
     waiting: BTreeMap<Publisher, usize>,
-    /// The queues are so far over their limits that new publishers have to wait, too. Otherwise,
-    /// publishers that send a little and disconnect could fill them without end.
+    /// Whether the subscriber queues with the policy `block` are so far over their limits that even
+    /// new publishers must wait. Without this, publishers that connect, send a little and
+    /// disconnect could grow these queues without end.
     is_full: bool,
 }
 
 impl Blocked {
-    /// Makes a publisher wait, because its messages went into these `full` lanes.
+    /// Tells a publisher's node to stop reading from the publisher, because its messages went into
+    /// these `full` lanes of subscribers' queues.
     pub(crate) fn block(
         &mut self,
         context: &mut Context,
@@ -49,7 +55,8 @@ impl Blocked {
         self.check_budget(context);
     }
 
-    /// Releases the publishers that wait only for lanes that have room again, or no longer exist.
+    /// Ends the publishers' wait for the lanes that `is_free` selects, because these have room
+    /// again or no longer exist. Resumes each publisher that waits for no other lane.
     pub(crate) fn unblock(&mut self, context: &mut Context, is_free: impl Fn(&ClientLane) -> bool) {
         let mut freed = Vec::new();
         self.lanes.retain(|lane, publishers| {
@@ -84,17 +91,19 @@ impl Blocked {
         self.check_budget(context);
     }
 
-    /// The queue rules have changed: lanes whose rule no longer blocks publishers are free.
+    /// Handles a change of the rules for subscribers' queues. Publishers stop waiting for a lane if
+    /// its rule was deleted, no longer has the policy `block`, or now leaves enough room.
     pub(crate) fn handle_rules(&mut self, context: &mut Context) {
         let lanes = self.lanes().filter(|(client, lane)| {
-            // A deleted rule blocks nobody.
+            // Select the lanes that publishers must still wait for. This excludes the lanes of
+            // deleted rules, even if they are still full.
             context.clients.is_blocking(*client, *lane)
         });
         let blocking: BTreeSet<ClientLane> = lanes.collect();
         self.unblock(context, |lane| !blocking.contains(lane));
     }
 
-    /// A node has gone, and so have its publishers.
+    /// Forgets the paused publishers of a node that has gone.
     pub(crate) fn forget_node(&mut self, origin: Instance) {
         for publishers in self.lanes.values_mut() {
             publishers.retain(|(at, _)| *at != origin);
@@ -102,12 +111,13 @@ impl Blocked {
         self.waiting.retain(|(at, _), _| *at != origin);
     }
 
-    /// Lanes that publishers wait for.
+    /// The lanes of subscribers' queues that have filled up, and for which publishers are paused.
     pub(crate) fn lanes(&self) -> impl Iterator<Item = ClientLane> {
         self.lanes.keys().copied()
     }
 
-    /// The message that tells a node which of its publishers have to wait.
+    /// Builds the message that tells `origin` which of its publishers must pause, because
+    /// subscribers' queues at this node are full.
     pub(crate) fn pause_for(&self, origin: Instance) -> Message {
         let publishers = self.publishers_at(origin).into_iter();
         Message::Pause {
@@ -116,7 +126,8 @@ impl Blocked {
         }
     }
 
-    /// Tells a node which of its publishers have to wait.
+    /// Tells `origin` which of its publishers must pause, because subscribers' queues at this node
+    /// are full.
     fn send_pause(&self, context: &mut Context, origin: Instance) {
         if origin == context.me {
             context.hold_publishers(SELF, self.publishers_at(origin), self.is_full);
@@ -128,8 +139,9 @@ impl Blocked {
         }
     }
 
-    /// Compares the excess of all blocking queues with the node's budget, and notifies all nodes if
-    /// `is_full` has changed.
+    /// Decides whether even new publishers must wait (`is_full`), and tells all nodes if that has
+    /// changed. They must wait once the lanes with the policy `block` together exceed their limits
+    /// by [`MOST_LEFT_BEHIND`] times `node-budget`.
     fn check_budget(&mut self, context: &mut Context) {
         let lanes = self.lanes.keys();
         let excess: usize = lanes.map(|lane| context.clients.excess_of(lane)).sum();
@@ -141,7 +153,8 @@ impl Blocked {
         }
     }
 
-    /// The publishers at one node that have to wait.
+    /// The publishers at `origin` that must pause, because subscribers' queues at this node are
+    /// full.
     fn publishers_at(&self, origin: Instance) -> BTreeSet<ClientId> {
         let all = (origin, ClientId(0))..=(origin, ClientId(u32::MAX));
         let publishers = self.waiting.range(all);

@@ -11,14 +11,14 @@ use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
 use crate::settings::QueuePolicy;
 
-/// The budget divided by this number is freed at a time, so that the search through all queues is
-/// rare.
+/// When the subscribers' queues exceed their memory budget, messages are dropped until `1 / FREED`
+/// of the budget is free. This margin keeps the costly search through all queues rare.
 const FREED: usize = 8;
 
-/// Drops queued messages if all queues together exceed their memory budget.
+/// Drops queued messages if all subscribers' queues together exceed their memory budget.
 ///
-/// Subscribers lose messages in the order of queue size × time since their last read. So a
-/// subscriber that keeps reading loses nothing because of others.
+/// Lanes are ranked by their size times the time since their subscriber last read, and the highest
+/// loses messages first. So a subscriber that keeps reading loses nothing because of others.
 pub(crate) fn enforce_budget(context: &mut Context) {
     let budget = context.limits.queue_budget;
     if context.clients.memory().bytes() <= budget {
@@ -35,8 +35,9 @@ pub(crate) fn enforce_budget(context: &mut Context) {
     }
 }
 
-/// Drops the older half of a lane, or disconnects its subscriber if that is the policy.
-/// Returns whether there is more to drop.
+/// Drops the older half of the messages in a subscriber's lane, or disconnects the subscriber if
+/// the lane's policy is `disconnect`. Returns `false` if another call cannot free more memory,
+/// because the lane was empty or the subscriber is gone.
 fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
     let (now, policy) = (context.now, context.clients.matcher.policy(lane));
     let Some(client) = context.clients.get_mut(id) else {
@@ -55,14 +56,17 @@ fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
     true
 }
 
-/// Remembers that a queue dropped these messages, or older ones to make room for them.
+/// Notes the time and the reason of a drop in a subscriber's queue, for `zmesh explain`. The drop
+/// is attributed to the partitions of the messages in `segment`, even if older messages were
+/// dropped to make room for them.
 pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) {
     let reason = DropReason::of_policy(context.clients.matcher.policy(lane));
     context.note_drop(&segment.bytes, reason);
 }
 
-/// Counts a message from an edge's outbox as dropped if its subscriber has left meanwhile. The edge
-/// considers the message delivered.
+/// Counts a message from an edge's outbox as dropped if it matches no client here, because its
+/// subscriber has left meanwhile. The edge considers the message delivered, so the loss would
+/// otherwise be counted nowhere.
 pub(super) fn count_if_unwanted(context: &mut Context, set: SetId, message: &Segment) {
     if context.clients.matcher.wanted_by(set).0.is_empty() {
         let (stats, bytes) = (&mut context.stats, message.bytes.len());

@@ -19,50 +19,57 @@ use crate::pubsub::system::{self, DROPPED_TOPIC};
 use crate::pubsub::{ClientStats, DropReason, LaneStats, Stats};
 use crate::settings::{QueueConfig, QueuePolicy};
 
-/// One client, as a subscriber.
+/// The state of one subscriber: its subscriptions, its queue of messages and its counters.
 ///
-/// Invariant: each message that is offered to it counts as delivered or dropped, or is in its
-/// queue. Nothing enters the queue once it is closing.
+/// Invariant: each message that is pushed to the client is in its queue, or has been counted as
+/// delivered or dropped. Nothing enters the queue once the client is being disconnected.
 #[derive(Debug)]
 pub(crate) struct Client {
     queue: Queue,
     subscribed: Subscribed,
-    /// Set if the client is connected to several nodes.
+    /// For a named client: which messages it has received from any of its nodes. `None` for other
+    /// clients.
     progress: Option<Box<Progress>>,
     read_at: Time,
     writing: Option<Bytes>,
-    /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
-    /// they were dropped before the client subscribed to it.
+    /// The number of the client's dropped messages that need no further report. Either
+    /// `$zmesh.dropped` has reported them, or the client did not subscribe to that topic at the
+    /// time.
     reported: u64,
     closing: bool,
     delivered: u64,
-    /// Segments taken out of the client's queue.
+    /// The number of segments that have been taken so far for writing to the client's socket.
     segments: u64,
     acks_late: bool,
-    /// A value has arrived that another node had already delivered.
+    /// Whether a last value was not queued for this named client, because another of its nodes had
+    /// already delivered that value. `take_skipped_value` resets the flag.
     has_skipped_value: bool,
     share: Option<Box<str>>,
 }
 
-/// The action that must follow a push into a client's queue.
+/// What the caller must do after it has put messages into a subscriber's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Nothing,
-    /// The queue was empty: the connection must be woken.
+    /// The subscriber's queue was empty before, so the driver must be told that there is something
+    /// to write.
     Wake,
     /// The queue is full and its policy is `block`: the publisher has to wait.
     Hold,
-    /// The connection must be closed.
+    /// The subscriber must be disconnected, because it has lost messages under the policy
+    /// `disconnect`.
     Close,
 }
 
-/// Messages that were taken out of a queue.
+/// Messages that were taken out of a subscriber's queue, to be written to its socket.
 #[derive(Debug)]
 pub(crate) struct Taken {
     pub(crate) segment: Segment,
-    /// The lane for which publishers no longer need to wait.
+    /// The lane that the messages came from, if it now has enough room to resume the publishers
+    /// that were paused for it.
     pub(crate) freed: Option<LaneId>,
-    /// The queue is empty now, and its subscriber has missed last values.
+    /// Whether the subscriber's queue is empty now, and last values that the subscriber has missed
+    /// should be fetched for it again.
     pub(crate) lacks_values: bool,
 }
 
@@ -92,18 +99,20 @@ impl Client {
         &self.subscribed
     }
 
-    /// When the client last read from its queue, or when the queue was last empty.
+    /// Since when the client has made no progress in reading. That is when messages were last taken
+    /// for its socket, or when its queue was last empty.
     pub(crate) fn read_at(&self) -> Time {
         self.read_at
     }
 
-    /// The client's name, if its rights are restricted. All connections with this name count
-    /// together towards the node's limits.
+    /// The name of a restricted client; `None` for other clients. All connections with the same
+    /// name share one limit on the size of their subscriptions.
     pub(crate) fn share(&self) -> Option<&str> {
         self.share.as_deref()
     }
 
-    /// The large message that the client has last taken, until it asks for the next one.
+    /// The large message that is being written to the client's socket, if any. It counts as being
+    /// written until the driver asks for the next segment.
     pub(super) fn writing(&self) -> Option<&Bytes> {
         self.writing.as_ref()
     }
@@ -112,7 +121,8 @@ impl Client {
         self.closing
     }
 
-    /// The last values that the client has missed.
+    /// Tracks which last values the client has missed, for example because its queue was full, so
+    /// that they can be sent again.
     pub(crate) fn missed_mut(&mut self) -> &mut Missed {
         &mut self.queue.missed
     }
@@ -121,8 +131,9 @@ impl Client {
         self.share = name.map(Box::from);
     }
 
-    /// Notes that this node can only estimate the client's TCP acks, and only late. So writing to
-    /// the client does not wait for these acks.
+    /// Notes that this node cannot see promptly which bytes the client's host has acked by TCP.
+    /// Writing to a named client normally pauses while too many bytes are unacked. For this client,
+    /// it does not.
     pub(crate) fn note_late_acks(&mut self) {
         self.acks_late = true;
     }
@@ -140,8 +151,9 @@ impl Client {
     pub(super) fn subscribe(&mut self, prefix: &[u8]) -> bool {
         let is_new = self.subscribed.insert(prefix);
         if is_new && names::asks_for(DROPPED_TOPIC, prefix) {
-            // `$zmesh.dropped` does not report earlier drops one by one, but includes them in its
-            // total.
+            // The client now subscribes to `$zmesh.dropped`. Count its earlier drops as reported,
+            // so that they appear only in the running total of later reports. Leave out the drops
+            // whose report is already queued.
             self.reported = self.queue.dropped() - self.queue.unreported();
         }
         is_new
@@ -160,8 +172,9 @@ impl Client {
         self.subscribed.withdraw()
     }
 
-    /// Offers the client messages of a record. If their lane was full, also returns how many
-    /// messages the client has lost.
+    /// Puts messages into a lane of the client's queue, unless another node has already delivered
+    /// them to the client. Returns what the caller must do next. If the lane was full, also returns
+    /// how many messages were dropped for that reason.
     #[inline]
     pub(super) fn push(
         &mut self,
@@ -219,8 +232,8 @@ impl Client {
         }
     }
 
-    /// Takes the next messages out of the client's queue. Where messages were dropped, it returns a
-    /// `$zmesh.dropped` message instead.
+    /// Takes the next messages out of the client's queue, to be written to its socket. At a place
+    /// in the queue where messages were dropped, returns a `$zmesh.dropped` report of them.
     pub(super) fn pop(&mut self, rules: &Rules, stats: &mut Stats, now: Time) -> Option<Taken> {
         self.writing = None;
         if let Some(mark) = self.take_mark(stats) {
@@ -234,8 +247,8 @@ impl Client {
         self.read_at = now;
         let popped = loop {
             match self.queue.pop() {
-                // Skip a queued report of drops if the client has unsubscribed from
-                // `$zmesh.dropped`.
+                // Skip the report of these dropped messages, because the client has unsubscribed
+                // from `$zmesh.dropped` since it was queued.
                 Some(Popped {
                     what: Waiting::Gap(messages),
                     ..
@@ -288,7 +301,9 @@ impl Client {
         self.segments += 1;
     }
 
-    /// Another node has dropped messages for the client. Applies the policy of their lane.
+    /// Notes that another node has dropped `count` messages that were meant for this client. If the
+    /// lane's policy is `disconnect`, asks the caller to disconnect the client. With any other
+    /// policy, queues a `$zmesh.dropped` report if the client subscribes to these.
     pub(super) fn note_gap(
         &mut self,
         count: u64,
@@ -299,8 +314,8 @@ impl Client {
         if self.closing {
             return Asked::Nothing;
         }
-        // Disconnect the client only if this node delivers to it. Otherwise, the client gets the
-        // dropped messages from another of its nodes.
+        // Apply the policy `disconnect`, unless this is a named client to which another node
+        // delivers. Such a client has lost nothing, because it gets the messages from that node.
         if config.policy == QueuePolicy::Disconnect && !self.stands_by() {
             self.closing = true;
             return Asked::Close;
@@ -310,7 +325,8 @@ impl Client {
         Asked::Wake
     }
 
-    /// Drops the older half of a lane. Returns the number of these messages.
+    /// Drops the older half of the messages in one lane of the client's queue. Returns how many
+    /// messages were dropped.
     pub(super) fn halve(
         &mut self,
         lane: LaneId,
@@ -323,7 +339,8 @@ impl Client {
         dropped.messages
     }
 
-    /// Queues a value that the client has missed. Returns whether its connection must be woken.
+    /// Queues a last value that the client has missed earlier. Returns whether the queue was empty,
+    /// so that the driver must be told to write to the client.
     pub(crate) fn refill(&mut self, held: &Held, stats: &mut Stats, now: Time) -> bool {
         if self.closing {
             return false;
@@ -349,7 +366,8 @@ impl Client {
         stats.drop(DropReason::SubscriberGone, messages, bytes);
     }
 
-    /// The client has gone. Returns its prefixes, sorted.
+    /// Drops the queue of a client that has disconnected. Returns the prefixes that the client
+    /// subscribed to, sorted.
     pub(super) fn close(mut self, stats: &mut Stats) -> Vec<Vec<u8>> {
         self.give_up(stats);
         self.subscribed.into_sorted()
@@ -400,7 +418,8 @@ impl Client {
         self.progress = name.map(|it| Box::new(Progress::new(it)));
     }
 
-    /// Whether this node does not deliver the client's messages, or not yet.
+    /// Whether this is a named client for which this node is only a standby: it queues the client's
+    /// messages, but does not currently deliver them.
     pub(super) fn stands_by(&self) -> bool {
         self.progress().is_some_and(|it| !it.is_active())
     }

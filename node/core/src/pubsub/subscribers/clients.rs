@@ -1,4 +1,5 @@
-//! The table of this node's subscribers, and its indexes.
+//! All subscribers of this node with their queues, and the index that finds the subscribers of a
+//! topic.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -22,18 +23,18 @@ use crate::pubsub::publish::budgets::Publisher;
 use crate::pubsub::{ClientStats, DropReason, Stats};
 use crate::settings::{QueueConfig, QueuePolicy, QueueRule};
 
-/// All clients of the node.
+/// The subscriptions and message queues of all clients of this node.
 ///
-/// Invariant: the matcher has exactly the clients' prefixes, without system topics and groups, and
-/// `named` has exactly the clients with a name.
+/// Invariant: `matcher` has exactly the prefixes that the clients subscribe to, except those of
+/// system topics and groups. `named` has exactly the named clients.
 #[derive(Debug)]
 pub(crate) struct Clients {
     clients: HashMap<ClientId, Client, FixedState>,
     pub(crate) matcher: Matcher,
     slow: SlowSubscribers,
     withdrawn: bool,
-    /// Each client's prefixes that this stopping node no longer announces, but still matches
-    /// against the messages in transit.
+    /// For each client, the prefixes that this stopping node has unsubscribed at the other nodes.
+    /// They still match here, so that the client gets the messages that were already on their way.
     lingering: BTreeMap<ClientId, Vec<Vec<u8>>>,
     /// Clients that are connected to several nodes.
     named: BTreeSet<ClientId>,
@@ -77,12 +78,14 @@ impl Clients {
         self.clients.iter_mut()
     }
 
-    /// Memory of all queues, except those with the policy `block`.
+    /// The counter of the memory that the messages in all subscribers' queues take. Lanes with the
+    /// policy `block` are not included.
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// Replaces the queue rules. Messages that wait keep their order.
+    /// Replaces the rules that set the limits and policies of subscribers' queues. `queue` applies
+    /// to topics without a rule. Messages that are already queued keep their order.
     pub(crate) fn set_rules(&mut self, queue: QueueConfig, rules: &[QueueRule]) {
         self.matcher.set_rules(queue, rules);
         let mut used: HashSet<LaneId> = self.slow.lanes().collect();
@@ -93,7 +96,8 @@ impl Clients {
         self.matcher.free_unused(&used);
     }
 
-    /// Whether publishers wait for this lane. Nobody waits for the lane of a deleted rule.
+    /// Whether publishers must pause because this lane of a subscriber's queue has filled up.
+    /// Always false if the lane's queue rule has been deleted.
     pub(crate) fn is_blocking(&self, id: ClientId, lane: LaneId) -> bool {
         let is_in_force = self.matcher.rules().config_in_force(lane).is_some();
         let lanes = self.clients.get(&id).map(|client| client.queue().lanes());
@@ -117,11 +121,12 @@ impl Clients {
         self.clients.insert(id, Client::new(queue));
     }
 
-    /// Removes all subscriptions, and ignores new ones. Messages in the queues stay. Returns the
-    /// removed prefixes of each client, sorted.
+    /// Removes the clients' subscriptions because this node is stopping, and makes it ignore new
+    /// ones. Queued messages stay. Returns the removed prefixes with their clients, sorted.
     ///
-    /// Groups stay: their messages go into a work queue, not to this node. So members have time to
-    /// connect to another node.
+    /// Subscriptions to system topics and groups stay. A group's messages go into a work queue, not
+    /// to this node, so the group can keep collecting them while its clients connect to another
+    /// node.
     pub(crate) fn withdraw(&mut self) -> Vec<(ClientId, Vec<u8>)> {
         self.withdrawn = true;
         let mut held = Vec::new();
@@ -135,9 +140,11 @@ impl Clients {
         held
     }
 
-    /// Lets a prefix that this stopping node has removed still match the messages in transit,
-    /// because their origins count them as received. Named clients and edges get those messages
-    /// from their next node instead.
+    /// Keeps matching a prefix for a client after this stopping node has removed the subscription.
+    /// Messages that are already on their way here would otherwise be lost, although their origins
+    /// count them as delivered.
+    ///
+    /// Does nothing for named clients and edges, which get those messages from their next node.
     pub(crate) fn linger(&mut self, id: ClientId, prefix: Vec<u8>) {
         if !id.is_internal() && self.get(id).is_some_and(|it| it.progress().is_none()) {
             self.matcher.insert(&prefix, id);
@@ -149,7 +156,8 @@ impl Clients {
         self.withdrawn
     }
 
-    /// Forgets a client and drops its queue. Returns its prefixes, sorted.
+    /// Forgets a client and drops its queue. Returns the prefixes that the client subscribed to,
+    /// sorted.
     pub(crate) fn close(&mut self, id: ClientId, stats: &mut Stats) -> Vec<Vec<u8>> {
         let Some(client) = self.clients.remove(&id) else {
             return Vec::new();
@@ -188,12 +196,15 @@ impl Clients {
         had_it
     }
 
-    /// Sets the record that the next messages belong to. Messages of the node itself have none.
+    /// Sets the origin, stream and sequence number of the messages that are pushed next, in order
+    /// to track what named clients have received. Pass `None` for messages that this node generates
+    /// itself.
     pub(crate) fn set_record(&mut self, record: Option<Record>) {
         self.record = record;
     }
 
-    /// Wraps messages that will be put into queues, and counts their memory.
+    /// Wraps a segment so that several subscribers' queues can share it. Its bytes count towards
+    /// the memory budget of these queues, unless the lane has the policy `block`.
     pub(crate) fn hold(&self, segment: Segment, lane: LaneId) -> Held {
         let is_droppable = self.matcher.policy(lane) != QueuePolicy::Block;
         Held::new(segment, &self.memory, is_droppable)
@@ -225,7 +236,8 @@ impl Clients {
         client.pop(self.matcher.rules(), stats, now)
     }
 
-    /// Drops the older half of a lane.
+    /// Drops the older half of the messages in one lane of a subscriber's queue, and counts the
+    /// subscriber as slow.
     pub(super) fn halve(&mut self, (id, lane): ClientLane, stats: &mut Stats, now: Time) {
         let Some(client) = self.clients.get_mut(&id) else {
             return;
@@ -237,7 +249,9 @@ impl Clients {
         }
     }
 
-    /// Drops the queues of the stalled subscribers that exceed this budget, and returns them.
+    /// Drops the queues of subscribers that have stopped reading, until the large messages that
+    /// wait for such subscribers fit into `budget` bytes. Returns the affected clients, which the
+    /// caller must disconnect.
     pub(crate) fn close_stalled(
         &mut self,
         budget: usize,
@@ -253,7 +267,8 @@ impl Clients {
         ids
     }
 
-    /// Copies waiting messages out of their read buffers.
+    /// Copies the messages that have been queued since before the last call out of their read
+    /// buffers, so that these large buffers can be freed.
     pub(crate) fn compact(&mut self) {
         self.clients.values_mut().for_each(Client::compact);
     }
@@ -262,13 +277,14 @@ impl Clients {
         self.slow.len()
     }
 
-    /// The subscribers that became slow or have recovered since the last call.
+    /// The subscribers that have become slow since the last call, because their queue has filled
+    /// up, and those that have caught up again.
     pub(crate) fn slow_changes(&mut self, now: Time) -> Vec<(ClientId, Slow)> {
         let queue_of = |id| self.clients.get(&id).map(Client::queue);
         self.slow.take_changes(queue_of, self.matcher.rules(), now)
     }
 
-    /// Clients that subscribe to an event's topic, sorted.
+    /// The clients that subscribe to this `$zmesh.event.…` topic, sorted by id.
     pub(crate) fn watchers_of(&self, topic: &[u8]) -> Vec<ClientId> {
         let asks = |client: &Client| client.subscribed().wants_event(topic);
         let watching = self.clients.iter().filter(|(_, client)| asks(client));
@@ -277,7 +293,7 @@ impl Clients {
         ids
     }
 
-    /// Subscribers with at least one full lane.
+    /// The number of subscribers whose queue has at least one full lane.
     pub(crate) fn full_queues(&self) -> usize {
         let full = |client: &&Client| {
             let mut lanes = client.queue().lanes().iter();
@@ -286,7 +302,7 @@ impl Clients {
         self.clients.values().filter(full).count()
     }
 
-    /// Messages that wait in queues.
+    /// The number of messages that wait in the queues of all subscribers.
     pub(crate) fn queued_messages(&self) -> u64 {
         let queues = self
             .clients
@@ -295,14 +311,15 @@ impl Clients {
         queues.sum()
     }
 
-    /// Bytes that wait in queues.
+    /// The bytes that wait in the queues of all subscribers.
     pub(crate) fn queued(&self) -> usize {
         let queues = self.clients.values().map(|client| client.queue().bytes());
         queues.sum()
     }
 
-    /// Lanes whose messages may be dropped, each with its weight: the more memory it
-    /// takes and the longer its subscriber has not read, the greater the weight.
+    /// The lanes of subscribers' queues from which messages may be dropped to free memory, each
+    /// with a weight. The weight is the lane's size times the time since its subscriber last read.
+    /// The heaviest lane should lose messages first.
     pub(crate) fn droppable(&self, now: Time) -> impl Iterator<Item = (u128, ClientLane)> {
         self.clients.iter().flat_map(move |(id, client)| {
             let idle = now.saturating_sub(client.read_at()).as_millis() + 1;
@@ -312,7 +329,7 @@ impl Clients {
         })
     }
 
-    /// Messages that wait for a client, and their bytes.
+    /// The number of messages in a client's queue, and their total size in bytes.
     pub(crate) fn waiting(&self, id: ClientId) -> (u64, usize) {
         let queue = self.clients.get(&id).map(|client| client.queue());
         queue.map_or((0, 0), |it| (it.messages(), it.payload_bytes()))
@@ -327,7 +344,8 @@ impl Clients {
         Some(self.get(id)?.stats(self.matcher.rules(), publisher))
     }
 
-    /// Names a client, and begins to note its progress. Returns `false` if it has a name already.
+    /// Turns a client into a named client, and begins to track which messages it has received.
+    /// Returns `false` if the client is unknown, or has a name already.
     pub(crate) fn set_name(&mut self, id: ClientId, name: &[u8]) -> bool {
         let client = self.clients.get_mut(&id);
         let Some(client) = client.filter(|it| it.progress().is_none()) else {
@@ -350,7 +368,8 @@ impl Clients {
         self.named.contains(&id)
     }
 
-    /// Whether a named client is in a set of matches.
+    /// Whether any named client is among the subscribers in `set`, which is the result of matching
+    /// a topic.
     pub(crate) fn has_named(&self, set: SetId) -> bool {
         if self.named.is_empty() {
             return false;
@@ -363,23 +382,26 @@ impl Clients {
         named.any(|id| ids.binary_search(&id.0).is_ok())
     }
 
-    /// The announced name of a client.
+    /// The name of a named client, in the prefixed form in which this node tells it to other nodes.
+    /// `None` for other clients.
     pub(crate) fn name_of(&self, id: ClientId) -> Option<&[u8]> {
         self.progress(id)?.name()
     }
 
-    /// Whether this node does not deliver a client's messages, or not yet.
+    /// Whether `id` is a named client for which this node is only a standby: it queues the client's
+    /// messages, but does not currently deliver them.
     pub(crate) fn stands_by(&self, id: ClientId) -> bool {
         self.get(id).is_some_and(Client::stands_by)
     }
 
-    /// Whether another node has the right to deliver a client's messages.
+    /// Whether `id` is a named client whose tenure is with another node, so that the other node
+    /// delivers its messages.
     pub(crate) fn is_elsewhere(&self, id: ClientId) -> bool {
         self.progress(id).is_some_and(Progress::is_elsewhere)
     }
 
-    /// Forgets outdated state on what the named clients have received: see
-    /// [`Progress::forget_old`].
+    /// For each named client, forgets the received sequence numbers of origins that have gone.
+    /// `is_here` tells whether an origin is still in the mesh. See [`Progress::forget_old`].
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
         for id in self.named.clone() {
             if let Some(progress) = self.progress_mut(id) {
@@ -388,8 +410,8 @@ impl Clients {
         }
     }
 
-    /// Advances the named clients in a set past a message that is skipped as a duplicate or as
-    /// outdated.
+    /// Advances the stream position of each named client among the subscribers in `set` by one
+    /// message. That message is not queued, because it is a duplicate or an outdated last value.
     pub(crate) fn skip(&mut self, set: SetId) {
         if self.has_named(set) {
             let ids = self.matcher.wanted_by(set).0.to_vec();

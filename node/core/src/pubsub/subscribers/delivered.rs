@@ -1,7 +1,8 @@
-//! Ids of acked messages that this node has delivered, so that each is delivered once.
+//! Remembers the idempotency keys of the acked messages that this node has delivered to its
+//! subscribers, so that a resent message is not delivered twice.
 //!
-//! Each node remembers what it delivered itself. So deduplication does not depend on the other
-//! nodes on a message's way, which can die.
+//! Each subscriber's node keeps these keys itself. So deduplication still works if the message's
+//! origin or owner dies.
 
 use std::collections::HashSet;
 
@@ -12,17 +13,20 @@ use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::wire::keys;
 
-/// The deduplication keys of messages that were delivered lately.
+/// The idempotency keys of the acked messages that this node has recently delivered to its
+/// subscribers.
 #[derive(Debug, Default)]
 pub(crate) struct Delivered {
     keys: HashSet<u128, FixedState>,
-    /// The keys in the order of their expiry: first list for unrestricted clients, second for
-    /// restricted clients.
+    /// The idempotency keys in the order of their expiry. The first list is for unrestricted
+    /// publishers, and the second for restricted ones, so that these cannot push out all keys of
+    /// the others.
     order: [KeyOrder<u128>; 2],
 }
 
 impl Delivered {
-    /// Whether a message was not delivered before. Remembers it.
+    /// Returns whether this node has not recently delivered a message with this idempotency key,
+    /// and remembers the key.
     pub(crate) fn is_new(&mut self, key: u128, now: Time) -> bool {
         for class in 0..2 {
             while self.forget_oldest(class, now) {}
@@ -38,8 +42,9 @@ impl Delivered {
         new
     }
 
-    /// Forgets the oldest deduplication key if it expires by `until`, and returns whether it did.
-    /// `class` is 0 for the keys of unrestricted clients, and 1 for those of restricted clients.
+    /// Forgets the oldest idempotency key of a `class` if it expires by `until`. Returns whether a
+    /// key was forgotten. `class` is 0 for the keys of unrestricted publishers, and 1 for those of
+    /// restricted ones.
     fn forget_oldest(&mut self, class: usize, until: Time) -> bool {
         let Some((_, oldest)) = self.order[class].pop(until) else {
             return false;

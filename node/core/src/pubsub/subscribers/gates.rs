@@ -1,9 +1,11 @@
-//! Moves a subscription from a node that leaves to another one, without a loss or a duplicate.
+//! Moves a subscription from a leaving node to another node, without losing or duplicating a
+//! message.
 //!
-//! For a moment, both nodes have a client with the subscription. A gate is a filter in front of a
-//! client's queue. The gate at the new node holds all messages back. The leaving node waits for the
-//! messages that only it gets, shuts the gate of its client, and tells which records it has passed.
-//! The new gate then opens for all others.
+//! For a moment, both nodes have a client with the subscription. A gate is a filter in front of
+//! such a client's queue. At first, the gate at the new node holds all messages back. The leaving
+//! node waits for the messages that were published before the new node subscribed. Then it shuts
+//! its gate, and reports up to which sequence numbers it has delivered. The new node's gate then
+//! lets all later messages through.
 
 use std::collections::BTreeMap;
 
@@ -14,28 +16,34 @@ use crate::pubsub::timers::GATE_SKIPS_FOR;
 use crate::wire::edges::{Passed, Source};
 use crate::wire::{Header, MessageSeq, StreamId};
 
-/// The most bytes that may be held back for one moving client. `MAX_ALL_HELD` limits the sum.
+/// The most bytes of messages that this node holds back for one client whose subscription is moving
+/// here from another node. `MAX_ALL_HELD` limits the sum over all such clients.
 const MAX_HELD: usize = 16 << 20;
 const MAX_ALL_HELD: usize = 256 << 20;
 
-/// The memory of a segment, without its bytes.
+/// The estimated memory overhead of one segment that is held back, in addition to the bytes of its
+/// messages.
 const SEGMENT_BYTES: usize = 128;
 
-/// A leaving node tracks the last sequence number of at most this many combinations of origin,
-/// partition and publisher. With more, its subscriptions cannot move to another node.
+/// A leaving node tracks the last delivered sequence number for each combination of origin, stream
+/// and publisher, so that another node can continue its subscriptions there. With more combinations
+/// than this, it gives up, and the subscriptions cannot move.
 pub(crate) const MAX_SOURCES: usize = 1 << 16;
 
-/// The filters in front of the queues of clients that move between nodes.
+/// The gates of the clients whose subscriptions move between nodes. A gate holds back or skips
+/// messages before they enter the client's queue, so that the two nodes do not deliver the same
+/// message.
 ///
-/// Invariant: `held` is the sum of the bytes that all gates hold. Last values pass every gate.
+/// Invariant: `held` is the sum of the bytes that all gates hold back. Last values pass every gate.
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
     all: BTreeMap<u32, Gate>,
     held: usize,
-    /// At a leaving node: the last delivered sequence number for each origin, partition and
-    /// publisher.
+    /// The sequence number of the last message that this node has delivered to its subscribers, for
+    /// each origin, stream and publisher. `None` until this node begins to leave.
     passed: Option<BTreeMap<Source, MessageSeq>>,
-    /// The record that is being delivered.
+    /// The source and the last sequence number of the record that is being put into the
+    /// subscribers' queues.
     current: Passed,
 }
 
@@ -51,16 +59,20 @@ impl Gates {
         !self.all.is_empty()
     }
 
-    /// Begins to track the sequence numbers up to which this leaving node has delivered. Call it
-    /// before a client of this node can subscribe at its next node.
+    /// Begins to track up to which sequence numbers this leaving node has delivered messages. Call
+    /// this before any client is told to move to another node, which needs these numbers to skip
+    /// duplicates.
     pub(crate) fn begin_counting(&mut self) {
         self.passed.get_or_insert_default();
     }
 
-    /// The next messages belong to this record.
+    /// Notes the source and the sequence number of the record that is about to be queued for
+    /// subscribers. For a client that moves between nodes, they decide which node delivers the
+    /// record.
     pub(super) fn note_record(&mut self, origin: Instance, header: Header) {
-        // Track topics without one order separately for each publisher, because on a slow link the
-        // messages of one publisher can overtake those of another.
+        // In the stream that an origin sends directly, track the sequence numbers of each publisher
+        // separately. On a slow link, one publisher's messages can overtake another's, so a single
+        // number would not tell what was delivered.
         let publisher = match header.stream {
             StreamId::DIRECT => header.connection(),
             _ => 0,
@@ -77,7 +89,9 @@ impl Gates {
         }
     }
 
-    /// Whether these messages of the current record go into a client's queue now.
+    /// Whether `segment` may enter a client's queue now. Always true unless the client is moving
+    /// between nodes. For such a client, the segment is skipped if the other node delivers it, and
+    /// held back while that is still unknown.
     pub(super) fn admits(&mut self, client: u32, segment: &Segment) -> bool {
         let bytes = SEGMENT_BYTES + segment.bytes.len();
         match self.all.get_mut(&client) {
@@ -97,17 +111,18 @@ impl Gates {
         self.set(client.0, Some(Gate::Holding(Vec::new(), 0)));
     }
 
-    /// Stops queuing messages for a client that moves to another node. Returns the sequence numbers
-    /// up to which this node has delivered, if they are known, so that the new node can continue
-    /// there.
+    /// Stops queuing messages for a client that moves to another node. Returns the sequence number
+    /// of the last message that this node has delivered from each stream, so that the new node can
+    /// continue there. Returns `None` if these numbers were not all tracked.
     pub(crate) fn shut(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.set(client.0, Some(Gate::Shut));
         let passed = self.passed.as_ref().filter(|it| it.len() <= MAX_SOURCES)?;
         Some(passed.iter().map(|it| (*it.0, *it.1)).collect())
     }
 
-    /// Stops holding messages back for a client that has moved here. Returns those that its former
-    /// node has not delivered according to `passed`, or `None` if there were too many to hold.
+    /// Stops holding messages back for a client that has moved here from another node. `passed` has
+    /// the sequence numbers up to which the former node has delivered. Returns the held-back
+    /// messages after these numbers, or `None` if some were lost because there were too many.
     pub(crate) fn open(
         &mut self,
         client: ClientId,

@@ -1,5 +1,5 @@
-//! Messages that wait in subscribers' queues. They are stored and counted once, in however many
-//! queues they wait.
+//! Messages that wait in subscribers' queues. A message that waits in several queues is stored
+//! once, and counts once towards the memory budget.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -11,11 +11,12 @@ use crate::memory::compact;
 use crate::pubsub::catch_up::latest::{Before, Replaced};
 use crate::wire::PartitionId;
 
-/// Memory that a segment takes in addition to its bytes, and memory for each queue that it is in.
+/// The estimated memory overhead of a queued segment, in addition to the bytes of its messages.
+/// Each subscriber's queue that contains the segment adds `REFERENCE_BYTES`.
 const SEGMENT_BYTES: usize = 128;
 const REFERENCE_BYTES: usize = 32;
 
-/// The memory of all waiting messages.
+/// A shared counter of the bytes that the messages in all subscribers' queues take.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory(Rc<Cell<usize>>);
 
@@ -33,7 +34,8 @@ impl Memory {
     }
 }
 
-/// The partition of a segment of last values, and the values that the segment replaces.
+/// Describes a queued segment of last values: their partition, and which values the subscribers had
+/// for these topics before.
 #[derive(Debug)]
 pub(crate) struct ValuesInfo {
     pub(crate) partition: PartitionId,
@@ -41,8 +43,8 @@ pub(crate) struct ValuesInfo {
 }
 
 impl ValuesInfo {
-    /// Describes last values that were read from their owner, so the values that they replace are
-    /// unknown.
+    /// Describes last values that this node has fetched from their owner, instead of receiving them
+    /// as they were published. It is then unknown which values the subscriber had before.
     pub(crate) fn unknown(partition: PartitionId) -> Self {
         let replaced = Replaced::default();
         Self {
@@ -52,7 +54,8 @@ impl ValuesInfo {
     }
 }
 
-/// A segment in one queue. Each clone is its entry in another queue.
+/// A shared reference to a segment that waits for subscribers. Each subscriber's queue that
+/// contains the segment has its own clone.
 #[derive(Debug)]
 pub(crate) struct Held(Rc<Shared>);
 
@@ -65,7 +68,8 @@ struct Shared {
     memory: Memory,
     /// Whether the segment was copied out of its read buffer.
     is_compact: Cell<bool>,
-    /// Whether `memory` includes the segment.
+    /// Whether the segment's size is currently added to `memory`, the counter for the budget of all
+    /// subscribers' queues.
     is_counted: Cell<bool>,
 }
 
@@ -84,7 +88,8 @@ impl Held {
         held
     }
 
-    /// Notes whether the topics have last values.
+    /// Attaches `values`, which describes a segment of last values. Pass `None` for a segment of
+    /// ordinary messages.
     pub(crate) fn of(self, values: Option<ValuesInfo>) -> Self {
         if let Some(values) = values {
             self.0.values.get_or_init(|| values);
@@ -92,12 +97,14 @@ impl Held {
         self
     }
 
-    /// The partition, if the topics have last values.
+    /// The partition of the segment's messages if they are last values; `None` for ordinary
+    /// messages.
     pub(crate) fn values_partition(&self) -> Option<PartitionId> {
         self.0.values.get().map(|it| it.partition)
     }
 
-    /// The previous value for each run of messages on one topic in the segment.
+    /// For each run of consecutive messages on one topic in the segment: the last value that
+    /// subscribers had for that topic before the run, if known.
     pub(crate) fn replaced(&self) -> impl Iterator<Item = Before> {
         (0..).map(|run| self.0.values.get()?.replaced.of_run(run))
     }
@@ -109,8 +116,8 @@ impl Held {
         }
     }
 
-    /// Takes the segment out of this queue. If no other queue has it, its bytes are moved instead
-    /// of cloned.
+    /// Turns this shared reference into the segment. If no other subscriber's queue refers to the
+    /// segment, its bytes are moved instead of cloned.
     pub(crate) fn take(self) -> Segment {
         if Rc::strong_count(&self.0) > 1 {
             return self.segment();
@@ -122,13 +129,13 @@ impl Held {
         }
     }
 
-    /// The number of messages, and their bytes.
+    /// The number of messages in the segment, and their total size in bytes.
     pub(crate) fn size(&self) -> (u64, usize) {
         (self.0.messages.into(), self.0.length)
     }
 
-    /// Copies the segment out of its read buffer, for all queues, because it will wait long in one
-    /// of them.
+    /// Copies the segment out of its read buffer, so that a long wait in a subscriber's queue does
+    /// not keep that large buffer alive. All queues that contain the segment share the copy.
     pub(crate) fn compact(&self) {
         if !self.0.is_compact.replace(true) {
             let mut bytes = self.0.bytes.borrow_mut();
@@ -136,7 +143,8 @@ impl Held {
         }
     }
 
-    /// Sets whether `memory` includes the segment.
+    /// Sets whether the segment counts towards the memory budget of all subscribers' queues, and
+    /// updates the counter of that memory.
     pub(crate) fn count(&self, is_counted: bool) {
         let Shared { memory, length, .. } = &*self.0;
         if self.0.is_counted.replace(is_counted) == is_counted {

@@ -11,14 +11,17 @@ use crate::pubsub::DropReason;
 use crate::pubsub::catch_up::missed::Missed;
 use crate::settings::{QueueConfig, QueuePolicy};
 
-/// Larger segments are only copied out of their read buffer once they have waited: under load, most
-/// leave before that.
+/// A segment up to this size is copied out of its read buffer as soon as it enters a long
+/// subscriber queue. A larger segment is copied only after it has waited a while, because under
+/// load most are written to the socket before then.
 const COPY_AT_ONCE_BYTES: usize = 64 << 10;
 
-/// Memory that an entry takes in addition to its bytes.
+/// The estimated memory overhead of one entry in a subscriber's queue, in addition to the bytes of
+/// its messages.
 pub(crate) const OVERHEAD_BYTES: usize = 64;
 
-/// The queue rule of a message: 0 if no rule's prefix matches its topic.
+/// Identifies a lane of a subscriber's queue by the index of its queue rule. Lane 0 is for the
+/// topics that match no rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LaneId(pub(crate) u32);
 
@@ -29,13 +32,13 @@ pub(crate) enum Pushed {
     Queued { dropped: Dropped },
     /// The segment was queued although the lane is full: its publisher has to wait.
     Blocked,
-    /// The segment was dropped.
+    /// The segment was dropped, because the lane is full and its policy is `drop-newest`.
     Refused,
     /// The segment was dropped, and the subscriber must be disconnected.
     Disconnect,
 }
 
-/// Messages that were dropped to make room.
+/// The number and the bytes of messages that were dropped from a subscriber's queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dropped {
     pub(crate) messages: u64,
@@ -45,34 +48,39 @@ pub(crate) struct Dropped {
 /// How a segment is to be put into a lane.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Push {
-    /// The segment's position in the order of the whole queue.
+    /// The segment's position in the subscriber's queue. Positions number the entries of all lanes
+    /// in the order in which they were queued.
     pub(crate) at: u64,
-    /// Whether to copy the segment out of its read buffer.
+    /// Whether to copy the segment out of its read buffer, because it will probably wait long and
+    /// would keep that buffer alive.
     pub(crate) copy: bool,
     /// Whether the subscriber is notified about dropped messages.
     pub(crate) reports_drops: bool,
     pub(crate) now: Time,
 }
 
-/// An entry of the queue.
+/// A segment or a report of dropped messages in a lane, with its position in the subscriber's
+/// queue.
 #[derive(Debug)]
 struct Entry {
     at: u64,
     what: Waiting,
 }
 
-/// The content of an entry.
+/// What waits in one entry of a subscriber's queue: messages, or a report of dropped messages.
 #[derive(Debug)]
 pub(crate) enum Waiting {
     Messages(Held),
-    /// This many messages of the lane were dropped here, and the subscriber will be notified.
+    /// This many messages were dropped at this place in the lane. The subscriber gets a
+    /// `$zmesh.dropped` report in their place.
     Gap(u64),
 }
 
-/// A lane is full when it holds its limit or more, so that a message larger than the limit still
-/// fits into an empty lane.
+/// The part of a subscriber's queue that holds the topics of one queue rule.
 ///
-/// There is at most one gap between two segments, so the limit on segments also limits gaps.
+/// A lane accepts messages until its bytes have reached its limit, so even a message larger than
+/// the limit fits into an empty lane. Consecutive drops share one `Gap` entry, so these entries
+/// cannot pile up.
 #[derive(Debug)]
 pub(crate) struct Lane {
     id: LaneId,
@@ -83,7 +91,7 @@ pub(crate) struct Lane {
     dropped: Dropped,
     full_since: Option<Time>,
     dropped_at: Option<Time>,
-    /// Publishers wait for the lane.
+    /// Whether publishers are paused because the lane has filled up under the policy `block`.
     is_blocking: bool,
 }
 
@@ -102,7 +110,9 @@ impl Lane {
         }
     }
 
-    /// Queues messages. If the lane is full, its policy decides which ones are dropped.
+    /// Queues a segment. If the lane is full, its policy decides whether old or new messages are
+    /// dropped, the publisher must wait, or the subscriber must be disconnected. Dropped last
+    /// values are noted in `missed`.
     pub(crate) fn push(&mut self, held: &Held, push: Push, missed: &mut Missed) -> Pushed {
         let mut dropped = Dropped::default();
         let mut blocked = false;
@@ -142,17 +152,19 @@ impl Lane {
         Some(what)
     }
 
-    /// The position of the first entry in the order of the whole queue.
+    /// The position of the lane's oldest entry. Positions number the entries of all lanes of a
+    /// subscriber in the order in which they were queued.
     pub(crate) fn first(&self) -> Option<u64> {
         self.entries.front().map(|entry| entry.at)
     }
 
-    /// Whether the lane has an entry at this position.
+    /// Whether the entry at position `at` of the subscriber's queue is waiting in this lane.
     pub(crate) fn holds(&self, at: u64) -> bool {
         self.entries.binary_search_by_key(&at, |it| it.at).is_ok()
     }
 
-    /// Copies the entries at these positions out of their read buffers.
+    /// Copies the lane's segments at these positions of the subscriber's queue out of their read
+    /// buffers, so that these large buffers can be freed.
     pub(crate) fn compact(&self, those: Range<u64>) {
         let first = self.entries.partition_point(|it| it.at < those.start);
         let entries = self.entries.range(first..);
@@ -181,13 +193,14 @@ impl Lane {
         self.take_relief();
     }
 
-    /// Whether publishers wait for the lane.
+    /// Whether publishers are paused because the lane has filled up under the policy `block`.
     pub(crate) fn is_blocking(&self) -> bool {
         self.is_blocking
     }
 
-    /// Whether publishers no longer need to wait, because half of the lane is free. If they
-    /// continued earlier, they would have to stop again at once.
+    /// Returns `true`, once, when the publishers that were paused for this lane may resume: half of
+    /// the lane is free, or its policy is no longer `block`. With less free room, they would have
+    /// to pause again at once.
     pub(crate) fn take_relief(&mut self) -> bool {
         let is_over = self.is_droppable() || self.bytes <= self.config.bytes / 2;
         let is_relieved = self.is_blocking && is_over;
@@ -195,7 +208,8 @@ impl Lane {
         is_relieved
     }
 
-    /// Whether queued messages may be dropped.
+    /// Whether the lane's messages may be dropped to free memory. That is so with every policy
+    /// except `block`.
     pub(crate) fn is_droppable(&self) -> bool {
         self.config.policy != QueuePolicy::Block
     }
@@ -225,7 +239,7 @@ impl Lane {
         self.dropped
     }
 
-    /// Dropped messages that the subscriber has not been notified about.
+    /// The number of dropped messages whose `$zmesh.dropped` report still waits in the lane.
     pub(crate) fn unreported(&self) -> u64 {
         let gaps = self.entries.iter().map(|entry| match entry.what {
             Waiting::Gap(messages) => messages,
@@ -248,12 +262,13 @@ impl Lane {
         DropReason::of_policy(self.config.policy)
     }
 
-    /// The queued segments, without the gaps.
+    /// The segments that wait in the lane, oldest first. Entries that report dropped messages are
+    /// left out.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Held> {
         self.positions().map(|(_, held)| held)
     }
 
-    /// The queued segments with their positions.
+    /// The segments that wait in the lane, each with its position in the subscriber's queue.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, &Held)> {
         self.entries.iter().filter_map(|entry| match &entry.what {
             Waiting::Messages(held) => Some((entry.at, held)),
@@ -261,8 +276,8 @@ impl Lane {
         })
     }
 
-    /// Counts messages that are dropped at the lane's end, and queues a gap if the subscriber wants
-    /// reports.
+    /// Counts new messages that are dropped instead of being queued. If the subscriber wants
+    /// `$zmesh.dropped` reports, also queues a report of these messages at the end of the lane.
     pub(crate) fn refuse(&mut self, messages: u64, bytes: usize, push: Push) {
         self.count(messages, bytes, push.now);
         if !push.reports_drops {
@@ -274,8 +289,9 @@ impl Lane {
         }
     }
 
-    /// Drops the oldest messages, at least one, until at most `most` bytes are left. `push`
-    /// describes the end of the queue.
+    /// Drops the lane's oldest segments, at least one, until at most `most` bytes are left. Dropped
+    /// last values are noted in `missed`. `push.at` must be the position that the next entry of the
+    /// subscriber's queue will get.
     pub(crate) fn drop_oldest(&mut self, most: usize, push: Push, missed: &mut Missed) -> Dropped {
         let mut dropped = Dropped::default();
         let mut gap = None;
@@ -331,7 +347,8 @@ impl Lane {
 }
 
 impl Waiting {
-    /// The number of messages, and their bytes.
+    /// The number of messages in the entry, and their total size in bytes. Both are 0 for a report
+    /// of dropped messages.
     pub(crate) fn size(&self) -> (u64, usize) {
         match self {
             Self::Messages(held) => held.size(),

@@ -1,25 +1,28 @@
-//! Lets new subscribers share a large value. Each subscriber reads the value in a page of its own,
-//! and a stalled subscriber would pin that copy.
+//! Lets new subscribers share one copy of a large last value in memory. The node fetches the value
+//! separately for each new subscriber. Without sharing, each subscriber that stops reading would
+//! keep a copy of its own alive.
 
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
-/// How many values are remembered. A new one is compared with each of them.
+/// At most this many large last values are tracked so that subscribers can share their memory. The
+/// list must stay short, because each new large value is compared with every entry.
 const MOST: usize = 256;
 
-/// The large values that still wait for a subscriber.
+/// The large last values that have yet to be written to some subscriber. Other subscribers that get
+/// an equal value share its memory.
 ///
-/// Invariant: this list keeps no value in memory.
+/// Invariant: the references are weak, so this list keeps no value in memory.
 #[derive(Debug, Default)]
 pub(crate) struct LargeValues(Vec<Weak<Bytes>>);
 
 struct Shared(Arc<Bytes>);
 
 impl LargeValues {
-    /// Returns `message`, sharing the memory of an equal large message that still waits, if there
-    /// is any.
+    /// Returns the same bytes as `message`. If an equal large message still waits to be written to
+    /// some subscriber, the result shares that message's memory.
     pub(crate) fn share(&mut self, message: Bytes) -> Bytes {
         if message.len() <= ARENA_BYTES {
             return message;

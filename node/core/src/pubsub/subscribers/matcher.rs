@@ -1,4 +1,5 @@
-//! Matches topics with this node's clients and with the queue rules, in one look-up.
+//! Finds, in one look-up, the clients of this node that subscribe to a topic, and the queue rule
+//! that applies to the topic.
 
 use std::collections::HashSet;
 
@@ -8,14 +9,16 @@ use crate::mesh::ClientId;
 use crate::pubsub::interest::prefixes::{Last, PrefixIndex, SetId};
 use crate::settings::{QueueConfig, QueuePolicy, QueueRule};
 
-/// The highest number of a client. Higher numbers belong to queue rules.
+/// The highest id that a client may have. Clients and queue rules share one index of topic
+/// prefixes, in which higher ids stand for rules.
 pub const LAST_CLIENT: u32 = i32::MAX as u32;
 
-/// The subscriptions of all clients, and the queue rules.
+/// One index of topic prefixes for the clients' subscriptions and for the rules of subscribers'
+/// queues. So one look-up finds both a topic's subscribers and its rule, and messages under
+/// different rules are never queued as one segment.
 ///
-/// Invariant: the index contains exactly the rules in force, with numbers above those of clients.
-/// So one look-up also finds a topic's rule, and messages under different rules are never queued as
-/// one segment.
+/// Invariant: the index contains exactly the rules that are not deleted, with ids above those of
+/// clients.
 #[derive(Debug)]
 pub(crate) struct Matcher {
     index: PrefixIndex,
@@ -38,7 +41,8 @@ impl Matcher {
         self.rules.replace(queue, rules, &mut self.index);
     }
 
-    /// Forgets deleted rules, unless their lanes are still `used`.
+    /// Forgets the deleted queue rules, except those whose lane is in `used` because some
+    /// subscriber still has that lane.
     pub(super) fn free_unused(&mut self, used: &HashSet<LaneId>) {
         self.rules.free_unused(used);
     }
@@ -51,7 +55,8 @@ impl Matcher {
         self.index.remove(prefix, client.0);
     }
 
-    /// See [`PrefixIndex::trim`].
+    /// Clears the cache of matched topics if it is full. That invalidates every [`SetId`], so call
+    /// this only between batches of messages.
     pub(crate) fn trim(&mut self) {
         self.index.trim();
     }
@@ -61,13 +66,15 @@ impl Matcher {
         self.index.find(topic)
     }
 
-    /// See [`PrefixIndex::find_next`].
+    /// Like [`Matcher::find`], but faster for a series of topics that begin alike. `last` caches
+    /// the previous match, and is `None` at first.
     #[inline]
     pub(crate) fn find_next<'a>(&mut self, topic: &'a [u8], last: &mut Last<'a>) -> SetId {
         self.index.find_next(topic, last)
     }
 
-    /// The clients in a set of matches, and the queue rule of the topic.
+    /// Splits `set`, the result of matching a topic, into the ids of the subscribing clients and
+    /// the lane that the topic's messages go into.
     pub(crate) fn wanted_by(&self, set: SetId) -> (&[u32], LaneId) {
         let ids = self.index.ids(set);
         if ids.last().is_none_or(|last| *last <= LAST_CLIENT) {
@@ -77,7 +84,8 @@ impl Matcher {
         (clients, self.rules.longest(rules))
     }
 
-    /// Whether the queue rule of a set of matches has the policy `block`.
+    /// Whether a topic's messages go into a lane with the policy `block`. `set` is the result of
+    /// matching that topic.
     pub(crate) fn may_block(&self, set: SetId) -> bool {
         let (_, lane) = self.wanted_by(set);
         self.policy(lane) == QueuePolicy::Block

@@ -13,43 +13,42 @@ use crate::mesh::Time;
 use crate::pubsub::catch_up::missed::{Count, Missed};
 use crate::settings::{QueueConfig, QueuePolicy};
 
-/// From this many waiting segments, the next ones will wait long and are copied out of their read
-/// buffers.
+/// Once a subscriber's queue has this many entries, new segments are copied out of their read
+/// buffers. They will probably wait long, and would keep these large buffers alive.
 const COPY_AFTER: usize = 64;
 
-/// The settings of the lane for missed values. They are never dropped, or a subscriber that stays
-/// slow would never get them. `catch_up` limits how many it queues.
+/// The settings of the lane that resends last values which a subscriber has missed. The lane drops
+/// nothing, or a slow subscriber would never get them. `catch_up` limits how many are queued.
 const REFILLS: QueueConfig = QueueConfig {
     bytes: usize::MAX,
     policy: QueuePolicy::Block,
 };
 
-/// Neighbouring whole messages in a buffer.
+/// Consecutive whole messages in one buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment {
     /// ZMTP bytes of the messages.
     pub bytes: Bytes,
-    /// How many messages.
+    /// The number of messages in `bytes`.
     pub messages: u32,
 }
 
 /// The queue of one subscriber.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    /// All lanes that were used so far, first the one without a rule. There is rarely more than
-    /// one.
+    /// The lanes used so far, rarely more than one. The first is for topics without a queue rule.
     lanes: Vec<Lane>,
-    /// The lane for missed last values that the subscriber now gets again.
+    /// The lane for last values that are resent because the subscriber has missed them.
     refills: Lane,
-    /// The queue position after the last missed value that was queued again.
+    /// The position just behind the newest entry that resends a missed last value.
     refilled_until: u64,
     pub(crate) missed: Missed,
-    /// Entries in all lanes.
+    /// The number of entries in all lanes together.
     len: usize,
     next: u64,
-    /// The value of `next` at the last call of [`Queue::compact`], and at the one before it.
+    /// Where the queue ended (`next`) at the last call of [`Queue::compact`], and the call before.
     compacted: (u64, u64),
-    /// Messages dropped in lanes that no longer exist.
+    /// The number of messages dropped in lanes that were since removed with their queue rules.
     dropped_before: u64,
 }
 
@@ -64,10 +63,10 @@ pub(crate) struct PushOptions {
 #[derive(Debug)]
 pub(crate) struct Popped {
     pub(crate) what: Waiting,
-    /// The entry's position in the order of the queue.
+    /// The entry's position: a subscriber's queue numbers its entries as they are queued.
     pub(crate) at: u64,
     pub(crate) lane: LaneId,
-    /// Publishers waited for the lane and no longer need to.
+    /// Whether the entry's lane now has enough room to resume the publishers paused for it.
     pub(crate) freed: bool,
 }
 
@@ -86,8 +85,8 @@ impl Queue {
         }
     }
 
-    /// The queue rules have changed. `config` returns the settings of a lane, or `None` if its rule
-    /// was deleted. Such a lane stays until it is empty.
+    /// Applies changed queue rules to the lanes. `config` returns a lane's new settings, or `None`
+    /// if its rule was deleted. The lane of a deleted rule is removed only if it is empty.
     pub(crate) fn set_configs(&mut self, config: impl Fn(LaneId) -> Option<QueueConfig>) {
         let gone = self.lanes.extract_if(.., |lane| match config(lane.id()) {
             Some(config) => {
@@ -117,7 +116,8 @@ impl Queue {
         pushed
     }
 
-    /// Another node has dropped this many messages of a lane.
+    /// Counts messages that another node has dropped on their way to this subscriber. With
+    /// `reports_drops`, also queues a `$zmesh.dropped` report in `lane`.
     pub(crate) fn note_gap(
         &mut self,
         messages: u64,
@@ -136,7 +136,7 @@ impl Queue {
         (self.next, self.len) = (self.next + 1, self.len - before + lane.len());
     }
 
-    /// Queues a value that the subscriber has missed.
+    /// Queues a last value that the subscriber has missed earlier, in a lane that drops nothing.
     pub(crate) fn refill(&mut self, held: &Held, now: Time) {
         let push = self.next_push(false, now);
         self.refills.push(held, push, &mut self.missed);
@@ -144,7 +144,8 @@ impl Queue {
         self.refilled_until = self.next;
     }
 
-    /// Whether the policy would drop a system message, at once or for later messages.
+    /// Whether a `$zmesh.…` message that is queued now could be lost: refused by a full lane with
+    /// `drop-newest`, or pushed out by later messages with `drop-oldest`.
     pub(crate) fn may_drop_notice(&self) -> bool {
         let lane = &self.lanes[0];
         match lane.config().policy {
@@ -154,17 +155,17 @@ impl Queue {
         }
     }
 
-    /// Bytes of the missed values that wait.
+    /// The bytes of the queued last values that are resent because the subscriber has missed them.
     pub(crate) fn refill_bytes(&self) -> usize {
         self.refills.bytes()
     }
 
-    /// The missed values that wait.
+    /// The queued last values that are resent because the subscriber has missed them.
     pub(crate) fn refills(&self) -> impl Iterator<Item = &Held> {
         self.refills.held()
     }
 
-    /// The queue position after the last missed value that was queued again.
+    /// The position just behind the newest entry that resends a missed last value.
     pub(crate) fn refilled_until(&self) -> u64 {
         self.refilled_until
     }
@@ -190,7 +191,7 @@ impl Queue {
         dropped
     }
 
-    /// Copies entries that have waited since the last call out of their read buffers.
+    /// Copies segments queued before the last call out of their read buffers, to free the buffers.
     pub(crate) fn compact(&mut self) {
         invariant("a queue counts the entries of its lanes", || {
             self.len == self.all().map(Lane::len).sum::<usize>()
@@ -222,18 +223,18 @@ impl Queue {
         })
     }
 
-    /// The oldest messages in a lane.
+    /// The oldest segment that waits in a lane. It stays queued.
     pub(crate) fn oldest(&self, lane: LaneId) -> Option<Segment> {
         let lane = self.lanes.iter().find(|it| it.id() == lane)?;
         lane.held().next().map(Held::segment)
     }
 
-    /// The position of the first entry.
+    /// The position of the oldest waiting entry. Positions number the entries as they are queued.
     pub(crate) fn first(&self) -> Option<u64> {
         self.all().filter_map(Lane::first).min()
     }
 
-    /// The position of the first entry, or of the next one if there is none.
+    /// The position of the oldest waiting entry. In an empty queue, that of the next entry to come.
     pub(crate) fn start(&self) -> u64 {
         self.first().unwrap_or(self.next)
     }
@@ -243,22 +244,22 @@ impl Queue {
         self.all().flat_map(Lane::positions)
     }
 
-    /// The position of the last push.
+    /// The position of the most recently pushed entry. Positions number the entries from 0.
     pub(crate) fn last(&self) -> u64 {
         self.next - 1
     }
 
-    /// The position of the next push.
+    /// The position that the next pushed entry will get. Positions number the entries from 0.
     pub(crate) fn end(&self) -> u64 {
         self.next
     }
 
-    /// Whether there is an entry at this position.
+    /// Whether the entry that was queued at position `at` still waits in any lane.
     pub(crate) fn holds(&self, at: u64) -> bool {
         self.all().any(|lane| lane.holds(at))
     }
 
-    /// Entries in all lanes.
+    /// The number of entries in all lanes: segments, and reports of dropped messages.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -280,13 +281,13 @@ impl Queue {
         self.all().map(Lane::messages).sum()
     }
 
-    /// Messages dropped because there was no room.
+    /// The number of messages for this subscriber that have been dropped so far for lack of room.
     pub(crate) fn dropped(&self) -> u64 {
         let dropped = self.lanes.iter().map(|lane| lane.dropped().messages);
         self.dropped_before + dropped.sum::<u64>()
     }
 
-    /// Dropped messages that the subscriber has not been notified about.
+    /// The number of dropped messages whose `$zmesh.dropped` report still waits in the queue.
     pub(crate) fn unreported(&self) -> u64 {
         self.lanes.iter().map(Lane::unreported).sum()
     }
@@ -326,7 +327,7 @@ mod tests {
     const A: LaneId = LaneId(0);
     const B: LaneId = LaneId(1);
 
-    /// Two messages that cost 100 bytes.
+    /// A segment of two messages, filled with the byte `number`. It takes 100 bytes in a lane.
     fn held(number: u8) -> Held {
         let segment = Segment {
             bytes: Bytes::from(vec![number; 36]),
@@ -335,7 +336,7 @@ mod tests {
         Held::new(segment, &Memory::default(), true)
     }
 
-    /// Room for two segments in each lane.
+    /// The settings of a lane with room for two of the tests' 100-byte segments.
     fn config_of(policy: QueuePolicy) -> QueueConfig {
         QueueConfig { bytes: 200, policy }
     }
@@ -353,7 +354,8 @@ mod tests {
         (queue, pushed)
     }
 
-    /// Numbers of segments, and sizes of gaps as negative numbers.
+    /// Empties the queue. Returns the first byte of each segment, and `-n` for each report of `n`
+    /// dropped messages.
     fn drained(queue: &mut Queue) -> Vec<i64> {
         let number = |popped: Popped| match popped.what {
             Waiting::Messages(held) => held.take().bytes[0].into(),
@@ -399,7 +401,7 @@ mod tests {
             bytes: 36,
         };
         assert_eq!(pushed[2], Pushed::Queued { dropped });
-        // The gap's entry takes room, too, so a further segment is dropped.
+        // Expect the report of two dropped messages (-2) in place of segment 0, then the others.
         assert_eq!(drained(&mut queue), [-2, 1, 2]);
     }
 

@@ -12,36 +12,41 @@ use crate::pubsub::timers::SESSION_START_REMEMBERED_FOR;
 use crate::wire::values::{Page, RETIRED};
 use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 
-/// The last sequence numbers of other processes.
+/// For each origin and stream, the sequence number of the last published message that this node has
+/// received. It serves to skip duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     processes: HashMap<Instance, Process, FixedState>,
-    /// For each partition, how far its owner had published when its session to this node began.
-    /// Present only if this node lacks messages from before then.
+    /// For each partition of last values, the sequence numbers up to which its owner had sent out
+    /// messages when the owner's session to this node began. There is an entry only if this node
+    /// has not received all of those messages.
     starts: BTreeMap<StreamId, Start>,
 }
 
 #[derive(Debug)]
 struct Start {
-    /// Each origin's last sequence number before the session began.
+    /// For each origin, the sequence number of its last message that the partition's owner had sent
+    /// out before the owner's session to this node began.
     numbers: BTreeMap<Instance, MessageSeq>,
     at: Time,
 }
 
 #[derive(Debug, Default)]
 struct Process {
-    /// The last sequence number of each stream that has an owner, if the process is
-    /// their origin.
+    /// For each partition's stream, the sequence number of the last message that this node has
+    /// received with this process as its origin.
     streams: PartitionMap<StreamId, MessageSeq>,
     gone_since: Option<Time>,
 }
 
-/// The last message of each origin that the owner of a partition has published.
+/// Which published messages a page of last values already includes: for each partition and origin,
+/// the sequence number of the last message that the owner has sent out.
 #[derive(Debug)]
 pub(crate) struct Heard {
     numbers: BTreeMap<(PartitionId, Instance), MessageSeq>,
-    /// Origins that have gone so long ago that the owner no longer lists their sequence numbers.
-    /// This node may remember them for longer.
+    /// The origins that left the mesh so long ago that the owner's pages no longer list their
+    /// sequence numbers. This node may still remember such numbers, and must not conclude that the
+    /// owner lacks messages.
     retired: BTreeSet<Instance>,
 }
 
@@ -57,8 +62,9 @@ impl Heard {
         }
     }
 
-    /// The last sequence number of an origin that the owner has published. It is `u64::MAX` for an
-    /// origin that has gone so long ago that the owner no longer lists its numbers.
+    /// The sequence number of the last message from `origin` that the owner of `partition` had sent
+    /// out when it built its page. It is `u64::MAX` if the origin left the mesh so long ago that
+    /// the owner no longer lists its numbers.
     pub(crate) fn last_of(&self, origin: Instance, partition: PartitionId) -> Option<MessageSeq> {
         let number = self.numbers.get(&(partition, origin)).copied();
         number.or_else(|| self.retired.contains(&origin).then_some(RETIRED))
@@ -66,7 +72,8 @@ impl Heard {
 }
 
 impl Received {
-    /// Whether this node has received a last value that the owner of its partition lacks.
+    /// Whether this node has received a last value in `partition` that the owner lacks. `heard` has
+    /// the sequence numbers up to which the owner has each origin's messages.
     pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: PartitionId) -> bool {
         self.processes.iter().any(|(origin, process)| {
             let last = process.streams.get(&StreamId::values(partition));
@@ -79,8 +86,9 @@ impl Received {
         })
     }
 
-    /// The partitions in which a page lacks messages that this node has received, judging by their
-    /// sequence numbers. The page is then probably from a former owner. Empty for a complete page.
+    /// The partitions for which a page is outdated: its sequence numbers show that it lacks
+    /// messages which this node has already received. Such a page is probably from a former owner.
+    /// A page that its owner has declared complete never counts as outdated.
     pub(crate) fn stale_in(&self, page: &Page) -> PartitionSet {
         let heard = page.heard.iter().filter(|_| !page.is_complete.0);
         let stale =
@@ -88,8 +96,9 @@ impl Received {
         stale.map(|it| it.partition).collect()
     }
 
-    /// This node has the values of a partition. The messages that they include count as received,
-    /// because a new owner may send the last ones again.
+    /// Counts a partition's messages up to the sequence numbers in `heard` as received, because
+    /// this node has read a page that includes them. If a new owner sends these messages again,
+    /// they are then skipped as duplicates.
     pub(crate) fn include(&mut self, heard: &Heard, partition: PartitionId) {
         let origins = (partition, Instance(0))..=(partition, Instance(u64::MAX));
         for ((_, origin), last) in heard.numbers.range(origins) {
@@ -97,8 +106,10 @@ impl Received {
         }
     }
 
-    /// Notes which records an owner had published before its session to this node began. They may
-    /// still arrive from another owner, and are accepted until a later record has arrived.
+    /// Notes up to which sequence numbers an owner had sent out last values before its session to
+    /// this node began. Those earlier records may still arrive from another owner. They are
+    /// accepted only until a later record of their partition has arrived, so that the order is
+    /// kept.
     pub(crate) fn note_start(&mut self, page: &Page, at: Time) {
         for heard in page
             .heard
@@ -115,13 +126,15 @@ impl Received {
         }
     }
 
-    /// Remembers a process, even if it has published nothing.
+    /// Adds an entry for a peer's process, even if no published message has come from it. The
+    /// session from a peer can resume only while the peer has an entry.
     pub(crate) fn remember(&mut self, peer: Instance) {
         self.processes.entry(peer).or_default();
     }
 
-    /// Whether the messages of an origin that end with this sequence number are new. If their owner
-    /// has changed, they can arrive twice.
+    /// Returns whether the record that ends with the sequence number `last` arrives for the first
+    /// time, and notes it as received. A record can arrive twice if the owner of its partition has
+    /// changed.
     pub(crate) fn is_new_of(
         &mut self,
         origin: Instance,
@@ -144,14 +157,16 @@ impl Received {
         new
     }
 
-    /// The last received sequence number of an origin in a stream.
+    /// The sequence number of the last message that this node has received from `origin` in
+    /// `stream`, or 0 if there was none.
     pub(crate) fn last_of(&self, origin: Instance, stream: StreamId) -> MessageSeq {
         let process = self.processes.get(&origin);
         let last = process.and_then(|it| it.streams.get(&stream));
         last.copied().unwrap_or_default()
     }
 
-    /// Forgets processes that have been gone for [`GONE_PEER_REMEMBERED_FOR`].
+    /// Forgets the received sequence numbers of processes that have been gone for
+    /// [`GONE_PEER_REMEMBERED_FOR`]. `is_here` tells whether a process is still in the mesh.
     pub(crate) fn expire(&mut self, is_here: impl Fn(Instance) -> bool, now: Time) {
         self.starts
             .retain(|_, it| now < it.at + SESSION_START_REMEMBERED_FOR);
@@ -164,12 +179,14 @@ impl Received {
         });
     }
 
-    /// Whether a process is still remembered, so that its session can continue.
+    /// Whether this node still knows which messages it has received from a peer's process. The
+    /// session from that peer can resume only while it does.
     pub(crate) fn remembers(&self, peer: Instance) -> bool {
         self.processes.contains_key(&peer)
     }
 
-    /// Number of remembered processes.
+    /// The number of node processes for which this node remembers the last received sequence
+    /// numbers.
     pub(crate) fn len(&self) -> usize {
         self.processes.len()
     }

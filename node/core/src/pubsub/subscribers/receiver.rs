@@ -36,19 +36,19 @@ use crate::wire::{BadMessage, Batch, Header, PartitionId, Stamp, StreamId};
 /// A lane in the queue of one subscriber.
 pub(crate) type ClientLane = (ClientId, LaneId);
 
-/// Deduplicates messages and puts them into queues.
+/// Puts published messages into the queues of this node's subscribers, and skips duplicates.
 ///
 /// Invariant: a record of a topic with one order enters the queues at most once. All messages of a
 /// read buffer are queued before the next buffer is processed.
 #[derive(Debug)]
 pub(crate) struct Receiver {
-    /// Sequence numbers from other nodes, to skip duplicates.
+    /// The last sequence number received from each origin in each stream, to skip duplicates.
     received: Received,
     delivered: Delivered,
     pub(crate) blocked: Blocked,
     local_run: Option<LocalRun>,
-    /// The internal client that must not get the current record, because the record came over its
-    /// own uplink.
+    /// The internal client of the uplink that the record being delivered came from. That client
+    /// does not get the record, which would otherwise be echoed back.
     muted: Option<u32>,
     /// Whether the messages being delivered come from an uplink, and are not last values.
     is_from_uplink: bool,
@@ -58,20 +58,20 @@ pub(crate) struct Receiver {
     /// At a hub: maps the internal client that publishes an edge's outbox to the client that
     /// subscribes for that edge.
     pub(crate) siblings: BTreeMap<u32, u32>,
-    /// The internal clients, at any node, of uplinks that have been replaced. Their late messages
-    /// are skipped.
+    /// The internal clients of uplinks that a newer uplink has replaced, each with its node.
+    /// Messages that still arrive from these clients are skipped, except last values.
     pub(crate) fenced: BTreeSet<(Instance, u32)>,
     next_expiry: Time,
 }
 
-/// A record for one node, with only the messages that this node wants.
+/// A record to deliver at this node. `ranges` locates the subscribed messages in `chunk`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Routed<'a> {
     pub(crate) origin: Instance,
     pub(crate) header: Header,
     pub(crate) chunk: &'a Bytes,
     pub(crate) ranges: &'a [Range<usize>],
-    /// The record's stamp in the owner's log, if it has values.
+    /// For a record of last values: the stamp that the partition's owner has given it.
     pub(crate) stamp: Option<Stamp>,
 }
 
@@ -82,7 +82,7 @@ struct Place {
     stamp: OriginStamp,
 }
 
-/// Neighbouring messages for the same clients that are not in their queues yet.
+/// Consecutive messages for the same subscribers, collected to be queued as one segment.
 #[derive(Debug)]
 struct LocalRun {
     set: SetId,
@@ -107,7 +107,7 @@ impl Receiver {
         }
     }
 
-    /// The node that matched a batch has sent it to this node.
+    /// Queues for this node's subscribers a batch of messages from their origin or owner.
     pub(crate) fn handle_batch(
         &mut self,
         context: &mut Context,
@@ -130,8 +130,8 @@ impl Receiver {
         delivered
     }
 
-    /// Tells the subscribers that another node has dropped messages for them, because its link to
-    /// this node is slow.
+    /// Tells this node's subscribers that a peer has dropped messages meant for them, because the
+    /// peer's link to this node is slow.
     pub(crate) fn handle_gap(context: &mut Context, gap: &Gap) {
         let Context { clients, now, .. } = context;
         clients.matcher.trim();
@@ -140,7 +140,7 @@ impl Receiver {
             let (ids, lane) = clients.matcher.wanted_by(set);
             let ids: Vec<ClientId> = ids.iter().copied().map(ClientId).collect();
             let config = clients.matcher.rules().config(lane);
-            // Cap the count, which comes from another node, so that sums cannot overflow.
+            // Cap the peer's count of dropped messages, so that it cannot overflow counters here.
             let count = (*count).min(1 << 40);
             for id in ids {
                 let client = clients.get_mut(id);
@@ -156,7 +156,7 @@ impl Receiver {
         context.refresh.doubt(partitions);
     }
 
-    /// A node has sent last values.
+    /// Passes a page of last values on to the new subscribers, or those that missed the values.
     pub(crate) fn handle_page(
         &mut self,
         context: &mut Context,
@@ -169,7 +169,7 @@ impl Receiver {
         }
     }
 
-    /// Puts messages into the queues of all interested clients.
+    /// Queues a record's messages for the clients that subscribe to them, unless it is a duplicate.
     pub(crate) fn deliver(
         &mut self,
         context: &mut Context,
@@ -184,10 +184,10 @@ impl Receiver {
         let publisher = header.connection();
         self.is_from_uplink = ClientId(publisher).is_internal() && place.is_none();
         let muted = match ClientId(publisher).is_internal() {
-            // Last values pass even from a replaced uplink: subscribers must end with the owner's
-            // value.
+            // Skip late messages from an uplink that a newer one has replaced. The new uplink
+            // reports their loss. Let last values pass, because subscribers must end up with the
+            // same value as the topic's owner.
             true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
-                // Skip a late message of a replaced uplink. The new uplink reports the loss.
                 return Ok(());
             }
             true => {
@@ -215,9 +215,9 @@ impl Receiver {
         let clients = &context.clients;
         let is_watched = |set| clients.has_named(set) || context.gates.is_any();
         if run.is_some_and(|run| clients.matcher.may_block(run.set) || is_watched(run.set)) {
-            // Queue the collected messages now, instead of joining them with the next record.
-            // Otherwise it would be unknown which publisher must wait for a full queue, and up to
-            // which sequence number a client has received the messages.
+            // Queue the collected messages now, so that they share no segment with the next record.
+            // A mixed segment would hide which publisher must pause for a full queue, and up to
+            // which sequence number a named or moving client has received its messages.
             full.extend(self.end_run(context, chunk));
         }
         if !full.is_empty() {
@@ -261,12 +261,12 @@ impl Receiver {
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Acked(key)) => {
-                    // Skip a duplicate by its deduplication key. Values from pages have no such
-                    // key, so a resent value is also compared by its bytes below.
+                    // Skip the message if its idempotency key was seen before. Last values read
+                    // from pages leave no key, so a resend is also compared by content below.
                     let segment = self.unmark(context, key, &chunk[span]);
                     if segment.is_none() && !is_resent {
-                        // The owner has stored this duplicate as a new value, but subscribers do
-                        // not get it here. So read the partition again.
+                        // Read the partition's last values again: the owner has stored this skipped
+                        // duplicate as a new value, so the subscribers' value may now differ.
                         context.refresh.doubt(place.iter().map(|it| it.partition));
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
@@ -298,7 +298,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Strips the deduplication key from a message. Returns `None` if it was delivered before.
+    /// Strips the idempotency key from a message. Returns `None` if that key was seen before.
     fn unmark(&mut self, context: &mut Context, key: u128, message: &[u8]) -> Option<Segment> {
         if !self.delivered.is_new(key, context.now) {
             context.stats.duplicate_records += 1;
@@ -310,8 +310,8 @@ impl Receiver {
         }
     }
 
-    /// Puts the messages collected for one set of clients into their queues. Returns the full
-    /// queues whose publishers have to wait.
+    /// Queues the consecutive messages collected in `local_run` for their subscribers, as one
+    /// segment. Returns the full lanes with the policy `block`, for which the publisher must pause.
     fn end_run(&mut self, context: &mut Context, chunk: &Bytes) -> Vec<ClientLane> {
         let Some(run) = self.local_run.take() else {
             return Vec::new();
@@ -323,8 +323,8 @@ impl Receiver {
         put(context, run.set, self.muted, run.place, segment)
     }
 
-    /// Puts the pending messages from `chunk` into the clients' queues, before another buffer is
-    /// processed.
+    /// Queues the messages from the read buffer `chunk` that were still being collected into a
+    /// segment. Call this before processing another buffer.
     pub(crate) fn end_buffer(&mut self, context: &mut Context, chunk: &Bytes) {
         let full = self.end_run(context, chunk);
         invariant("with the policy `block` runs end with their record", || {
@@ -332,7 +332,7 @@ impl Receiver {
         });
     }
 
-    /// Removes messages from a client's queue that another node has delivered.
+    /// Removes the messages from a named client's queue that another of its nodes has delivered.
     pub(crate) fn release(&mut self, context: &mut Context, client: ClientId) {
         let Some(state) = context.clients.get_mut(client) else {
             return;
@@ -342,7 +342,7 @@ impl Receiver {
         }
     }
 
-    /// Forgets the sequence numbers of processes that have gone.
+    /// Periodically forgets what was received from node processes that left the mesh long ago.
     pub(crate) fn expire(&mut self, sessions: &mut Sessions, context: &mut Context) {
         if context.now >= self.next_expiry {
             self.next_expiry = context.now + CLEAN_UP_EVERY;
@@ -357,12 +357,12 @@ impl Receiver {
         }
     }
 
-    /// A process has dialed this node. Its session can continue for as long as it is remembered.
+    /// Starts to track what is received from a peer that has dialed in, so its session can resume.
     pub(crate) fn remember(&mut self, peer: Instance) {
         self.received.remember(peer);
     }
 
-    /// Number of remembered processes.
+    /// The number of node processes for which this node remembers the received sequence numbers.
     pub(crate) fn origins(&self) -> usize {
         self.received.len()
     }
@@ -380,8 +380,9 @@ impl Routed<'_> {
     }
 }
 
-/// Whether to skip a message of a `late` record, because subscribers have a later value. Then this
-/// node reads the partition again, because the owner's value decides.
+/// Whether to skip a last value because subscribers already have one with a higher stamp. If so,
+/// schedules a new read of the partition from its owner, whose value is authoritative. `late` has
+/// the message's partition and stamp, or is `None` if the message cannot be outdated.
 fn skips_late(context: &mut Context, late: Option<Place>, message: &[u8]) -> bool {
     let Some(Place { partition, stamp }) = late else {
         return false;
@@ -398,8 +399,8 @@ fn skips_late(context: &mut Context, late: Option<Place>, message: &[u8]) -> boo
     is_superseded
 }
 
-/// Puts messages into the queues of a set of clients. Returns the full queues whose publishers have
-/// to wait.
+/// Queues a segment for the subscribers in `set`, except the client `muted`. Returns the full lanes
+/// with the policy `block`, for which the publisher must pause.
 fn put(
     context: &mut Context,
     set: SetId,
@@ -426,7 +427,7 @@ fn put(
     }
 }
 
-/// Notes the values that the subscribers get with a segment.
+/// Remembers a segment's last values as those that subscribers now have. Returns what they replace.
 fn note_published(context: &mut Context, place: Place, segment: &Segment) -> ValuesInfo {
     let Place { partition, stamp } = place;
     let replaced = (context.refresh.latest).note_published(partition, stamp, &segment.bytes);
@@ -436,7 +437,8 @@ fn note_published(context: &mut Context, place: Place, segment: &Segment) -> Val
     }
 }
 
-/// Puts messages into the queues of those clients that have the last values of the partition.
+/// Queues newly published last values for the clients `ids`. Skips a client that is still reading
+/// its initial values and will find the new value in a later page. Returns the blocking full lanes.
 fn put_new(
     context: &mut Context,
     ids: &[u32],
@@ -458,7 +460,7 @@ fn put_new(
     full
 }
 
-/// Puts messages into the queues of clients. Returns the full ones whose publishers have to wait.
+/// Queues a segment for the clients `ids`. Returns the full lanes that must pause its publisher.
 pub(crate) fn push(
     context: &mut Context,
     ids: &[u32],

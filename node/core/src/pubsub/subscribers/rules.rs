@@ -1,5 +1,5 @@
-//! The queue rules: which topics have their own lane in each queue. A deleted rule stays until its
-//! lanes are empty.
+//! The rules for subscribers' queues. Each rule gives the topics with one prefix a lane of their
+//! own in every subscriber's queue. A deleted rule is remembered until its lanes are empty.
 
 use std::collections::HashSet;
 
@@ -9,14 +9,15 @@ use crate::pubsub::interest::prefixes::PrefixIndex;
 use crate::settings::{QueueConfig, QueueRule};
 use crate::wire::pubsub::Policy;
 
-/// All rules, indexed by [`LaneId`]. The first entry holds the defaults. A rule keeps its index
-/// until it is deleted and its lanes are empty.
+/// The rules for subscribers' queues, indexed by [`LaneId`]. Entry 0 has the settings for topics
+/// that match no rule. A rule's index is reused only after the rule is deleted and its lane is
+/// empty in every queue.
 #[derive(Debug)]
 pub(crate) struct Rules {
     slots: Vec<Rule>,
 }
 
-/// A prefix, and how queues treat its topics.
+/// A topic prefix, with the size limit and the policy that subscribers' queues apply to its topics.
 #[derive(Clone, Debug)]
 struct Rule {
     prefix: Box<[u8]>,
@@ -27,14 +28,15 @@ struct Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     InForce,
-    /// The rule is deleted, but some queues may still have messages under it.
+    /// The queue rule is deleted, but its lane may still contain messages in some subscribers'
+    /// queues.
     Gone,
-    /// A new rule may take the index.
+    /// The queue rule is deleted and no subscriber has its lane, so a new rule may reuse its index.
     Free,
 }
 
 impl Rules {
-    /// Creates a set without rules; `queue` are the defaults.
+    /// Creates an empty set of queue rules. `queue` has the settings for topics that match no rule.
     pub(crate) fn new(queue: QueueConfig) -> Self {
         let without = Rule {
             prefix: Box::default(),
@@ -62,7 +64,8 @@ impl Rules {
         &self.slots[lane.0 as usize].prefix
     }
 
-    /// The rules in force, for other nodes.
+    /// The current rules for subscribers' queues, including the default settings, in the form in
+    /// which they are sent to other nodes.
     pub(crate) fn policies(&self) -> Vec<Policy> {
         let rules = self.slots.iter().filter(|it| it.state == State::InForce);
         let policy = |rule: &Rule| Policy {
@@ -73,14 +76,16 @@ impl Rules {
         rules.map(policy).collect()
     }
 
-    /// The rule with the longest prefix, of all rules that match a topic.
+    /// The lane of the rule with the longest prefix among `ids`. These are the ids of the queue
+    /// rules that the prefix index has found for a topic.
     pub(crate) fn longest(&self, ids: &[u32]) -> LaneId {
         let lanes = ids.iter().map(|id| LaneId(id - LAST_CLIENT));
         let longest = lanes.max_by_key(|lane| self.prefix(*lane).len());
         longest.unwrap_or_default()
     }
 
-    /// Replaces the rules, in the index of prefixes as well.
+    /// Replaces all queue rules, and updates their prefixes in `index`, against which topics are
+    /// matched. `queue` has the settings for topics that match no rule.
     pub(crate) fn replace(
         &mut self,
         queue: QueueConfig,
@@ -112,7 +117,8 @@ impl Rules {
         }
     }
 
-    /// Adds a rule at the first free index, unless it exists.
+    /// Adds a queue rule under the first free lane id, and its prefix to `index`. Does nothing if a
+    /// rule with that prefix exists.
     fn add(&mut self, rule: &QueueRule, queue: QueueConfig, index: &mut PrefixIndex) {
         let mut taken = self.slots.iter().skip(1);
         if taken.any(|it| it.state == State::InForce && &*it.prefix == rule.prefix.as_bytes()) {
@@ -133,7 +139,8 @@ impl Rules {
         }
     }
 
-    /// Frees the indexes of deleted rules whose lanes are empty.
+    /// Lets new queue rules reuse the lane ids of deleted rules, except the ids in `used`, which
+    /// some subscriber still has.
     pub(crate) fn free_unused(&mut self, used: &HashSet<LaneId>) {
         for (slot, rule) in self.slots.iter_mut().enumerate() {
             if rule.state == State::Gone && !used.contains(&LaneId(slot as u32)) {
@@ -143,7 +150,8 @@ impl Rules {
     }
 }
 
-/// The number of a rule in the prefix index: above those of clients.
+/// Converts a queue rule's lane id to its id in the prefix index. Clients share that index, so the
+/// ids of rules lie above all client ids.
 fn number(slot: usize) -> u32 {
     LAST_CLIENT + slot as u32
 }

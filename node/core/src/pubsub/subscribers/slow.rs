@@ -15,21 +15,23 @@ use crate::mesh::{ClientId, Time};
 use crate::output::Slow;
 use crate::pubsub::timers::SUBSCRIBER_RECOVERED_AFTER;
 
-/// The subscribers that do not keep up.
+/// The subscribers that read too slowly, so that their queue has filled up. An episode lasts from
+/// then until the subscriber has caught up.
 ///
-/// Invariant: a subscriber has at most one episode, whose beginning is reported before its end.
+/// Invariant: a subscriber has at most one episode at a time, and its beginning is reported before
+/// its end.
 #[derive(Debug, Default)]
 pub(super) struct SlowSubscribers {
-    /// The current episode of each slow subscriber. `None` for a disconnected subscriber, which is
-    /// still counted until the next report.
+    /// For each slow subscriber, the period since its queue filled up. `None` if the subscriber has
+    /// disconnected: it still counts as slow until the next call of `take_changes`.
     episodes: BTreeMap<ClientId, Option<Episode>>,
 }
 
-/// A time during which a subscriber does not keep up.
+/// A period in which a subscriber is slow: from when its queue fills up until it has caught up.
 #[derive(Debug)]
 struct Episode {
     lane: LaneId,
-    /// Bytes that waited when the episode began.
+    /// The bytes in the subscriber's queue at the moment when it became slow.
     queue_bytes: usize,
     since: Time,
     dropped_before: u64,
@@ -37,8 +39,9 @@ struct Episode {
 }
 
 impl SlowSubscribers {
-    /// A lane was full, and has `lost` messages. Returns whether the subscriber has just become
-    /// slow.
+    /// Notes that a subscriber is slow, because a lane of its queue was full. `lost` is the number
+    /// of messages that the lane has just dropped. Returns `false` if the subscriber already
+    /// counted as slow.
     pub(super) fn note_full(
         &mut self,
         id: ClientId,
@@ -67,12 +70,13 @@ impl SlowSubscribers {
         self.episodes.len()
     }
 
-    /// For each slow subscriber, the lane that was full first.
+    /// For each slow subscriber, the lane of its queue that filled up first.
     pub(super) fn lanes(&self) -> impl Iterator<Item = LaneId> {
         self.episodes.values().flatten().map(|it| it.lane)
     }
 
-    /// The subscribers that have become slow or have recovered since the last call.
+    /// The subscribers that have become slow since the last call, because their queue has filled
+    /// up, and those that have caught up again.
     pub(super) fn take_changes<'a>(
         &mut self,
         queue_of: impl Fn(ClientId) -> Option<&'a Queue>,

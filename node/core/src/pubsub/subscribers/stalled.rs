@@ -1,7 +1,8 @@
-//! Limits the memory of large messages that stalled subscribers hold.
+//! Limits the memory of the large messages that wait for subscribers which have stopped reading.
 //!
-//! A message that is partly written cannot be dropped, and neither can a missed value. So only
-//! closing the connection frees them.
+//! Two kinds of messages cannot be dropped: one that is partly written to the socket, and a last
+//! value that is resent because the subscriber has missed it. Only closing the connection frees
+//! their memory.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +14,16 @@ use crate::mesh::{ClientId, Time};
 use crate::pubsub::timers::SUBSCRIBER_STALLED_AFTER;
 use crate::settings::QueuePolicy;
 
-/// Whether a message counts towards the limit for stalled subscribers. Smaller messages take less
-/// memory than the connection's buffers.
+/// Whether a message is large enough to count towards the memory limit for subscribers that have
+/// stopped reading. Smaller messages are ignored, because they take less memory than a connection's
+/// buffers.
 pub(crate) fn is_large(bytes: &Bytes) -> bool {
     bytes.len() > ARENA_BYTES
 }
 
-/// The subscribers to disconnect: those that have stalled longest, until the large messages of the
-/// others fit into the budget. A message that several hold counts once.
+/// Chooses which of the subscribers that have stopped reading to disconnect, so that the large
+/// messages waiting for the rest fit into `budget` bytes. Those that stopped earliest go first. A
+/// message that waits for several subscribers counts once.
 pub(super) fn over_budget<'a>(
     clients: impl Iterator<Item = (&'a ClientId, &'a Client)>,
     budget: usize,
@@ -37,7 +40,9 @@ pub(super) fn over_budget<'a>(
         let messages = messages.iter().map(|it| (it.as_ptr(), it.len()));
         let new: BTreeMap<_, _> = messages.filter(|it| !held.contains_key(&it.0)).collect();
         let bytes: usize = new.values().sum();
-        // One subscriber may always finish its message, however small the budget is.
+        // Keep the subscriber connected if its large messages need no extra memory or fit into the
+        // budget. Always keep the first subscriber, so that even a message larger than the budget
+        // can be delivered.
         if bytes == 0 || total == 0 || total + bytes <= budget {
             total += bytes;
             held.extend(new);
@@ -48,7 +53,9 @@ pub(super) fn over_budget<'a>(
     over
 }
 
-/// Subscribers with the policy `block` must lose nothing, so they are never stalled.
+/// Whether a subscriber has read nothing for [`SUBSCRIBER_STALLED_AFTER`] while messages that
+/// cannot be dropped wait for it. Always false if one of its lanes has the policy `block`: a
+/// stalled subscriber may be disconnected, and this one must lose nothing.
 fn is_stalled(client: &Client, now: Time) -> bool {
     let mut policies = client.queue().lanes().iter().map(|it| it.config().policy);
     let holds_any = client.writing().is_some() || client.queue().refill_bytes() > 0;

@@ -6,19 +6,20 @@ use crate::names::groups::GROUP;
 use crate::names::{self, CURRENT_TOPIC, SYSTEM, TERM_TOPIC};
 use crate::pubsub::system::{DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
 
-/// A client's prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix
-/// several times cancels it with one message.
+/// The prefixes that one client subscribes to. As in libzmq, they form a set: one cancellation
+/// removes a prefix, however often the client has subscribed to it.
 ///
-/// Invariant: the summaries of the system topics agree with the set.
+/// Invariant: `ready`, `dropped`, `terms` and `events` cache which system topics the client
+/// subscribes to, and always agree with `prefixes`.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribed {
     prefixes: HashSet<Vec<u8>>,
     bytes: usize,
-    /// The number of prefixes that match [`READY_TOPIC`].
+    /// How many of the client's subscribed prefixes match [`READY_TOPIC`].
     ready: u32,
     dropped: u32,
     terms: bool,
-    /// The prefixes that match topics of events.
+    /// The client's subscribed prefixes that can match a `$zmesh.event.…` topic.
     events: BTreeSet<Vec<u8>>,
 }
 
@@ -27,8 +28,8 @@ impl Subscribed {
         &self.prefixes
     }
 
-    /// The bytes of the client's prefixes, for its limit. Prefixes that the node has removed in
-    /// order to stop still count.
+    /// The total length of the client's prefixes, which counts towards the size limit on its
+    /// subscriptions. It still includes the prefixes that a stopping node has removed by itself.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -43,18 +44,21 @@ impl Subscribed {
         self.dropped > 0
     }
 
-    /// Whether the client subscribes to `$zmesh.term`.
+    /// Whether the client subscribes to `$zmesh.term`, which tells a named client when a node
+    /// begins or stops delivering to it.
     pub(crate) fn wants_terms(&self) -> bool {
         self.terms
     }
 
-    /// Whether the client subscribes to `$zmesh.current`.
+    /// Whether the client subscribes to `$zmesh.current`, by which it asks for snapshots of its
+    /// last values.
     pub(super) fn wants_snapshots(&self) -> bool {
         self.prefixes.contains(CURRENT_TOPIC)
     }
 
     pub(super) fn wants_event(&self, topic: &[u8]) -> bool {
-        // The number of look-ups depends on the topic's length, not on the number of prefixes.
+        // Look up each prefix of the topic, instead of scanning the client's subscriptions. So the
+        // cost depends on the topic's length, not on the number of subscriptions.
         let mut prefixes = (SYSTEM.len()..=topic.len()).map(|end| &topic[..end]);
         !self.events.is_empty() && prefixes.any(|prefix| self.events.contains(prefix))
     }
@@ -99,8 +103,9 @@ impl Subscribed {
     }
 }
 
-/// Whether published messages are matched against a prefix. The node itself sends those of system
-/// topics, and those of groups go into a work queue.
+/// Whether a subscribed prefix belongs in the index that matches published messages to clients.
+/// System topics do not, because the node generates their messages itself. Groups do not, because
+/// their messages come through a work queue.
 pub(super) fn is_matched(prefix: &[u8]) -> bool {
     !prefix.starts_with(SYSTEM) && !prefix.starts_with(GROUP)
 }

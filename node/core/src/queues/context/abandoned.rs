@@ -1,5 +1,9 @@
-//! Remembers the time limits of jobs that the owner no longer waits for. A worker that was cut off
-//! may report such a job when its task is gone, and the id alone names neither queue nor limit.
+//! Remembers the queue and the `time-limit` of each job, one run of a task at a worker, that the
+//! owner has stopped waiting for.
+//!
+//! A worker that was cut off may still report on such a job after the task has left its queue. The
+//! report has only the task's id, so the owner could not otherwise tell that the job has exceeded
+//! its limit.
 
 use std::collections::VecDeque;
 
@@ -10,7 +14,8 @@ use crate::wire::queues::ReportedTask;
 
 const MAX_JOBS: usize = 1000;
 
-/// The jobs with a `time-limit` that the owner no longer waits for, oldest first.
+/// The jobs (runs of a task at a worker) that have a `time-limit` and may still be running,
+/// although the queue's owner has stopped waiting for their outcome. The oldest comes first.
 ///
 /// **Invariant:** only the last [`MAX_JOBS`] jobs are remembered.
 #[derive(Debug, Default)]
@@ -20,7 +25,7 @@ pub(in crate::queues) struct AbandonedJobs(VecDeque<AbandonedJob>);
 struct AbandonedJob {
     task: ReportedTask,
     queue: Bytes,
-    /// When the job exceeds its `time-limit`.
+    /// The time at which the worker's run of the task exceeds the queue's `time-limit`.
     deadline: Time,
 }
 

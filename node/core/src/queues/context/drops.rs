@@ -1,4 +1,5 @@
-//! Counts the acked tasks that owners drop, and remembers in which queues.
+//! Counts the committed tasks that this node's queues drop for lack of room or because of their
+//! age, and remembers in which queues.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +9,12 @@ use crate::mesh::Time;
 use crate::queues::timers::DROP_REPORTED_FOR;
 use crate::queues::{Counts, DropReason};
 
-/// For each reason, at most this many queues with drops are reported by name. The counters cover
-/// all queues.
+/// For each reason to drop tasks, operators see the names of at most this many affected queues. The
+/// node's counters of dropped tasks still cover all queues.
 const MAX_QUEUES: usize = 100;
 
-/// The acked tasks that this node has dropped. The record stays even if their queue is removed.
+/// Statistics on the committed tasks that this node has dropped for lack of room or because of
+/// their age. They remain even if a task's queue is removed.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Drops {
     counts: Counts,
@@ -31,7 +33,8 @@ impl Drops {
         self.counts
     }
 
-    /// The queues that have dropped tasks lately, and how many.
+    /// The queues that have lately dropped tasks for the reason `why`, each with its number of
+    /// dropped tasks.
     pub(in crate::queues) fn recent(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
         let queues = self.recent.get(&why).into_iter().flatten();
         let recent = queues.filter(|(_, it)| now < it.last_at + DROP_REPORTED_FOR);
@@ -40,13 +43,15 @@ impl Drops {
             .collect()
     }
 
-    /// Stops reporting a queue's drops with these causes, because an operator has dealt with them.
+    /// Stops reporting that a queue has dropped tasks for these `causes`, because an operator has
+    /// dealt with the queue.
     pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8], causes: &[DropReason]) {
         let recent = self.recent.iter_mut().filter(|it| causes.contains(it.0));
         recent.for_each(|it| _ = it.1.remove(queue));
     }
 
-    /// Counts dropped tasks. Returns whether the queue is newly listed for this reason.
+    /// Counts tasks that a queue has dropped. Returns whether this adds the queue to the list of
+    /// queues that have lately dropped tasks for the reason `why`.
     pub(super) fn add(&mut self, queue: &Bytes, why: DropReason, tasks: u64, now: Time) -> bool {
         match why {
             DropReason::NoRoom => self.counts.dead_dropped += tasks,

@@ -1,4 +1,5 @@
-//! The copies that are on their way into this node's queues, and the tasks that must wait for them.
+//! Tracks the copies of queues that this node is still receiving piece by piece. Newer tasks wait
+//! for the older tasks in these copies, so that deliveries stay in order.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -10,22 +11,24 @@ use crate::mesh::{AGREEMENT_TIMEOUT, Awake, Instance, Mesh};
 use crate::queues::timers::HANDOFF_SILENCE_TIMEOUT;
 use crate::wire::queues::TaskId;
 
-/// Unfinished hand-offs to this node, and its own copies that it merges in steps.
+/// Tracks the copies that are being merged into this node's queues piece by piece. They come from a
+/// former owner, or from this node's own replicas and disk.
 ///
-/// **Invariant:** each queue has at least one sender.
+/// **Invariant:** a queue is listed only while at least one copy of it is arriving.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Incoming {
     queues: BTreeMap<Bytes, BTreeMap<Instance, Progress>>,
     awaited_until: BTreeMap<Instance, Awake>,
 }
 
-/// How much of one copy has arrived.
+/// How much this node has received of a queue's copy that arrives in pieces.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Progress {
-    /// The copy's tasks must be delivered before newly pushed tasks. This is false for an outdated
-    /// copy of a queue that is already in service here.
+    /// Whether the tasks of the arriving copy must be delivered before newly pushed tasks. This is
+    /// false if the copy is outdated, and this node already serves the queue.
     pub(in crate::queues) precedes: bool,
-    /// The room that the queue keeps free for the rest of the copy.
+    /// The room that the receiving queue keeps free for the tasks of the copy that have not arrived
+    /// yet.
     pub(in crate::queues) reserved: Amount,
     /// For each origin, the highest task number that has arrived.
     arrived: BTreeMap<u64, u64>,
@@ -36,8 +39,8 @@ impl Incoming {
         self.queues.is_empty()
     }
 
-    /// Notes that a node will send more of its copy of a queue, and restarts the wait for that
-    /// node.
+    /// Notes that node `from` will send more pieces of its copy of a queue. Restarts the timeout
+    /// after which this node stops waiting for pieces from that node.
     pub(in crate::queues) fn open(
         &mut self,
         queue: &Bytes,
@@ -67,7 +70,7 @@ impl Incoming {
         }
     }
 
-    /// The last piece of a copy has arrived.
+    /// Stops waiting for node `from`'s copy of a queue, because its last piece has arrived.
     pub(in crate::queues) fn close(&mut self, queue: &Bytes, from: Instance, now: Awake) {
         self.awaited_until
             .entry(from)
@@ -80,13 +83,14 @@ impl Incoming {
         }
     }
 
-    /// Stops waiting for nodes that have gone or send nothing.
+    /// Stops waiting for the remaining pieces of hand-offs whose senders have gone, or have sent no
+    /// piece for too long.
     pub(in crate::queues) fn expire(&mut self, mesh: &Mesh, now: Awake) {
         let (before, awaited_until) = (self.awaited_until.len(), &mut self.awaited_until);
         awaited_until.retain(|it, until| {
             if !mesh.is_live(*it) {
-                // The sender has died. Shorten the wait, but leave the node with its replica a
-                // moment to announce the remaining tasks.
+                // The sender of a hand-off has died, so shorten the wait for its tasks. Still wait
+                // a moment, because the node with the sender's replica may continue the hand-off.
                 *until = (now + AGREEMENT_TIMEOUT).min(*until);
             }
             *it == mesh.me() || now < *until
@@ -109,7 +113,8 @@ impl Incoming {
             .is_some_and(|it| it.contains_key(&node))
     }
 
-    /// All arriving queues with their senders, in round-robin order beginning after `last`.
+    /// The queues of which a copy is arriving, each with the copy's sender. The order is
+    /// round-robin, beginning after the queue named `last`.
     pub(in crate::queues) fn in_turn(
         &self,
         last: &Bytes,
@@ -119,36 +124,41 @@ impl Incoming {
         all.flat_map(|(queue, senders)| senders.keys().map(move |it| (queue, *it)))
     }
 
-    /// Whether earlier tasks of a queue are on their way.
+    /// Whether a copy of the queue is still arriving whose tasks must be delivered before newly
+    /// pushed tasks.
     pub(in crate::queues) fn precedes(&self, queue: &[u8]) -> bool {
         self.preceding(queue).next().is_some()
     }
 
-    /// Whether a task must wait, because an arriving copy may still bring earlier tasks of its
-    /// origin.
+    /// Whether the delivery of task `id` must wait, because a copy of the queue that is still
+    /// arriving may bring earlier tasks from the same origin.
     pub(in crate::queues) fn holds_back(&self, queue: &[u8], id: TaskId) -> bool {
         self.preceding(queue)
             .any(|it| it.arrived.get(&id.origin) < Some(&id.number))
     }
 
-    /// Whether the finished ids and message ids of a copy may still be on their way.
+    /// Whether an arriving copy of the queue may still bring finished ids or idempotency keys.
+    /// These are sent first, so they count as complete once a task of that copy has arrived.
     pub(in crate::queues) fn lacks_ids(&self, queue: &[u8]) -> bool {
         self.preceding(queue).any(|it| it.arrived.is_empty())
     }
 
-    /// The room that a queue keeps free for arriving copies. Only the largest copy counts, because
-    /// the copies have mostly the same tasks.
+    /// The room that a queue keeps free for tasks that are still being handed off to this node. If
+    /// several copies of the queue are arriving, only the largest counts, because they have mostly
+    /// the same tasks.
     pub(in crate::queues) fn reserved(&self, queue: &[u8]) -> Amount {
         let all = self.preceding(queue).map(|it| it.reserved);
         all.max_by_key(|it| it.bytes).unwrap_or_default()
     }
 
-    /// The room that all queues together keep free for arriving copies.
+    /// The room that all queues together keep free for tasks that are still being handed off to
+    /// this node.
     pub(in crate::queues) fn all_reserved(&self) -> Amount {
         self.queues.keys().map(|it| self.reserved(it)).sum()
     }
 
-    /// A merge has added tasks to a queue, so the queue reserves that much less room.
+    /// Reduces the room that a queue keeps free for the tasks of arriving copies, because a merge
+    /// has now `added` some of these tasks.
     pub(in crate::queues) fn note_added(&mut self, queue: &[u8], added: Amount) {
         for it in self
             .queues

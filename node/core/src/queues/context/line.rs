@@ -1,4 +1,5 @@
-//! A line of queues that wait for their turn in a window or a step.
+//! A waiting line of work queues, which take turns at sending pieces of their copies or at doing
+//! bulk work.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -8,7 +9,7 @@ use crate::invariants::invariant;
 
 /// A first-in, first-out list of queue names.
 ///
-/// **Invariant:** both fields have the same names, each once.
+/// **Invariant:** the list `order` and the set `names` contain the same names, each once.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Line {
     order: VecDeque<Bytes>,

@@ -1,4 +1,5 @@
-//! The messages and acks that wait for links, and for the other roles of this node.
+//! Buffers the outgoing messages and acks of the work queues. They go to other nodes, or from one
+//! role of this node to another, such as from pusher to owner.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
@@ -9,13 +10,15 @@ use crate::queues::sequences::ChangeSeq;
 use crate::wire::Trailing;
 use crate::wire::queues::{Message, TaskId};
 
-/// This many waiting messages show that a link is overloaded or down.
+/// If this many messages wait to be sent to one node, the link to it counts as overloaded or down.
 const LONG_BACKLOG: usize = 1000;
 
-/// The highest number to ack, by node and queue.
+/// Cumulative acks that wait to be sent. For each receiving node and queue, the value is the number
+/// of the last task or replicated change to ack.
 pub(in crate::queues) type Acks<N> = BTreeMap<PeerQueue, N>;
 
-/// A queue, and the node with which this node exchanges its tasks: for a replica, the owner.
+/// A queue's name, and a node with which this node exchanges messages about that queue. For
+/// example, a replica pairs the name with the queue's owner.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) struct PeerQueue {
     pub(in crate::queues) node: Instance,
@@ -34,20 +37,23 @@ impl PeerQueue {
 /// At most one ack of each kind waits for each node and queue.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Outbox {
-    /// Messages for each node, including those of this node to itself.
+    /// The messages that wait to be sent, by receiving node. That can also be this node itself.
     messages: BTreeMap<Instance, VecDeque<Message>>,
-    /// For each node, how many waiting messages must be sent before the answer to its barrier.
+    /// For each peer, how many of the messages that wait for it must be sent before this node
+    /// answers the peer's barrier.
     ahead: BTreeMap<Instance, usize>,
-    /// Acks for owners: changes that this node has replicated.
+    /// Unsent acks to the owners of queues. Each has the number of the last change that this node
+    /// has stored in its replica of the queue.
     replicated: Acks<ChangeSeq>,
-    /// Acks for pushers' nodes: tasks that this node has committed.
+    /// Unsent acks to pushers' nodes. Each has the number of that node's last task that this owner
+    /// has committed in the queue.
     committed: Acks<u64>,
     /// Tasks that the owner has sent to a worker, and that may not have reached their worker's node
     /// yet.
     in_transit: HashSet<TaskId>,
-    /// Tasks whose deliveries wait behind more than [`LONG_BACKLOG`] messages, each with its
-    /// worker's node. They are listed here, because the search for tasks in transit stops at that
-    /// depth.
+    /// Tasks whose deliveries were queued behind at least [`LONG_BACKLOG`] unsent messages, each
+    /// with its worker's node. They are listed here, because the search for unsent deliveries reads
+    /// only that many messages for each node.
     far_back: HashMap<TaskId, Instance>,
 }
 
@@ -69,7 +75,7 @@ impl Outbox {
         self.replicated.insert(key, seq);
     }
 
-    /// Drops everything for nodes that have gone.
+    /// Drops the unsent messages and acks for nodes that are no longer live.
     pub(super) fn keep_nodes(&mut self, mesh: &Mesh) {
         let live = mesh.live();
         self.messages.retain(|node, _| mesh.is_live(*node));
@@ -79,7 +85,8 @@ impl Outbox {
         self.committed.retain(|key, _| mesh.is_live(key.node));
     }
 
-    /// The next message for a node. Acks come last, because a later ack replaces the earlier acks.
+    /// Takes the next message to send to a node. Acks are taken only when no other message waits,
+    /// so that one cumulative ack can replace several.
     pub(in crate::queues) fn take_message(&mut self, to: Instance) -> Option<Message> {
         if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
             self.ahead
@@ -102,8 +109,8 @@ impl Outbox {
         })
     }
 
-    /// Queues these messages for a node, and notes that they must precede the answer to its
-    /// barrier.
+    /// Queues these messages for peer `to`, and notes that they must be sent before this node
+    /// answers the peer's barrier.
     pub(in crate::queues) fn note_barrier(&mut self, to: Instance, messages: Vec<Message>) {
         self.ahead.insert(to, messages.len());
         messages.into_iter().for_each(|it| self.push(to, it));
@@ -119,7 +126,9 @@ impl Outbox {
         self.messages.remove(&to).unwrap_or_default()
     }
 
-    /// Notes the tasks that wait for a link, or are in these unacked messages.
+    /// Recomputes which tasks are still in transit to their workers' nodes. These are the tasks
+    /// whose deliveries wait to be sent to a linked node, or are among the sent but `unacked`
+    /// messages.
     pub(in crate::queues) fn note_in_transit<'a>(
         &mut self,
         mesh: &Mesh,
@@ -134,18 +143,19 @@ impl Outbox {
         self.in_transit = unacked.flat_map(given).chain(waiting).collect();
     }
 
-    /// Whether messages wait for a node.
+    /// Whether any messages wait to be sent to node `to`.
     pub(super) fn is_sending(&self, to: Instance) -> bool {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether pieces of a hand-off may still wait for the link to a node. Repeating pieces would
-    /// then only add to the link's backlog.
+    /// Whether pieces of a hand-off may still be waiting to be sent to node `to`. Resending unacked
+    /// pieces would then only lengthen the link's backlog.
     pub(in crate::queues) fn is_handing_off(&self, to: Instance) -> bool {
         let waiting = self.messages.get(&to).into_iter().flatten();
         let is_piece = |it: &Message| matches!(it, Message::Handoff { .. });
-        // Assume that a long backlog has such a piece. Searching all of it would take too long,
-        // because each queue calls this several times a second.
+        // Search only the first unsent messages, and assume that a longer backlog contains a piece
+        // of a hand-off. A full search would take too long, because each queue calls this several
+        // times a second.
         (0..)
             .zip(waiting)
             .any(|(at, it)| at >= LONG_BACKLOG || is_piece(it))

@@ -6,14 +6,15 @@ use super::line::Line;
 use crate::mesh::Time;
 use crate::queues::timers::STEP_EVERY;
 
-/// The fixed cost of each queue in a step, counted in tasks: switching queues takes about that
-/// long.
+/// A step of bulk work may process a limited number of tasks. Each queue that it visits counts as
+/// this many extra tasks, because switching queues takes about that long.
 const VISIT_TASKS: usize = 8;
 
-/// Limits the number of tasks that the node processes in one step. A step lasts from one call of
-/// `handle_timeout` to the next, and all inputs in between share its allowance.
+/// Limits how many tasks the node processes in one step of bulk work, such as merging a backlog. A
+/// step lasts from one call of `handle_timeout` to the next, and all inputs in between share that
+/// limit.
 ///
-/// **Invariant:** another step is scheduled while any queue has work left.
+/// **Invariant:** another step is scheduled while any queue has bulk work left.
 #[derive(Debug)]
 pub(in crate::queues) struct Steps {
     tasks: usize,
@@ -36,7 +37,8 @@ impl Steps {
         self.due
     }
 
-    /// Begins a step with a full allowance.
+    /// Begins a new step of bulk work, which resets the number of tasks that the node may still
+    /// process.
     pub(in crate::queues) fn begin(&mut self, now: Time) {
         self.left = self.tasks;
         self.due = (!self.waiting.is_empty()).then_some(now + STEP_EVERY);
@@ -46,8 +48,8 @@ impl Steps {
         self.left == 0
     }
 
-    /// On how many tasks a queue may work now. A few are always allowed, so that a small queue does
-    /// not wait for a large one.
+    /// How many tasks a queue may still process in the current step of bulk work. A few are always
+    /// allowed, so that a small queue does not wait for a large one.
     pub(in crate::queues) fn allowance(&self) -> usize {
         self.left.max(VISIT_TASKS.min(self.tasks))
     }
@@ -60,18 +62,19 @@ impl Steps {
         self.spend(VISIT_TASKS);
     }
 
-    /// Schedules another step, because work is left.
+    /// Schedules another step of bulk work, unless one is already scheduled.
     pub(in crate::queues) fn ask(&mut self, now: Time) {
         self.due.get_or_insert(now + STEP_EVERY);
     }
 
-    /// An owned queue continues in a later step.
+    /// Schedules a queue to continue its unfinished bulk work in a later step.
     pub(in crate::queues) fn defer(&mut self, queue: &Bytes, now: Time) {
         self.waiting.push(queue);
         self.ask(now);
     }
 
-    /// The next queue to continue in this step.
+    /// Takes the next queue that waits to continue its bulk work. Returns `None` if none waits, or
+    /// the current step may process no more tasks.
     pub(in crate::queues) fn next_queue(&mut self) -> Option<Bytes> {
         if self.is_spent() {
             return None;

@@ -1,7 +1,9 @@
-//! Limits the unacked pieces of copies for each node, and gives the queues turns.
+//! Flow control for sending copies of queues. A window limits the unacked pieces for each receiving
+//! node, and the queues take turns at using it.
 //!
-//! Acks follow the receiver's sync, so copies move at the pace of its disk. The acks of all other
-//! queues wait for the same link and disk. So a window shrinks when its own acks become slow.
+//! The receiver acks a piece after syncing it, so copies move at the pace of the receiver's disk.
+//! New tasks of all queues need the same link and disk. To avoid delaying them, a window shrinks
+//! when the acks of its pieces become slow.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +14,16 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::timers::WINDOW_TARGET_DELAY;
 
-/// The node that receives pieces of a queue's copy, as its new owner or as its replica. Each role
-/// has its own window, because a new owner acks a piece only after its replica has got it.
+/// The node that receives pieces of a queue's copy, as the queue's new owner or as its replica.
+/// Each role has its own send window, because a new owner acks a piece only after passing it on to
+/// its own replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) enum Route {
     Owner(Instance),
     Replica(Instance),
 }
 
-/// The room that one piece takes in its window.
+/// The room that one piece of a queue's copy occupies in a send window until the piece is acked.
 #[derive(Debug)]
 #[must_use = "it must be acked or released"]
 pub(in crate::queues) struct Permit {
@@ -29,14 +32,17 @@ pub(in crate::queues) struct Permit {
     sent_at: Time,
 }
 
-/// Limits the unacked pieces of queue copies, with one window for each receiving node and role.
+/// Limits the sent but unacked pieces of queue copies. Each receiving node has one window as a new
+/// owner, and one as a replica.
 ///
-/// **Invariant:** the `used` of a window is the total weight of the pieces whose acks it awaits.
+/// **Invariant:** a window's `used` is the sum of the weights (estimated bytes) of its unacked
+/// pieces.
 #[derive(Debug)]
 pub(in crate::queues) struct Windows {
     max_bytes: usize,
     routes: BTreeMap<Route, Window>,
-    /// The waiting queue that may send the next piece on this route.
+    /// The queue whose turn it is to send a piece of its copy, and the receiver for whose window it
+    /// has waited.
     turn: Option<(Route, Bytes)>,
 }
 
@@ -64,7 +70,8 @@ impl Windows {
         }
     }
 
-    /// Whether a queue may send a piece now. If not, it gets a turn later.
+    /// Whether a queue may send a piece of its copy to this receiver now. If not, the queue is put
+    /// in line for the receiver's window, and gets a turn later.
     pub(in crate::queues) fn admits(&mut self, route: Route, queue: &Bytes) -> bool {
         let has_turn = self
             .turn
@@ -78,7 +85,8 @@ impl Windows {
         admits
     }
 
-    /// The next waiting queue for which there is room. Call it until there is none.
+    /// Returns the next queue that has waited to send a piece of its copy, and whose window has
+    /// room now. Call this until it returns `None`.
     pub(in crate::queues) fn next_turn(&mut self) -> Option<Bytes> {
         let mut open = self.routes.iter_mut().filter(|(_, it)| it.used < it.size);
         self.turn = open.find_map(|(route, it)| Some((*route, it.waiting.pop()?)));
@@ -98,8 +106,8 @@ impl Windows {
         }
     }
 
-    /// Frees the room of an acked piece. The window grows if the ack was fast, and shrinks
-    /// otherwise.
+    /// Frees the room of an acked piece in its send window. The window grows if the ack came fast,
+    /// and shrinks if it came slowly.
     pub(in crate::queues) fn ack(&mut self, permit: Permit, now: Time) {
         let (max, time) = (self.max_bytes, now.saturating_sub(permit.sent_at));
         let window = self.window(permit.route);
@@ -117,12 +125,13 @@ impl Windows {
         self.release(permit);
     }
 
-    /// Frees the room of a piece whose ack is no longer awaited.
+    /// Frees the room of a sent piece in its window, because this node no longer waits for the
+    /// piece's ack.
     pub(in crate::queues) fn release(&mut self, permit: Permit) {
         self.window(permit.route).used -= permit.weight;
     }
 
-    /// When a piece of any queue was last acked.
+    /// When the receiver in `route` last acked a piece of any queue's copy.
     pub(in crate::queues) fn acked_at(&self, route: Route) -> Time {
         self.routes.get(&route).map_or(Time::ZERO, |it| it.acked_at)
     }
@@ -138,7 +147,8 @@ impl Windows {
     }
 }
 
-/// A window begins with two pieces, and never has less room.
+/// The initial and smallest size of a send window, in bytes. It has room for two pieces of a
+/// queue's copy.
 fn min_size(max_bytes: usize) -> usize {
     (max_bytes / 8).max(1)
 }

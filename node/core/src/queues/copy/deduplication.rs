@@ -1,12 +1,13 @@
-//! Deduplication of acked pushes, and of acked messages for groups. The tasks that one id has
-//! created count as one entry: a copy keeps one of them, and all are finished when any is done.
+//! Deduplicates pushes and messages for groups by their idempotency keys, which the code also calls
+//! message ids. Tasks with the same key count as one: a copy of the queue keeps one of them, and
+//! all are finished when any is done.
 //!
-//! A task belongs to an id only if it is listed here, not because its body has this id. After two
-//! minutes, a publisher may use the id for another message.
+//! A task belongs to a key only while this module lists it, whatever key its body contains. That is
+//! because a publisher may reuse the key for another message after two minutes.
 //!
 //! If a client sends a message on both sides of a network partition, the two tasks meet only when
-//! it heals. So expired ids are *held* meanwhile. A held id matches no new message, only an id of
-//! about the same age from another copy.
+//! the partition heals. So expired keys are retained (*held*) meanwhile. Such a key matches no new
+//! message, only an equal key of about the same age from another copy.
 
 use std::collections::BTreeSet;
 
@@ -21,27 +22,32 @@ use crate::pubsub::{Mark, marked};
 use crate::queues::timers::{MESSAGE_ID_CLOCK_OFFSET, SAME_MESSAGE_WITHIN};
 use crate::wire::queues::{MessageId, TaskId};
 
-/// How many tasks one message id lists at most. A resend creates a further task only at an owner
-/// that lacks the first task, such as on the other side of a network partition.
+/// How many tasks are listed at most under one idempotency key. A key gets several tasks only if a
+/// resend reaches an owner that lacks the first task, such as on the other side of a network
+/// partition.
 const MAX_TASKS: usize = 64;
 
-/// During a network partition, a node keeps expired message ids only while it has at most this many
-/// ids. A host that is lost for good looks like a partition that never ends.
+/// During a network partition, a node retains expired idempotency keys, but only while it has at
+/// most this many keys. The limit is needed, because a host that is lost for good looks like a
+/// partition that never ends.
 pub(super) const MOST_HELD: usize = 100_000;
 
-/// How many expired message ids one call forgets. The remaining expired ids match no new message.
+/// How many expired idempotency keys a queue removes from memory at a time. Expired keys that still
+/// await removal do not make a new message a duplicate.
 const MAX_EXPIRED: usize = 20_000;
 
-/// The ids of a queue's recent messages, each with its tasks.
+/// The idempotency keys of a queue's recent messages, each with the tasks that were created under
+/// it.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Deduplication {
     ids: Sharded<Tasks>,
     keys: Index<u128>,
-    /// The message ids that have several tasks.
+    /// The idempotency keys under which more than one task was created.
     shared: BTreeSet<u128>,
-    /// The message ids, oldest first. An id that a client has reused can be listed several times.
+    /// The idempotency keys, oldest first. A key that a client has reused can be listed several
+    /// times.
     by_age: KeyOrder<u128>,
-    /// The message ids that were created up to this time have expired.
+    /// The idempotency keys that were first seen up to this time have expired.
     expired: Time,
     held_until: Time,
 }
@@ -52,7 +58,7 @@ struct Tasks {
     created: Time,
 }
 
-/// The deduplication key in the body of a group's message, if it has one.
+/// The idempotency key in the body of a message that was published to a group, if it has one.
 pub(in crate::queues) fn key_in(body: &[u8]) -> Option<u128> {
     let (_, first) = frames(body, 0..body.len()).next()?;
     match marked(body.get(first)?)? {
@@ -69,7 +75,8 @@ fn age_ms(created: Time, now: Time) -> u32 {
 }
 
 impl MessageId {
-    /// The id of a message that has just arrived.
+    /// Links the idempotency key of a message that has just arrived to the task that the message
+    /// has become.
     pub(in crate::queues) fn new(key: u128, task: TaskId) -> Self {
         Self {
             key,
@@ -89,30 +96,31 @@ impl Deduplication {
         self.ids.is_empty()
     }
 
-    /// The message id that a task belongs to.
+    /// The idempotency key under which a task was created, if it is still remembered.
     pub(super) fn key_of(&self, task: TaskId) -> Option<u128> {
         self.keys.get(task)
     }
 
-    /// The tasks that a message id has created.
+    /// The tasks that were created under this idempotency key.
     pub(in crate::queues) fn tasks(&self, key: u128) -> &[TaskId] {
         self.ids.get(key).map_or(&[], |it| &it.tasks)
     }
 
-    /// Whether a new message with this id is a resend, as of the last [`Self::expire`].
+    /// Whether this idempotency key is known, and had not expired at the last call of
+    /// [`Self::expire`]. A new message with the key is then a resend.
     pub(in crate::queues) fn is_recent(&self, key: u128) -> bool {
         self.ids
             .get(key)
             .is_some_and(|it| it.created > self.expired)
     }
 
-    /// Adds a message id, or more tasks of a known id. The id keeps the age that it had in the
-    /// other copy.
+    /// Adds an idempotency key with its tasks, or only the tasks if the key is known. A new key
+    /// keeps the age that `other` states, so moving between nodes does not extend its life.
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
         let created = now + MESSAGE_ID_CLOCK_OFFSET - Time::from_millis(other.age_ms.into());
         let is_old = |created: Time| created + KEY_LIFETIME <= now + MESSAGE_ID_CLOCK_OFFSET;
-        // Ignore an id whose age is exactly one of these limits. Senders cap ages at them, so the
-        // real age is unknown.
+        // Ignore an idempotency key whose stated age is exactly one of these limits. The sending
+        // node may have capped the age there, so the real age is unknown.
         let is_unknown = [KEY_LIFETIME, MESSAGE_ID_CLOCK_OFFSET]
             .contains(&(now + MESSAGE_ID_CLOCK_OFFSET - created));
         if is_old(created) && now >= self.held_until || is_unknown {
@@ -122,8 +130,8 @@ impl Deduplication {
             && is_old(known.min(created))
             && known.abs_diff(created) >= SAME_MESSAGE_WITHIN
         {
-            // The client has reused its id for a second message. Only the later message is
-            // remembered.
+            // The client has reused an expired idempotency key for another message. Remember the
+            // key only for the later of the two messages.
             if created < known {
                 return;
             }
@@ -146,7 +154,8 @@ impl Deduplication {
             .extend((id.tasks.len() > 1).then_some(other.key));
     }
 
-    /// Exports a message id with its tasks and its age, for another copy.
+    /// Exports an idempotency key with its age and the ids of its tasks, for another copy of the
+    /// queue.
     pub(in crate::queues) fn get(&self, key: u128, now: Time) -> Option<MessageId> {
         self.ids.get(key).map(|it| MessageId {
             key,
@@ -160,12 +169,13 @@ impl Deduplication {
         self.by_age.next(cursor)
     }
 
-    /// The message ids that have several tasks.
+    /// The idempotency keys under which more than one task was created.
     pub(in crate::queues) fn shared(&self) -> impl Iterator<Item = u128> {
         self.shared.iter().copied()
     }
 
-    /// The message id of a task that moves to another queue, where it is the task `new`.
+    /// Exports the idempotency key of a `task` that moves to another queue. The result lists the
+    /// task under `new`, its id in that queue.
     pub(in crate::queues) fn moved(
         &self,
         task: TaskId,
@@ -179,14 +189,14 @@ impl Deduplication {
         })
     }
 
-    /// The network may be split, so expired message ids stay until the copies have had the time to
-    /// merge.
+    /// Postpones the removal of expired idempotency keys, because the network may be split. The
+    /// keys are needed to find duplicate tasks when the queue's copies from both sides merge.
     pub(super) fn hold(&mut self, now: Time) {
         self.held_until = now + KEY_LIFETIME;
     }
 
-    /// Forgets the message ids whose time is over, unless they are held because of a network
-    /// partition.
+    /// Expires old idempotency keys, so that they match no new message. Also removes them from
+    /// memory, unless they are still needed for a merge after a network partition.
     pub(in crate::queues) fn expire(&mut self, now: Time) {
         self.expired = now + MESSAGE_ID_CLOCK_OFFSET - KEY_LIFETIME;
         if now >= self.held_until {
@@ -194,7 +204,7 @@ impl Deduplication {
         }
     }
 
-    /// Forgets this many of the oldest message ids.
+    /// Forgets the `count` oldest idempotency keys, even if they have not expired.
     pub(super) fn forget_oldest(&mut self, count: usize) {
         self.forget(count, Time::MAX);
     }

@@ -10,21 +10,23 @@ use crate::mesh::{Instance, Time};
 use crate::queues::timers::FINISHED_ID_LIFETIME;
 use crate::wire::queues::{FinishedIds, IdRange, TaskId};
 
-/// An edge can resend a task after any time. So the finished ids of edges do not expire while their
-/// queue has at most this many ranges.
+/// The finished ids of tasks that came from edges do not expire, because an edge can resend a task
+/// after any time. This exception applies only while the queue has at most this many ranges of
+/// finished ids.
 const MAX_LASTING: usize = 100_000;
 
-/// How many ranges one message to another node contains at most.
+/// How many ranges of finished ids one message to another node contains at most.
 const BATCH: usize = 16_384;
 
-/// Where an export of all finished ids begins.
+/// The lowest possible task id. An export that starts here includes all finished ids of a queue.
 pub(super) const LOWEST_ID: TaskId = TaskId {
     origin: 0,
     number: 0,
 };
 
-/// The ids of a queue's finished tasks, by origin. Each origin has the time at which its ids
-/// expire. The time of their last use could not be stored, because it can precede this process.
+/// The ids of a queue's finished tasks, by origin. An origin's ids expire a fixed time after the
+/// last one was added. The expiry is stored instead of the time of that addition, which can lie
+/// before this process's clock began.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Finished {
     ids: Ids,
@@ -40,8 +42,9 @@ impl Finished {
         self.switch.is_some_and(Switch::is_paused)
     }
 
-    /// Encodes a command to pause or resume the queue as finished ids, which the caller must merge.
-    /// `wall` is the time of the wall clock.
+    /// Encodes a command to pause or resume the queue as special finished ids, so that it is
+    /// replicated and stored like them. It takes effect when the caller merges the result into the
+    /// queue. `wall` is the current time of the wall clock.
     pub(in crate::queues) fn switch(&self, pauses: bool, wall: Time) -> FinishedIds {
         Switch::next(self.switch, pauses, wall).export(Time::ZERO)
     }
@@ -55,8 +58,9 @@ impl Finished {
         self.ids.contains((Instance(id.origin), id.number))
     }
 
-    /// Records a task as finished, together with its origin's numbers from `first` on. Those
-    /// numbers went to other queues, and including them avoids gaps between the ranges.
+    /// Records task `id` as finished, and also its origin's task numbers from `first` up to it. The
+    /// origin has used those numbers for other queues, and including them avoids gaps between the
+    /// ranges of finished ids.
     pub(in crate::queues) fn insert(&mut self, first: u64, id: TaskId, now: Time) {
         let origin = Instance(id.origin);
         self.ids
@@ -80,7 +84,8 @@ impl Finished {
         }
     }
 
-    /// How long ago the last task was done, or the queue was last paused.
+    /// The time since a task of the queue was last finished, or an operator last resumed the queue.
+    /// It is zero while the queue is paused.
     pub(in crate::queues) fn age(&self, now: Time) -> Option<Time> {
         let switch = self.switch.map(Switch::expires_at);
         self.ids.newest().max(switch).map(|it| age(it, now))
@@ -97,7 +102,8 @@ impl Finished {
         lists.map(|it| it.0).collect()
     }
 
-    /// Exports at most `most` ranges from an id on. Also returns where the remaining ranges begin.
+    /// Exports at most `most` ranges of finished ids, starting at the given id. Also returns the id
+    /// at which the next call must start, if ranges remain.
     pub(super) fn export_from(
         &self,
         TaskId { origin, number }: TaskId,
@@ -124,7 +130,8 @@ impl Finished {
         (list, next)
     }
 
-    /// Forgets the finished ids that have expired. Returns their age, if there were any.
+    /// Forgets the finished ids that have expired. If there were any, returns the age at which ids
+    /// expire.
     pub(super) fn expire(&mut self, now: Time) -> Option<Time> {
         let before = self.len();
         self.ids
@@ -133,7 +140,8 @@ impl Finished {
         (self.len() < before || switch.is_some()).then_some(FINISHED_ID_LIFETIME)
     }
 
-    /// Forgets this many of the oldest ranges. Returns the age of the youngest forgotten range.
+    /// Forgets the `count` oldest ranges of finished ids. Returns the age of the youngest forgotten
+    /// range.
     pub(super) fn forget_oldest(&mut self, count: usize, now: Time) -> Time {
         age(self.ids.forget_oldest(count), now)
     }
@@ -183,7 +191,8 @@ mod tests {
         let day = Time::from_secs(24 * 3600);
         let (mut first, mut second) = (Finished::default(), Finished::default());
         first.insert(1, task(u64::MAX), day);
-        // The second node has only just started.
+        // Merge the ids at time zero, as at a node that has just started. They must keep their age
+        // of five days.
         second.merge(&first.export(6 * day)[0][0], Time::ZERO);
         second.expire(2 * day - Time::from_secs(1));
         assert!(second.contains(task(7)));

@@ -3,11 +3,12 @@
 use super::{QueueCopy, Store};
 use crate::wire::queues::TaskId;
 
-/// The earlier tasks of a replica: one store for each time that the owner has reset it. Even an
-/// incomplete store stays, because it has committed tasks.
+/// The tasks that a replica had before the owner reset it to send the whole queue again. Each reset
+/// sets one store of tasks aside. Even a store from an interrupted transfer stays, because it has
+/// committed tasks.
 ///
-/// **Invariant:** no store is empty, and a task leaves when the owner sends it again. So a replica
-/// has each task once.
+/// **Invariant:** no store is empty, and a task is removed from here when the owner sends it again.
+/// So a replica has each task once.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Former(Vec<Store>);
 
@@ -16,14 +17,15 @@ impl Former {
         &self.0
     }
 
-    /// Moves all tasks of a replica's copy here, because the owner resets the replica.
+    /// Takes all tasks out of a replica's `copy` and sets them aside, because the owner begins to
+    /// send the whole queue again.
     pub(in crate::queues) fn take_from(&mut self, copy: &mut QueueCopy) {
         self.0
             .extend(Some(std::mem::take(&mut copy.store)).filter(|it| it.len() > 0));
     }
 
-    /// Moves the latest of the former stores into `copy`, if the copy has no tasks. Returns whether
-    /// a store was moved.
+    /// If a replica's `copy` has no tasks, gives it back the tasks that were last set aside at a
+    /// reset of the replica. Returns whether any tasks were moved.
     pub(in crate::queues) fn refill(&mut self, copy: &mut QueueCopy) -> bool {
         let store = self.0.pop_if(|_| copy.store.len() == 0);
         store.map(|it| copy.store = it).is_some()

@@ -1,7 +1,8 @@
-//! The ids of tasks whose bodies a node has already, so that other nodes need not send them.
+//! The ids of tasks whose bodies a node already has. Other nodes omit these bodies when they send
+//! that node pieces of a queue's copy.
 //!
-//! These ids are only a hint. A receiver that lacks an omitted body refuses the piece, and
-//! withdraws its hint.
+//! The ids are only a hint. If the node lacks an omitted body after all, it refuses the piece and
+//! revokes its hint.
 
 use bytes::Bytes;
 
@@ -13,11 +14,13 @@ use crate::wire::queues::{Entry, IdRange, Piece};
 /// older half is forgotten.
 pub(in crate::queues) const MAX_HELD: usize = 4096;
 
-/// Tasks that a node has, or knows to be finished.
+/// The ids of the tasks that a node has, or knows to be finished. Other nodes need not send it the
+/// bodies of these tasks.
 #[derive(Clone, Debug, Default)]
 pub(in crate::queues) struct Held {
     ids: Ids,
-    /// Counts the insertions, which orders the origins by their last use.
+    /// Counts the insertions of task ids. It serves as a logical clock, so that the ids of the
+    /// least recently used origins are forgotten first.
     inserted: u64,
 }
 

@@ -1,7 +1,7 @@
-//! A map from the ids of tasks, in their order.
+//! A compact sorted map whose keys are task ids.
 //!
-//! A hash table would have to be rebuilt in one step when a backlog grows, and could not list the
-//! tasks in a range of ids. A tree would take three times the memory.
+//! A hash table would have to rehash all entries at once when a backlog grows, and could not list
+//! the tasks in a range of ids. A tree would take three times the memory.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,11 +11,12 @@ use crate::wire::queues::TaskId;
 /// How many entries one chunk of the index has at most.
 const CHUNK: usize = 256;
 
-/// The bits of a task's number that an entry stores. Its chunk has the other bits. Each byte counts
-/// in a backlog of small tasks.
+/// The mask for the bits of a task's number that each index entry stores. The higher bits are
+/// stored once for a whole chunk of entries, which saves memory in a backlog of small tasks.
 const LOW_BITS: u64 = (1 << 24) - 1;
 
-/// Some numbers of one origin that have the same high bits, each with its value.
+/// A sorted run of index entries, each a task number with its value. All these numbers have the
+/// same origin and the same high bits.
 #[derive(Debug)]
 struct Chunk<V: Copy> {
     high: u64,
@@ -29,9 +30,11 @@ struct Entry<V: Copy> {
     value: V,
 }
 
-/// A sorted map from task ids to small values.
+/// A sorted map from task ids to small values. The entries of each origin are stored in a list of
+/// chunks.
 ///
-/// **Invariant:** the numbers of an origin rise through its chunks. No chunk or origin is empty.
+/// **Invariant:** an origin's task numbers rise within each chunk, and from chunk to chunk. No
+/// chunk and no list is empty.
 #[derive(Debug, Default)]
 pub(super) struct Index<V: Copy> {
     origins: BTreeMap<u64, VecDeque<Chunk<V>>>,
@@ -157,8 +160,9 @@ impl<V: Copy> Chunk<V> {
     }
 }
 
-/// The chunk of a number, and where the number is or belongs in it. Most numbers are near an end of
-/// the queue and have no gaps, and then need no search.
+/// Locates a task number. Returns the index of its chunk, and its index within that chunk as
+/// `binary_search` would. Usually no search is needed, because the number is in the first or last
+/// chunk, among consecutive numbers.
 fn find<V: Copy>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usize, usize>) {
     let has_begun = |it: &Chunk<V>| it.first() <= number;
     let chunk = match chunks.len() - 1 {

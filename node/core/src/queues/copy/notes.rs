@@ -7,11 +7,13 @@ use crate::command::MAX_DELAY;
 use crate::mesh::Time;
 use crate::wire::queues::{Note, TaskId};
 
-/// The delays, reports of progress and redelivery marks of the tasks in one queue.
+/// The extra state that only few tasks of a queue have, such as a delay or a worker's reports of
+/// progress.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Notes(BTreeMap<TaskId, TaskNotes>);
 
-/// The notes of one task: see [`Note`].
+/// The extra state of one task, such as its delay or its worker's reports of progress. [`Note`]
+/// explains the fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::queues) struct TaskNotes {
     pub(in crate::queues) due_at: Option<Time>,
@@ -19,14 +21,16 @@ pub(in crate::queues) struct TaskNotes {
     pub(in crate::queues) is_suspect: bool,
     pub(in crate::queues) free_mark: u8,
     pub(in crate::queues) retries: u8,
-    /// When the reports of progress were first noted here, and for how long the job had run then.
+    /// When this node learned that the task's worker reports progress, and for how long the worker
+    /// had been reporting by then.
     running: Option<(Time, Time)>,
     expired_below: u8,
 }
 
 impl TaskNotes {
-    /// Whether a report with this redelivery mark counts as the job's first report of progress: no
-    /// progress is known, the job is not over, and no later worker has got the task.
+    /// Whether a worker's report counts as the task's first report of progress. `mark` identifies
+    /// the delivery that the report is about. The report counts if no progress is known yet, and
+    /// that delivery is the latest and has not exceeded its time limit.
     pub(in crate::queues) fn is_first_report(self, mark: u8) -> bool {
         self.progress.is_none()
             && mark.saturating_add(1) >= self.free_mark
@@ -34,19 +38,21 @@ impl TaskNotes {
             && !self.precedes_retry(mark)
     }
 
-    /// Whether a worker's report is from before an operator retried the task as a dead letter. That
-    /// is so if no delivery since the retry can have had the report's redelivery `mark`.
+    /// Whether a worker's report is outdated, because the task has since become a dead letter and
+    /// was retried by an operator. `mark` is the number of the reported delivery. The report is
+    /// outdated if no delivery since the retry can have had that number.
     pub(in crate::queues) fn precedes_retry(self, mark: u8) -> bool {
         self.retries > 0 && self.progress != Some(mark) && !(1..=self.free_mark).contains(&mark)
     }
 
-    /// The time since the first report of progress.
+    /// The time since the task's worker first reported progress, if it has.
     pub(in crate::queues) fn running_for(self, now: Time) -> Option<Time> {
         self.running
             .map(|(at, before)| before + now.saturating_sub(at))
     }
 
-    /// Whether the job with this redelivery mark is over, because of the time limit.
+    /// Whether the task's delivery with the number `mark` has ended, because it or a later delivery
+    /// has exceeded the job's time limit.
     pub(in crate::queues) fn has_expired(self, mark: u8) -> bool {
         mark < self.expired_below
     }
@@ -88,7 +94,7 @@ impl Notes {
         self.0.remove(&id);
     }
 
-    /// The notes of a task, for another copy.
+    /// Exports a task's extra state, such as its remaining delay, for another copy of the queue.
     pub(super) fn export(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> + use<> {
         let notes = self.of(id);
         let delay = notes.due_at.map(|at| millis_until(at, now));
@@ -107,7 +113,7 @@ impl Notes {
     }
 }
 
-/// The milliseconds until `at`, rounded up, so that no task comes early.
+/// The milliseconds until `at`. They are rounded up, so that no delayed task is delivered early.
 pub(in crate::queues) fn millis_until(at: Time, now: Time) -> u64 {
     at.saturating_sub(now).as_nanos().div_ceil(1_000_000) as u64
 }

@@ -1,6 +1,7 @@
 //! The place of a task in its queue.
 
-/// Counts the tasks that have entered a store or moved in it. Each such task gets the next number.
+/// A sequence number that orders the tasks in a copy of a queue. A task gets the next number when
+/// it is added, and again when it is reordered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) struct Position(u64);
 
@@ -12,7 +13,8 @@ impl Position {
     }
 }
 
-/// The two parts of a queue, in the order of delivery.
+/// The two parts of a queue. Tasks that were merged from another copy are delivered before those
+/// that were pushed to this owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     /// Tasks from another copy, such as the copy of a former owner.
@@ -21,17 +23,19 @@ pub(super) enum Part {
     Pushed,
 }
 
-/// Sorts the tasks of a queue by their [`Part`], and then by their [`Position`]. Both share one
-/// integer, because each byte counts in a backlog of small tasks.
+/// The sort key of a task in its queue. Tasks merged from another copy come before pushed tasks,
+/// and each [`Part`] is sorted by [`Position`]. Part and position share one integer, to save memory
+/// in a backlog of small tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) struct Order(u64);
 
 impl Order {
-    /// Precedes every task.
+    /// Sorts before every task of a queue.
     pub(in crate::queues) const START: Self = Self(0);
-    /// Follows every merged task, and precedes every pushed task.
+    /// Sorts after all tasks that were merged from another copy, and before all that were pushed to
+    /// this owner.
     pub(super) const PUSHED_START: Self = Self(1 << 63);
-    /// Follows every task.
+    /// Sorts after every task of a queue.
     pub(super) const MAX: Self = Self(u64::MAX);
 
     pub(super) fn new(part: Part, position: Position) -> Self {
@@ -56,7 +60,8 @@ impl Order {
         Self(self.0.saturating_add(1))
     }
 
-    /// An integer that sorts like this order, for tables, rows and the cursors of other modules.
+    /// This place in the queue as a plain integer that sorts the same way, for use as a map key, in
+    /// a stored row or as a cursor.
     pub(in crate::queues) fn key(self) -> u64 {
         self.0
     }

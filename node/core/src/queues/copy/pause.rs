@@ -1,17 +1,20 @@
 //! Whether an operator has paused a queue.
 //!
-//! The last command travels among the finished ids, so it reaches every replica, disk and next
-//! owner before the tasks do. Its origin is one that no task has.
+//! The last command to pause or resume is encoded as a finished task id, with an origin that no
+//! real task has. Finished ids are copied first, so the command reaches every replica, disk and
+//! next owner before the tasks do.
 
 use crate::mesh::Time;
 use crate::wire::queues::{FinishedIds, PauseCommand};
 
-/// The [`FinishedIds::origin`] of the commands to pause or resume a queue. No task has this origin.
+/// Commands to pause or resume a queue are encoded as finished task ids with this
+/// [`FinishedIds::origin`]. No real task has this origin.
 pub(super) const ORIGIN: u64 = 0;
 
-/// The last command to pause or resume a queue. Of two commands, the greater one wins.
+/// An operator's last command to pause or resume a queue. A later command compares as greater, and
+/// wins when two copies of the queue merge.
 ///
-/// **Invariant:** a pause never expires.
+/// **Invariant:** a command to pause never expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Switch {
     command: PauseCommand,
@@ -19,7 +22,8 @@ pub(super) struct Switch {
 }
 
 impl Switch {
-    /// The command that follows the `last` one. The `wall` clock only orders the commands of owners
+    /// Creates a command to pause or resume a queue, with a higher version than the `last` command.
+    /// The version is at least the `wall` clock's time, which orders the commands of two owners
     /// that do not know of each other.
     pub(super) fn next(last: Option<Self>, pauses: bool, wall: Time) -> Self {
         let step = last

@@ -1,4 +1,5 @@
-//! Reads a copy piece by piece while it changes. Each piece has the current state of its tasks.
+//! Reads a copy of a queue piece by piece, while the copy keeps changing. Each piece has the state
+//! of its tasks at the time of reading.
 
 use super::finished::LOWEST_ID;
 use super::order::{Order, Part, Position};
@@ -7,48 +8,54 @@ use crate::copies::{Amount, KeyCursor};
 use crate::mesh::Time;
 use crate::wire::queues::{Piece, TaskId};
 
-/// The weights of a task, a message id and a range of finished ids in a piece, in addition to
-/// bodies. They stand for the work of merging, so that a window limits that work, too.
+/// How many bytes a task (in addition to its body), an idempotency key and a range of finished ids
+/// count for in a piece of a copy. These amounts stand for the receiver's work of merging, so that
+/// the send window limits that work, too.
 const TASK_BYTES: usize = 512;
 const KEY_BYTES: usize = 256;
 const RANGE_BYTES: usize = 64;
 
-/// The least weight of a piece, because even an empty piece may make its receiver create a queue.
+/// A piece of a copy counts as at least this many bytes in the send window, because even an empty
+/// piece may make its receiver create a queue.
 const PIECE_BYTES: usize = 4096;
 
-/// How far a copy has been read. The finished ids come first, so that the receiver does not deliver
-/// finished tasks. The message ids follow, so that it recognizes resends, and then the tasks in
-/// order.
+/// A cursor that reads a queue's copy in pieces. The finished ids come first, so that the receiver
+/// does not deliver finished tasks. The idempotency keys follow, so that the receiver recognizes
+/// resends, and then the tasks in order.
 ///
-/// **Invariant:** positions only rise, so a task that moves or arrives is never behind the reader.
+/// **Invariant:** a task that is added or reordered gets a new highest position, so it never lands
+/// among the tasks that are already read.
 #[derive(Clone, Debug)]
 pub(in crate::queues) struct Reader {
     /// Where reading the finished ids continues. `None` when all are read.
     finished: Option<TaskId>,
-    /// The last task that was read in each part of the queue: merged tasks, and pushed tasks.
+    /// The place of the last task that was read among the tasks merged from other copies. `pushed`
+    /// is the same for the tasks pushed to this owner.
     merged: Order,
     pushed: Order,
     /// The reader skips the tasks with a higher position than this.
     until: Option<Position>,
     keys: KeyCursor<u128>,
-    /// The position of the store's newest task when the reader began to read the message ids. That
-    /// read can miss the ids of later tasks, so these tasks are exported together with their ids.
+    /// The position of the queue's newest task when the reader began its pass over the idempotency
+    /// keys. That pass can miss the keys of later tasks, so each later task is exported together
+    /// with its key.
     keyed: Position,
 }
 
-/// A piece that was read.
+/// One piece that a [`Reader`] has read from a queue's copy, with its size and whether it is the
+/// last.
 #[derive(Debug)]
 pub(in crate::queues) struct Read {
     pub(in crate::queues) piece: Piece,
     /// The number and the bytes of the tasks in the piece.
     pub(in crate::queues) amount: Amount,
-    /// The room that the piece takes in a window.
+    /// How many bytes the piece counts for in the window that limits unacked pieces.
     pub(in crate::queues) weight: usize,
     pub(in crate::queues) is_last: bool,
 }
 
 impl Reader {
-    /// Reads a whole copy.
+    /// Creates a reader for a whole copy of a queue: its finished ids, idempotency keys and tasks.
     pub(in crate::queues) fn new() -> Self {
         Self {
             finished: Some(LOWEST_ID),
@@ -60,7 +67,8 @@ impl Reader {
         }
     }
 
-    /// Reads only the tasks, with their message ids.
+    /// Creates a reader for only the tasks of a queue and their idempotency keys, without the
+    /// finished ids.
     pub(in crate::queues) fn of_tasks() -> Self {
         Self {
             finished: None,
@@ -69,7 +77,7 @@ impl Reader {
         }
     }
 
-    /// Reads only the tasks that a store gets from now on.
+    /// Creates a reader for only the tasks that are added to `store` from now on.
     pub(in crate::queues) fn after(store: &Store) -> Self {
         let last = store.last_position();
         Self {
@@ -79,7 +87,8 @@ impl Reader {
         }
     }
 
-    /// Leaves out the tasks that a store gets from now on, unless there is an earlier limit.
+    /// Makes the reader skip the tasks that are added to `store` from now on. Does nothing if such
+    /// a limit is already set.
     pub(in crate::queues) fn limit(&mut self, store: &Store) {
         self.until.get_or_insert(store.last_position());
     }
@@ -92,7 +101,8 @@ impl Reader {
         self.finished == Some(LOWEST_ID)
     }
 
-    /// Reads all finished ids and message ids again.
+    /// Makes the reader start over with the queue's finished ids and idempotency keys. It keeps its
+    /// place among the tasks.
     pub(in crate::queues) fn rewind_ids(&mut self) {
         (self.finished, self.keys) = (Some(LOWEST_ID), KeyCursor::default());
     }
@@ -116,7 +126,8 @@ impl Reader {
         merged.chain(pushed).map(|it| it.0)
     }
 
-    /// Reads the next piece. Only the last item of the piece can take it beyond `bytes`.
+    /// Reads the next piece of `copy`, of about `bytes`. The piece exceeds that size by at most one
+    /// item, such as a task.
     pub(in crate::queues) fn read(&mut self, copy: &QueueCopy, bytes: usize, now: Time) -> Read {
         let (mut piece, mut amount, mut weight) = (Piece::default(), Amount::default(), 0);
         if let Some(from) = self.finished {

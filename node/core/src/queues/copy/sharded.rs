@@ -1,4 +1,5 @@
-//! A hash map for idempotency keys that grows in small steps.
+//! A hash map for idempotency keys. It is split into shards, so that it never rehashes many entries
+//! at once.
 
 use std::collections::HashMap;
 
@@ -7,8 +8,8 @@ use foldhash::fast::FixedState;
 use crate::memory::Shrink;
 use crate::mesh::mix;
 
-/// A map with this many entries is split into shards. Even with a million keys, no shard then needs
-/// a larger table.
+/// A hash map is split into shards when it reaches this many entries. Even with a million keys, no
+/// shard then needs a larger hash table than the map had before the split.
 const SPLIT_AT: usize = 14_000;
 const SHARDS: usize = 64;
 

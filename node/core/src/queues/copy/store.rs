@@ -19,11 +19,12 @@ use crate::wire::queues::{Attempts, Entry, FailureKind, IdRange, Note, TaskId};
 /// How many of the workers that have failed a task are remembered.
 const MAX_TRIED: usize = 8;
 
-/// How many tasks at the front are searched for the longest wait. The first task need not have
-/// waited longest, because it may have been delayed.
+/// How many ready tasks at the front of a queue are compared to find the longest wait for a worker.
+/// The first need not have waited longest, because it may have been delayed.
 const COMPARED: usize = 16;
 
-/// How many failed tasks become ready at once when an outage of the queue's workers ends.
+/// When a queue's workers succeed again after failing all tasks, up to this many failed tasks
+/// become ready for a retry at once. The rest follow in later steps.
 const FIRST_RETRIES: usize = 4096;
 
 /// The tasks of one queue, with an index for each [`State`].
@@ -43,33 +44,32 @@ pub(in crate::queues) struct Store {
     reserved: BTreeSet<(Awake, TaskId)>,
     notes: Notes,
     uncommitted: usize,
-    /// Bytes of all tasks, of uncommitted ones and of dead letters.
+    /// Bytes of all tasks. The next two fields count only uncommitted tasks and dead letters.
     bytes: usize,
     uncommitted_bytes: usize,
     dead_bytes: usize,
-    /// The position of the last task that has entered the store or moved in it.
+    /// The highest position assigned so far. An added or reordered task gets the next one.
     last: Position,
-    /// How often any task has changed its position in the queue.
+    /// The total number of times that tasks were moved to another position in the queue.
     moves: u64,
-    /// An index by topic. It exists only in groups whose members want the messages of a topic
-    /// together.
+    /// An index of a group's messages by topic. It exists only if a client in the group wants all
+    /// messages of a topic to go to the same client.
     topics: Option<Box<Topics>>,
     /// The index by topic includes the tasks up to this position.
     indexed: Order,
-    /// The reason of the last failure. Tasks often fail for the same reason, and then share its
-    /// memory.
+    /// The text of the latest task failure. Tasks that fail with the same text share this buffer.
     last_reason: Bytes,
-    /// The tasks that the store has had since it was last empty or handed tasks off. Other nodes
-    /// need not send their bodies.
+    /// The ids of the tasks added since the store was last empty or handed tasks off. Other nodes
+    /// may omit the bodies of these tasks when they send their copies here.
     held: Held,
-    /// Failed tasks whose retries are planned up to this time are due at once, because an outage of
-    /// the queue's workers has ended.
+    /// Failed tasks whose retries are planned up to this time are due at once, because the queue's
+    /// workers succeed again after a period of failures.
     later_until: Time,
 }
 
 impl Store {
-    /// Adds up to `most` further messages of a group to the index by topic, and returns how many.
-    /// Once the index has caught up, it includes each new message at once.
+    /// Continues to build the index of a group's messages by topic. Adds up to `most` messages, and
+    /// returns how many. Once the index is complete, new messages enter it at once.
     pub(in crate::queues) fn index_topics(&mut self, most: usize) -> usize {
         let (topics, mut count) = (self.topics.get_or_insert_default(), 0);
         for task in self.tasks.from(self.indexed.next()).take(most) {
@@ -86,12 +86,13 @@ impl Store {
         self.topics.as_deref()
     }
 
-    /// The lanes of the index by topic whose next messages may have changed since the last call.
+    /// The lanes whose messages may have changed since the last call. A lane lists the next message
+    /// of several topics of a group. `None` if the queue is not indexed by topic.
     pub(in crate::queues) fn take_changed_lanes(&mut self) -> Option<BTreeSet<Lane>> {
         self.topics.as_mut().map(|it| it.take_changed())
     }
 
-    /// The next message of each topic in a lane, in order.
+    /// The messages of a group that wait in `lane`, in queue order: the next one of each topic.
     pub(in crate::queues) fn in_lane(&self, lane: Lane) -> impl Iterator<Item = (TaskId, &Task)> {
         self.at(self.topics.iter().flat_map(move |it| it.heads(lane)))
     }
@@ -109,7 +110,7 @@ impl Store {
         Amount { items, bytes }
     }
 
-    /// Tasks that wait for a worker.
+    /// The number of tasks that wait for a worker, including failed ones in [`State::Later`].
     pub(in crate::queues) fn ready(&self) -> usize {
         self.fresh.len() + self.redelivered.len() + self.later.len()
     }
@@ -155,14 +156,14 @@ impl Store {
             .min()
     }
 
-    /// Ends the wait of all failed tasks. If there are many, later calls of [`Store::end_pauses`]
-    /// make the rest ready.
+    /// Makes the failed tasks ready without waiting for their planned retries. If there are many,
+    /// later calls of [`Store::end_pauses`] make the rest ready.
     pub(in crate::queues) fn end_later(&mut self, now: Time) {
         self.later_until = self.last_later().unwrap_or_default();
         self.end_pauses(FIRST_RETRIES, now);
     }
 
-    /// Until when the last failed task waits.
+    /// The latest time for which the retry of a failed task is planned.
     pub(in crate::queues) fn last_later(&self) -> Option<Time> {
         self.later.last().map(|it| it.0)
     }
@@ -195,7 +196,8 @@ impl Store {
         self.given.len() + self.reserved.len()
     }
 
-    /// A task whose reservation has ended by this time, and how its worker was lost.
+    /// A task that is reserved for its lost worker to reclaim, but only until `time` or earlier.
+    /// Also returns how the worker was lost.
     pub(in crate::queues) fn reserved_until(&self, time: Awake) -> Option<(TaskId, FailureKind)> {
         let (_, id) = self.reserved.first().filter(|(until, _)| *until <= time)?;
         match self.state(*id)? {
@@ -204,7 +206,7 @@ impl Store {
         }
     }
 
-    /// A task that a worker has had since this time, or for longer.
+    /// A task in flight whose timeout was last started at or before `time`.
     pub(in crate::queues) fn given_before(&self, time: Awake) -> Option<TaskId> {
         let (since, id) = self.given.first()?;
         (*since <= time).then_some(*id)
@@ -222,7 +224,7 @@ impl Store {
         self.uncommitted
     }
 
-    /// Committed tasks that are still to be done, and their bytes.
+    /// The number and bytes of the committed tasks, without dead letters.
     pub(in crate::queues) fn open(&self) -> Amount {
         Amount {
             items: self.len() - self.dead() - self.uncommitted,
@@ -238,7 +240,7 @@ impl Store {
         self.tasks.get(id)
     }
 
-    /// The bytes that a task takes, or 0 if it is not here.
+    /// The memory that a task takes, in bytes, or 0 if the store does not have it.
     pub(in crate::queues) fn cost(&self, id: TaskId) -> usize {
         self.get(id).map_or(0, Task::cost)
     }
@@ -247,14 +249,14 @@ impl Store {
         &self.notes
     }
 
-    /// Adds a note to a task, if the store has the task.
+    /// Sets extra state of a task, such as a delay, if the store has the task.
     pub(super) fn note(&mut self, id: TaskId, note: &Note, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
         self.notes.add(id, note, now);
-        // Store the failure in `tried`, unless the task is ready. That field decides which index
-        // lists a ready task, so setting it would leave the task in the wrong index.
+        // If the note tells of a failure, set `task.tried`. Skip a ready task: `tried` decides
+        // which index lists it, so it would be left in the wrong index.
         if task.state() != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
             task.tried.get_or_insert_default();
             if let Note::Reason(reason) = note {
@@ -273,7 +275,7 @@ impl Store {
         }
     }
 
-    /// The notes of a task, for another copy.
+    /// Exports a task's extra state, such as its delay, for another copy of the queue.
     pub(super) fn export_notes(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> {
         let awaits_retry =
             |it: &Task| !it.reason().is_empty() && self.notes.of(id).due_at.is_some();
@@ -288,8 +290,8 @@ impl Store {
         self.get(id).map(Task::state)
     }
 
-    /// Adds a task at the end of a part of the queue. A task that the store already has stays as it
-    /// is.
+    /// Adds a task behind the queue's merged tasks or behind its pushed tasks, as `part` says. A
+    /// task that the store already has stays as it is.
     pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered, part: Part) {
         let id = entry.task.id;
         if self.contains(id) {
@@ -324,19 +326,19 @@ impl Store {
         &self.held
     }
 
-    /// Forgets which tasks the store has had, so that other nodes send all bodies again. This is
-    /// necessary when tasks have left unfinished.
+    /// Clears the list of tasks whose bodies other nodes need not send here. Call this after
+    /// removing unfinished tasks, because they may come back and then need their bodies.
     pub(in crate::queues) fn clear_held(&mut self) {
         self.held = Held::default();
     }
 
-    /// The tasks in a range, by their ids.
+    /// The ids of the stored tasks that lie in `range`, in ascending order.
     pub(in crate::queues) fn within(&self, range: IdRange) -> impl Iterator<Item = TaskId> {
         let ids = self.tasks.index().from(range.start()).map(|it| it.0);
         ids.take_while(move |it| it.number <= range.last)
     }
 
-    /// The highest id of each origin.
+    /// For each origin, the highest id among its stored tasks.
     pub(in crate::queues) fn highest(&self) -> impl Iterator<Item = TaskId> {
         self.tasks.index().highest()
     }
@@ -400,8 +402,8 @@ impl Store {
         }
     }
 
-    /// Notes that a worker has had a task and has not done it. The task must not be ready during
-    /// this call.
+    /// Notes that worker `by` got a task but did not complete it. The task must not be in
+    /// [`State::Ready`], because it would then be left in the wrong index.
     pub(in crate::queues) fn note_tried(&mut self, id: TaskId, by: Option<WorkerId>, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;

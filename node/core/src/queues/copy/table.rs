@@ -1,7 +1,7 @@
-//! Tasks by their position and by their id, with little memory for each.
+//! Stores a queue's tasks compactly, and finds them by their position in the queue or by their id.
 //!
-//! Neighbouring positions share a page. So a map needs one entry for 64 tasks, and a
-//! queue that empties frees whole pages.
+//! The tasks at 64 neighbouring positions share one allocation, called a page. So the map of pages
+//! has few entries, and a queue that empties frees whole pages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -13,10 +13,12 @@ use super::order::Order;
 use crate::memory::Shrink;
 use crate::wire::queues::TaskId;
 
-/// How many positions a page has: one for each bit of its mask.
+/// How many neighbouring queue positions share one page of the task table. A page has a 64-bit
+/// mask, with one bit for each position.
 const PAGE: u64 = u64::BITS as u64;
 
-/// The page of a position, and its bit there.
+/// For a position in the queue, returns the number of its page in the task table, and its bit in
+/// that page's mask of occupied positions.
 fn place(order: Order) -> (u64, u64) {
     (order.key() / PAGE, 1 << (order.key() % PAGE))
 }
@@ -25,16 +27,16 @@ fn place(order: Order) -> (u64, u64) {
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pages: HashMap<u64, Page, FixedState>,
-    /// The keys of `pages`.
+    /// The keys of the hash map `pages`, sorted, so that the tasks can be read in order.
     numbers: BTreeSet<u64>,
-    /// The position of each task.
+    /// The position in the queue for each task id.
     index: Index<Order>,
 }
 
 #[derive(Debug, Default)]
 struct Page {
     mask: u64,
-    /// One task for each set bit, in order.
+    /// The tasks of this page in queue order: one for each bit that is set in `mask`.
     tasks: VecDeque<Task>,
 }
 
@@ -71,7 +73,7 @@ impl Table {
         page.tasks.get_mut(rank)
     }
 
-    /// Adds a task at a new position.
+    /// Adds a task at the position `task.order`, which must be free.
     pub(super) fn insert(&mut self, task: Task) {
         self.index.insert(task.id, task.order);
         let (number, bit) = place(task.order);
@@ -107,8 +109,8 @@ impl Table {
             self.pages.shrink();
             self.numbers.remove(&number);
         } else if page.tasks.len() * 8 <= page.tasks.capacity() {
-            // A task that stays for long, such as a dead letter, must not keep a whole page
-            // allocated.
+            // Shrink a page of the table that is nearly empty, so that a task that stays for long,
+            // such as a dead letter, does not keep memory for 64 tasks allocated.
             page.tasks.shrink_to_fit();
         }
 
@@ -123,7 +125,7 @@ impl Table {
     }
 }
 
-/// An ordered set of positions.
+/// A sorted set of positions of tasks in a queue, stored as bit masks.
 #[derive(Debug, Default)]
 pub(super) struct Positions {
     masks: BTreeMap<u64, u64>,

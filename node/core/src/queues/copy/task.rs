@@ -7,7 +7,7 @@ use super::order::{Order, Part, Position};
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{Attempts, Carried, Entry, FailureKind, Standing, TaskId};
 
-/// Memory that a task takes in addition to its bytes.
+/// The memory that a task takes in addition to its body.
 pub(in crate::queues) const OVERHEAD_BYTES: usize = 128;
 
 /// The state of a task.
@@ -18,16 +18,20 @@ pub(in crate::queues) enum State {
     Ready,
     /// A worker has failed the task, which becomes [`State::Ready`] again at this time.
     Later(Time),
-    /// The pusher, the last worker or a rule has delayed the task until this time.
+    /// The task is not delivered before this time. Its pusher, the worker that last had it, or the
+    /// queue's rule has asked for the delay.
     Delayed(Time),
-    /// The task's worker was lost for this reason, and can reclaim the task until this time.
+    /// The task's worker was lost, in the way that the [`FailureKind`] tells. Until this time, the
+    /// task waits for that worker to return and continue it.
     Reserved(Awake, FailureKind),
-    /// A worker has the task: which worker, if known, and when the task's `time` last started.
+    /// A worker has the task. The fields are that worker, if known, and when the task's timeout was
+    /// last started.
     Given(Option<WorkerId>, Awake),
     Dead,
 }
 
-/// Workers that had a task and have not done it.
+/// The history of a task's failed deliveries: which workers had it, when it first failed, and why
+/// it last failed.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Tried {
     /// The last workers that have failed the task, in order. A retry prefers other workers.
@@ -38,12 +42,14 @@ pub(in crate::queues) struct Tried {
     pub(super) reason: Bytes,
 }
 
-/// When a task was first due, in milliseconds. That can be before the start of this node.
+/// The moment from which a task's age counts: its push, or the end of its initial delay. It is in
+/// milliseconds on this node's clock, and negative if it lies before that clock began.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queues) struct Entered(i64);
 
 impl Entered {
-    /// Converts a time to milliseconds. It rounds up, so that no task seems too old.
+    /// Makes `time` the moment from which a task's age counts. It is rounded up to milliseconds, so
+    /// that no task seems older than it is.
     pub(in crate::queues) fn at(time: Time) -> Self {
         Self(i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX))
     }
@@ -52,7 +58,7 @@ impl Entered {
         Self(Self::at(now).0.saturating_sub_unsigned(ms))
     }
 
-    /// The milliseconds since the task was first due, or `None` if it is not due yet.
+    /// The task's age in milliseconds, or `None` if its initial delay has not ended yet.
     pub(in crate::queues) fn age_ms(self, now: Time) -> Option<u64> {
         u64::try_from(Self::at(now).0.saturating_sub(self.0)).ok()
     }
@@ -68,16 +74,17 @@ impl Entered {
 pub(in crate::queues) struct Task {
     pub(super) id: TaskId,
     pub(in crate::queues) order: Order,
-    /// How many task numbers directly before this one the origin has used for other queues. They
-    /// count as finished with this task, so that finished ids form few ranges. Capping the count is
-    /// safe, because that only leaves a gap between ranges.
+    /// How many task numbers directly before this task's number its origin has used for other
+    /// queues. This queue records them as finished together with this task, so that its finished
+    /// ids form few ranges. The count is capped at `u32::MAX`, which at worst leaves a gap between
+    /// ranges.
     earlier: u32,
     pub(in crate::queues) attempt: Attempts,
     is_ready: bool,
-    /// The task's state, with [`Task::given_at`] or [`Task::due_since`]. Most ready and uncommitted
-    /// tasks have `None`, which saves memory.
+    /// The task's state, and since when it has been in flight or ready again. To save memory, most
+    /// ready and uncommitted tasks have `None`, and `is_ready` tells these two apart.
     state: Option<Box<(State, Option<Since>)>>,
-    /// The workers that had the task and have not done it, if any.
+    /// The history of the task's failed deliveries, if there were any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
     pub(in crate::queues) entered: Entered,
     pub(in crate::queues) body: Bytes,
@@ -90,7 +97,7 @@ enum Since {
 }
 
 impl Task {
-    /// An uncommitted task.
+    /// Creates a task in the state [`State::Uncommitted`].
     pub(super) fn new(entry: &Entry, order: Order, entered: Entered) -> Self {
         Self {
             id: entry.task.id,
@@ -105,7 +112,8 @@ impl Task {
         }
     }
 
-    /// The first number of the range that counts as finished with this task: see
+    /// The start of the range of task numbers that is recorded as finished when this task is. The
+    /// range includes the directly preceding numbers that the origin has used for other queues: see
     /// [`Entry::previous`].
     pub(in crate::queues) fn first(&self) -> u64 {
         self.id.number - u64::from(self.earlier)
@@ -130,7 +138,8 @@ impl Task {
         self.state = is_rare.then(|| Box::new((state, given_at.map(Since::Given))));
     }
 
-    /// Since when the task is in flight. Reports do not restart this time.
+    /// Since when the task has been in flight. A worker's reports of progress do not change this
+    /// time.
     pub(in crate::queues) fn given_at(&self) -> Option<Awake> {
         match self.state.as_ref()?.1? {
             Since::Given(at) => Some(at),
@@ -152,7 +161,8 @@ impl Task {
         }
     }
 
-    /// The time since the task was first due, at any owner.
+    /// The time since the task was pushed, or since its initial delay ended. It includes the time
+    /// at former owners of the queue.
     pub(in crate::queues) fn age(&self, now: Time) -> Time {
         Time::from_millis(self.entered.age_ms(now).unwrap_or(0))
     }
@@ -163,8 +173,8 @@ impl Task {
         since_due.unwrap_or(self.age(now))
     }
 
-    /// The task's position within its part of the queue. A task that arrives or moves later gets a
-    /// higher position.
+    /// The task's position among the queue's merged tasks or among its pushed tasks, whichever it
+    /// belongs to. A task that is added or reordered later gets a higher position.
     pub(in crate::queues) fn position(&self) -> Position {
         self.order.position()
     }
@@ -174,7 +184,7 @@ impl Task {
         self.order.part() == Part::Merged
     }
 
-    /// Workers that had the task and have not done it.
+    /// The last workers that got the task but did not complete it.
     pub(in crate::queues) fn tried_by(&self) -> &[WorkerId] {
         self.tried.as_ref().map_or(&[], |tried| &tried.by)
     }

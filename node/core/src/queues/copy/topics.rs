@@ -1,4 +1,5 @@
-//! An index of a group's messages by their topics, for members that want them in order.
+//! An index of a group's messages by topic. With it, the messages of one topic go to one client of
+//! the group at a time, in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,21 +10,25 @@ use super::{State, Task};
 use crate::mesh::{WorkerId, mix};
 use crate::pubsub::subject;
 
-/// Topics are assigned to members in these buckets, so that a busy member's topics can be skipped
-/// together.
+/// A hash bucket of topics. A group assigns whole buckets to its clients, so that delivery can skip
+/// all topics of a busy client together.
 pub(in crate::queues) type Bucket = u8;
 
 /// The hash of a topic. It is the same at all nodes.
 type Topic = u64;
 
-/// A line in which the next message of a topic waits. The lane decides which member may get it.
+/// A waiting line for a group's messages. Only the next message of each topic is in a lane, and the
+/// lane decides which client of the group may get it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) enum Lane {
-    /// A member has had the message before.
+    /// The lane for messages that were already delivered to a client of the group, and must be
+    /// delivered again.
     Redelivered,
-    /// No member has a message of the topic, so the member for this bucket gets the next message.
+    /// No client of the group has a message of the topic in flight. So the topic's next message
+    /// goes to the client that is assigned this hash bucket of topics.
     Idle(Bucket),
-    /// Only this member has messages of the topic, so it must get the next message, too.
+    /// Only this client of the group has messages of the topic in flight, so it must get the
+    /// topic's next message, too.
     Held(WorkerId),
 }
 
@@ -34,18 +39,21 @@ pub(in crate::queues) fn topic_of(body: &[u8]) -> &[u8] {
     subject(topic.unwrap_or_default())
 }
 
-/// The ready messages of each topic, and the members that have messages of the topic in flight.
+/// An index of a group's queue by topic: the ready messages, and which clients have messages in
+/// flight.
 ///
-/// **Invariant:** `heads` has the first ready message of each topic that need not wait.
+/// **Invariant:** `heads` has the first ready message of each topic. A topic is left out while it
+/// has a delayed message, or messages in flight at several clients or at an unknown one.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Topics {
-    /// The ready messages by topic. The value tells whether a member has had the message before.
+    /// The group's ready messages, by topic and position. The value tells whether the message was
+    /// delivered before.
     ready: BTreeMap<(Topic, Order), bool>,
-    /// How many messages of each topic each member has. `None` counts delayed messages, and
-    /// messages at an unknown member.
+    /// How many messages of each topic are in flight at each client of the group. The entry for
+    /// `None` counts delayed messages, and those whose client is unknown.
     holders: BTreeMap<(Topic, Option<WorkerId>), u32>,
     heads: BTreeSet<(Lane, Order)>,
-    /// The lanes whose next messages have changed since the last delivery.
+    /// The lanes that have gained or lost a message since the group's last round of deliveries.
     changed: BTreeSet<Lane>,
 }
 
@@ -86,7 +94,7 @@ impl Topics {
         heads.map(|it| it.1)
     }
 
-    /// The member that has other messages with the same topic as `task`.
+    /// The client of the group that has messages in flight with the same topic as `task`.
     pub(in crate::queues) fn holder_of(&self, task: &Task) -> Option<WorkerId> {
         self.holders_of(hash(task)).next().flatten()
     }
@@ -112,8 +120,9 @@ impl Topics {
     }
 }
 
-/// Whether a message in this state holds back the later messages of its topic, and if so, which
-/// member has it. `Some(None)` means a delay or an unknown member.
+/// Returns `Some` if a group's message in this state restricts the delivery of later messages of
+/// its topic. The inner value is the client that has the message, or `None` if the message is
+/// delayed or its client is unknown.
 fn holder_in(state: State) -> Option<Option<WorkerId>> {
     match state {
         State::Given(worker_id, _) => Some(worker_id),

@@ -1,8 +1,9 @@
-//! What has changed in the queues since the disk last got a batch, and the acks that wait for it.
+//! Tracks what has changed in the queues since the last disk batch, and holds back the acks for
+//! these changes until they are synced.
 //!
-//! The journal only names tasks. Their rows are built from the copies when the disk is ready for
-//! the next batch, so a slow disk lets nothing grow. No ack waits for an erasure, so those of a
-//! whole backlog are spread over many batches.
+//! The journal stores only the ids of changed tasks. Their rows are built from the queues in memory
+//! when the disk is ready for the next batch, so no rows pile up behind a slow disk. No ack waits
+//! for a row to be erased, so erasing a whole backlog is spread over many batches.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::Range;
@@ -22,17 +23,19 @@ use crate::queues::copy::{Finished, QueueCopy, Store};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Note, Piece, TaskId};
 
-/// Each batch adds a row with its finished ids. A queue's rows are replaced by one when there are
-/// this many, plus one for every `RANGES_PER_ROW` ranges.
+/// Each disk batch adds a row with a queue's newly finished ids. These rows are compacted into one
+/// when their count reaches this number, plus one for every `RANGES_PER_ROW` ranges of finished ids
+/// in the queue.
 const MIN_FINISHED_ROWS: usize = 32;
 const RANGES_PER_ROW: usize = 256;
 
-/// A batch erases this many tasks, and one more for each task that it writes, so that erasures keep
-/// up with new tasks.
+/// A disk batch may erase this many tasks, and one more for each task that it writes, so that
+/// erasures keep up with new tasks.
 const MIN_ERASURES: usize = 4096;
 
-/// How many row positions a queue reserves at a time for tasks that arrive from another copy, so
-/// that they sort before newly pushed tasks on the disk.
+/// Each task's row on the disk has a position, which orders the queue after a restart. A queue
+/// reserves this many positions at a time for tasks that arrive from another copy, so that they
+/// sort before newly pushed tasks.
 const BACKLOG_POSITIONS: u64 = 1 << 22;
 
 /// Tracks which changes of the queues the disk has yet to sync, and holds their acks back.
@@ -42,41 +45,49 @@ const BACKLOG_POSITIONS: u64 = 1 << 22;
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Journal {
     batches: SyncWaiters<Unsynced>,
-    /// The disk has all changes up to this sequence number.
+    /// The disk has synced all changes of the queues up to the change with this number.
     synced: ChangeSeq,
     /// How many rows of finished ids each queue has on the disk.
     finished_rows: BTreeMap<Bytes, usize>,
     replaced: Replaced,
-    /// The tasks and message ids of the piece being merged that the disk has already.
+    /// While a piece of a queue's copy is being merged: those of its tasks and idempotency keys
+    /// that the disk already has, and that need not be written again.
     stored: Stored,
-    /// Tasks that have left a copy. Their rows are erased unless another copy has them.
+    /// For each queue, the tasks that were removed from one of its copies at this node. Their disk
+    /// rows will be erased, unless another copy at this node still has the tasks.
     removed: BTreeMap<Bytes, VecDeque<TaskId>>,
-    /// Queues whose rows of finished ids must be replaced, once their tasks are erased.
+    /// Queues whose finished ids on the disk must be rewritten, for example because some have
+    /// expired. The rewrite waits until the rows of the queue's removed tasks are erased.
     forgetful: HashSet<Bytes, FixedState>,
-    /// Tasks whose copies at this node differ. The row has the state of one copy, so it must be
-    /// rewritten when the task leaves any copy.
+    /// Tasks that have different states in several copies of their queue at this node. A task's
+    /// disk row has the state from only one copy, so it must be rewritten when any copy removes the
+    /// task.
     disputed: HashSet<TaskId, FixedState>,
-    /// For each queue, the row positions reserved for merged tasks, so that these sort before tasks
-    /// that are pushed during the merge. An empty range makes the next batch reserve new positions.
+    /// For each queue, the sort positions that are reserved for the disk rows of tasks from an
+    /// arriving copy. They keep these tasks ahead of tasks that are pushed meanwhile. An empty
+    /// range makes the next disk batch reserve new positions.
     positions: BTreeMap<Bytes, Range<u64>>,
     rewrites: Rewrites,
-    /// Some erasures or rewrites did not fit into the last batch, so the next batch is urgent.
+    /// Some erasures or rewrites of task rows did not fit into the last disk batch, so the next
+    /// batch should begin without delay.
     is_behind: bool,
 }
 
-/// The changes of one batch.
+/// The changes of the queues that go into one disk batch, and the acks that wait for its sync.
 #[derive(Debug, Default)]
 struct Unsynced {
     queues: BTreeMap<Bytes, Changed>,
-    /// Acks for owners, which follow the sync.
+    /// The acks that this node's replicas send to the queues' owners once this disk batch is
+    /// synced.
     acks: Acks<ChangeSeq>,
-    /// The last change that the batch includes.
+    /// The number of the last change of any queue that this disk batch includes.
     seq: ChangeSeq,
-    /// A pusher or a hand-off waits for the batch.
+    /// Whether this disk batch should be written without delay, for example because the ack of a
+    /// push or a hand-off waits for it.
     is_urgent: bool,
 }
 
-/// The changes of one queue.
+/// What has changed in one queue, and must go into the next disk batch.
 #[derive(Debug, Default)]
 struct Changed {
     /// The tasks whose rows must be written or erased, in the order of their first change.
@@ -87,7 +98,8 @@ struct Changed {
     message_ids: HashSet<u128, FixedState>,
 }
 
-/// All copies of a queue in memory, and all stores with its tasks. The owned copy comes first.
+/// All copies of one queue in this node's memory, and all stores with tasks of that queue,
+/// including parked tasks. If this node has a copy as the queue's owner, that copy comes first.
 pub(in crate::queues) type Copies<'a> = (Vec<&'a QueueCopy>, Vec<&'a Store>);
 
 impl Journal {
@@ -95,14 +107,16 @@ impl Journal {
         self.synced
     }
 
-    /// Whether there are changes for the disk, and if so, whether someone waits for them.
+    /// `None` if the queues have nothing to write to the disk. Otherwise, whether the write is
+    /// urgent, for example because an ack waits for it.
     pub(super) fn unsynced(&self) -> Option<bool> {
         let next = self.batches.next();
         let is_urgent = next.is_urgent || self.is_behind;
         (is_urgent || !next.queues.is_empty() || !next.acks.is_empty()).then_some(is_urgent)
     }
 
-    /// Notes a change that is about to be applied to a copy with these tasks.
+    /// Notes which disk rows must be written or erased because of a `change` to a copy of the
+    /// queue. `store` has that copy's tasks before the change is applied.
     pub(in crate::queues) fn note(
         &mut self,
         queue: &Bytes,
@@ -141,13 +155,13 @@ impl Journal {
         let ids = piece.ids().filter(|id| !stored.tasks.contains(id));
         changed.note_tasks(ids);
         if !piece.notes.is_empty() {
-            // Rewrite the rows of existing tasks for which the piece brings only a note, such as a
-            // delay or a report of progress.
+            // The piece may change the state of tasks that it does not contain, such as their delay
+            // or progress. Schedule a rewrite of these tasks' disk rows.
             let new = HashSet::<_, FixedState>::from_iter(piece.ids());
             for (id, note) in piece.notes.iter().filter(|it| !new.contains(&it.0)) {
                 match note {
-                    // An operator waits for the retry of a dead letter, so its row goes into the
-                    // next batch.
+                    // Put a retried dead letter into the very next disk batch, because an operator
+                    // waits until the retry is stored.
                     Note::Retries(_) => changed.note_tasks([*id]),
                     _ => self.rewrites.add(queue, *id),
                 }
@@ -163,7 +177,8 @@ impl Journal {
             .for_each(|ids| changed.finished.merge(ids, now));
     }
 
-    /// Notes that tasks leave a copy.
+    /// Notes that tasks are removed from a copy of the queue. A later batch erases their disk rows,
+    /// unless another copy at this node still has the tasks.
     pub(in crate::queues) fn note_removed(&mut self, queue: &Bytes, tasks: &[TaskId]) {
         let listed = &self
             .batches
@@ -181,19 +196,21 @@ impl Journal {
         }
     }
 
-    /// Another copy of a queue is arriving. Reserves row positions, so that its tasks stay ahead of
-    /// newly pushed tasks after a restart.
+    /// Reserves sort positions on the disk for the tasks of a queue's copy that is arriving. So
+    /// these tasks are still ahead of newly pushed tasks after a restart.
     pub(in crate::queues) fn reserve_positions(&mut self, queue: &Bytes) {
         self.positions.entry(queue.clone()).or_default();
     }
 
-    /// Notes that a copy is dropped, or has forgotten finished ids.
+    /// Schedules a rewrite of a queue's finished ids on the disk, because a copy of the queue was
+    /// dropped, or has forgotten some of these ids.
     pub(in crate::queues) fn note_dropped(&mut self, queue: &Bytes) {
         self.queue(queue);
         self.forgetful.insert(queue.clone());
     }
 
-    /// Notes that unfinished tasks leave a copy of an owner's queue.
+    /// For unfinished `tasks` that are removed from `copy`, notes which other tasks may carry the
+    /// same messages. The disk must store those replacements before it erases the removed tasks.
     pub(in crate::queues) fn note_gone(
         &mut self,
         owner: Instance,
@@ -208,7 +225,8 @@ impl Journal {
         std::mem::take(&mut self.replaced)
     }
 
-    /// Someone waits for this change of a queue, so its batch is urgent.
+    /// Asks for the next disk batch without delay, because an ack or an answer waits for this
+    /// `change` of a queue. Does nothing if the change is already synced or being written.
     pub(in crate::queues) fn hurry(&mut self, queue: &Bytes, change: ChangeSeq) {
         if change > self.synced.max(self.batches.writing().seq) {
             self.queue(queue);
@@ -216,12 +234,13 @@ impl Journal {
         }
     }
 
-    /// Keeps an ack for an owner until the changes so far are synced.
+    /// Holds back a replica's ack to the queue's owner until this node's disk has synced all
+    /// changes so far.
     pub(in crate::queues) fn defer_ack(&mut self, key: PeerQueue, seq: ChangeSeq) {
         self.batches.next_mut().acks.insert(key, seq);
     }
 
-    /// Drops the acks for nodes that have gone.
+    /// Drops the acks that wait for a disk sync, if the nodes that would get them have gone.
     pub(in crate::queues) fn keep_nodes(&mut self, mesh: &Mesh) {
         let live = mesh.live();
         for unsynced in self.batches.both_mut() {
@@ -233,7 +252,8 @@ impl Journal {
         self.stored = stored;
     }
 
-    /// Adds all changes up to `seq` to a batch.
+    /// Builds the disk rows for the queues' pending changes, and adds them to `batch`. New
+    /// idempotency keys go into `recent`. `seq` is the number of the latest change.
     pub(super) fn take_changes<'a>(
         &mut self,
         seq: ChangeSeq,
@@ -295,7 +315,8 @@ impl Journal {
         self.batches.note_batch();
     }
 
-    /// Takes as many removed tasks as one batch may erase, and adds their queues to the batch.
+    /// Takes as many of the tasks that wait to be erased from the disk as one batch may erase.
+    /// Returns them by queue, and lists these queues in `batch` as changed.
     fn take_removed(&mut self, batch: &mut Unsynced) -> BTreeMap<Bytes, Vec<TaskId>> {
         let written: usize = batch.queues.values().map(|it| it.tasks.len()).sum();
         let (mut left, mut taken) = (MIN_ERASURES + written, BTreeMap::new());
@@ -313,7 +334,8 @@ impl Journal {
         taken
     }
 
-    /// The row of a task, from the first store that has it.
+    /// Builds the disk row of a task from the first of `stores` that has the task. `None` means
+    /// that the row must be erased.
     fn task_row(
         &mut self,
         queue: &Bytes,
@@ -345,8 +367,9 @@ impl Journal {
         batch: &mut Rows,
         now: Time,
     ) {
-        // Finished ids must stay on the disk until the rows of their tasks are erased. Otherwise, a
-        // restart would bring the tasks back.
+        // Do not rewrite the queue's finished ids on the disk while rows of removed tasks wait to
+        // be erased. A rewrite could drop their ids, and a restart would then bring these tasks
+        // back.
         let may_replace = !self.removed.contains_key(queue);
         let has_forgotten = may_replace && self.forgetful.remove(queue);
         if changed.finished.is_empty() && !has_forgotten {
@@ -370,7 +393,8 @@ impl Journal {
         }
     }
 
-    /// The disk has synced the last batch. Returns its acks and its queues.
+    /// Notes that the disk has synced the last batch. Returns the acks that have waited for this
+    /// sync, and the names of the queues that the batch has changed.
     pub(in crate::queues) fn handle_synced(
         &mut self,
     ) -> (Acks<ChangeSeq>, impl Iterator<Item = Bytes> + use<>) {

@@ -1,8 +1,9 @@
-//! Tasks that this node has handed off, but must keep on its disk: see `Mesh::parks`.
+//! Parked tasks: those that this node has handed off, but keeps on its disk because their receivers
+//! may not be two nodes with disks. See `Mesh::parks`.
 //!
-//! The owners tell which parked tasks are finished. The other tasks are merged into their queues
-//! again when enough nodes have disks, or when a node has gone, because it may have had the last
-//! copy in memory.
+//! A parked task is dropped when its queue's owner reports it as finished. The rest are merged back
+//! into their queues when enough nodes have disks. That also happens when any node has gone,
+//! because that node may have had their last copy in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +16,17 @@ use crate::queues::copy::{Deduplication, QueueCopy, Store};
 use crate::queues::timers::PARKED_ASK_FINISHED_EVERY;
 use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, TaskId};
 
-/// The parked tasks of all queues.
+/// The tasks that this node has handed off, but still keeps on its disk.
 ///
-/// **Invariant:** a task only leaves when its owner reports it as finished, or to be merged again.
+/// **Invariant:** a task is removed from here only when its queue's owner reports it as finished,
+/// or to be merged back into its queue.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Parked {
     /// The parked tasks of each queue, with their idempotency keys. Without the keys, a resent push
     /// would become a second task.
     queues: BTreeMap<Bytes, QueueCopy>,
-    /// Queues with more finished tasks than one call could drop. Their owners are asked again soon.
+    /// Queues in which more parked tasks were reported as finished than can be dropped at a time.
+    /// This node soon asks their owners for the finished ids again, to drop the rest.
     behind: BTreeSet<Bytes>,
     parking: Parking,
 }
@@ -50,7 +53,8 @@ impl Parked {
         self.parking.require();
     }
 
-    /// Whether tasks that leave this node must be parked.
+    /// Whether this node must park the tasks that it hands off, which means keeping them on its
+    /// disk.
     pub(in crate::queues) fn is_needed(&self, mesh: &Mesh) -> bool {
         self.parking.is_needed(mesh)
     }
@@ -106,7 +110,8 @@ impl Parked {
         }
     }
 
-    /// Takes all tasks, if the mesh has changed so that they must be merged again.
+    /// Takes all parked tasks if they must now be merged back into their queues: because a node has
+    /// gone, or because parking is no longer needed.
     pub(in crate::queues) fn take_due(
         &mut self,
         mesh: &Mesh,

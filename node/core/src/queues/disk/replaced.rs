@@ -1,5 +1,6 @@
-//! Tracks tasks that live on under another id. A full disk writes erasures first, so it could
-//! otherwise erase the old row before it has the new row.
+//! Tracks removed tasks whose messages still exist under another task id, such as those moved
+//! between the queues of a group. A full disk applies erasures before writes. Without this
+//! tracking, it could erase the old task's row before it has stored the new one.
 
 use std::collections::BTreeSet;
 
@@ -16,18 +17,19 @@ pub(in crate::queues) fn origin_of_moved(owner: Instance) -> u64 {
 }
 
 /// The tasks that a disk batch erases, each with a *successor*: a task that may carry the same
-/// message under another id.
+/// message under another id. A task must not be erased before its successor is stored.
 ///
-/// **Invariant:** a task stays listed while the batch has yet to add one of its successors.
+/// **Invariant:** a task stays listed while the batch has yet to write one of its successors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replaced(Vec<(TaskId, Successor)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Successor {
-    /// A task with the same message id.
+    /// This task replaces the erased task, because both have the same idempotency key.
     Task(TaskId),
-    /// Any task of this origin may be the successor. When a message moves to another queue of its
-    /// group, a replica knows only the origin of the new id.
+    /// Any task with this origin may be the replacement of the erased task. A message gets a new
+    /// task id when it moves to another queue of its group, and a replica knows only the origin of
+    /// that id.
     Origin(u64),
 }
 
@@ -63,8 +65,9 @@ impl Replaced {
         let added = tasks.filter(|it| it.1.is_some() && !self.0.is_empty());
         let added = added.map(|&((origin, number), _)| TaskId { origin, number });
         let mut unwritten = BTreeSet::from_iter(added.flat_map(forms));
-        // Follow chains of replaced tasks, because a task's successor can itself be replaced. Later
-        // steps of a chain come later in the list, so go backwards.
+        // A task must stay on the disk until its replacement is written, and that replacement may
+        // itself have been replaced. Follow such chains backwards, because later replacements come
+        // later in the list.
         for (id, successor) in self.0.iter().rev() {
             if unwritten.contains(successor) {
                 unwritten.extend(forms(*id));

@@ -1,6 +1,6 @@
 //! Tracks the tasks whose rows on the disk must be rewritten, for example after a failed attempt.
-//! Each disk batch takes only a few: no ack waits for them, and a broken worker can fail a whole
-//! backlog within seconds.
+//! Each disk batch includes only a few rewrites, because a broken worker can fail a whole backlog
+//! within seconds. The rest can wait, because no ack depends on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,13 @@ use bytes::Bytes;
 use crate::queues::copy::Store;
 use crate::wire::queues::TaskId;
 
-/// How many bytes of rewritten rows a batch may have. Each queue still gets at least one row.
+/// How many bytes of a disk batch may go to rewriting the rows of changed tasks. Each queue may
+/// still rewrite at least one row.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The tasks whose rows must be rewritten, by queue.
+/// The tasks whose state has changed, so that their disk rows must be rewritten, by queue.
 ///
-/// **Invariant:** each listed queue has a task.
+/// **Invariant:** each listed queue has at least one such task.
 #[derive(Debug, Default)]
 pub(super) struct Rewrites(BTreeMap<Bytes, BTreeSet<TaskId>>);
 
@@ -36,8 +37,8 @@ impl Rewrites {
         self.0.entry(queue.clone()).or_default().insert(id);
     }
 
-    /// Takes about `bytes` of a queue's tasks to rewrite. Tasks that have left all stores are
-    /// skipped.
+    /// Takes the next tasks of a queue whose disk rows must be rewritten, up to a total size of
+    /// about `bytes`. Skips the tasks that are no longer in any of `stores`.
     pub(super) fn take(
         &mut self,
         queue: &Bytes,

@@ -9,7 +9,7 @@ use crate::wire::queues::{
     Carried, Entry, FinishedIds, MessageId, Note, Piece, Standing, TaskId, batches,
 };
 
-/// The row of a task, if the store has it.
+/// Builds the row of a task for a disk or a backup, if `store` has the task.
 pub(in crate::queues) fn task_row(
     store: &Store,
     id: TaskId,
@@ -37,7 +37,8 @@ pub(in crate::queues) fn task_row(
     })
 }
 
-/// Takes the next part of a stored queue: its finished ids, and up to `most` tasks or message ids.
+/// Takes the next rows of a queue that was read from the disk, and converts them to pieces for
+/// merging. Takes all finished ids, and up to `most` rows of tasks or idempotency keys.
 pub(super) fn take_pieces(
     stored: &mut QueueRows,
     ids: &mut VecDeque<MessageIdRow>,
@@ -58,8 +59,8 @@ pub(super) fn take_pieces(
     pieces
 }
 
-/// Stored tasks as pieces of a copy. They are marked as redelivered, because a worker may have had
-/// them.
+/// Converts task rows from a disk or a backup to pieces that a queue can merge. The tasks are
+/// marked as redelivered, because a worker may have had them.
 pub(in crate::queues) fn task_pieces(
     tasks: impl IntoIterator<Item = ((u64, u64), TaskRow)>,
     clocks: Clocks,

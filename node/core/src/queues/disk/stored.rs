@@ -1,4 +1,5 @@
-//! Tells whether the disk already has the row of a task that enters another copy at this node.
+//! Avoids writing a task to the disk twice. When a copy of a queue receives a task, the disk may
+//! already have its row from another copy at this node, such as a replica.
 
 use std::collections::HashSet;
 
@@ -9,7 +10,8 @@ use crate::queues::copy::{Notes, QueueCopy, State, Store, TaskNotes};
 use crate::queues::timers::DELAY_TOLERANCE;
 use crate::wire::queues::{Piece, Standing, TaskId};
 
-/// The tasks and message ids of a piece that are on the disk, or listed for its next batch.
+/// Those tasks and idempotency keys in a piece of a queue's copy that need not be written to the
+/// disk. The disk already has them, or gets them with its next batch.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Stored {
     pub(super) tasks: HashSet<TaskId, FixedState>,
@@ -17,7 +19,8 @@ pub(in crate::queues) struct Stored {
 }
 
 impl Stored {
-    /// Counts the whole piece as stored, because it comes from a replica or the disk of this node.
+    /// Counts all tasks and idempotency keys of a piece as already on the disk. This is for a piece
+    /// that comes from this node's own disk or one of its replicas.
     pub(in crate::queues) fn all(piece: &Piece) -> Self {
         Self {
             tasks: piece.ids().collect(),
@@ -25,7 +28,8 @@ impl Stored {
         }
     }
 
-    /// Finds the tasks and message ids of a piece that this node's copies have in the same state.
+    /// Finds the tasks and idempotency keys of a received piece that need not be written to the
+    /// disk, because a copy at this node already has them in the same state.
     pub(in crate::queues) fn of(
         piece: &Piece,
         copies: &[&QueueCopy],
@@ -59,7 +63,8 @@ impl Stored {
     }
 }
 
-/// Whether several of these stores have a task, and would write different rows for it.
+/// Whether several of these stores have task `id` in different states, so that its disk row depends
+/// on which store it is built from.
 pub(super) fn is_disputed(stores: &[&Store], id: TaskId, now: Time) -> bool {
     let mut states = stores.iter().filter_map(|it| RowState::of(it, id));
     stores.len() > 1

@@ -1,5 +1,5 @@
-//! Applies the limits of work queues: for each queue, for all queues of a node, and for their
-//! number.
+//! Applies the limits of work queues: the size of each queue, the total size of a node's queues,
+//! and the number of its queues.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
@@ -17,35 +17,38 @@ use crate::queues::copy::Store;
 use crate::settings::Shares;
 use crate::wire::queues::{Message, Registration};
 
-/// How many refused queues are remembered, so that their senders can be asked to resend when there
-/// is room.
+/// A node that has too many queues refuses new ones. It remembers up to this many of them, so that
+/// it can ask for their tasks and workers again when it has room.
 pub(super) const MAX_REFUSED: usize = 100_000;
 
-/// At an edge, the published messages that are stored for the hub take at most the tasks' budget
-/// divided by this. An offline edge must still have room for tasks and values.
+/// An edge stores published messages for its hub in a queue. That queue may take the node's byte
+/// budget for tasks divided by this number, so that an offline edge still has room for tasks and
+/// values.
 const OUTBOX_SHARE: usize = 2;
 
 /// Decides which queues and how many tasks this owner accepts.
 ///
-/// **Invariant:** refused tasks and registrations stay at their sender, which is asked to resend
-/// when there is room, for up to [`MAX_REFUSED`] queues. `shared` has one count for each entry of
-/// `shares` in the [`Context`].
+/// **Invariant:** refused tasks and registrations of workers stay at the node that sent them. That
+/// node is asked to resend them when there is room, for up to [`MAX_REFUSED`] queues. `shared` has
+/// one count of queues for each restricted client in the [`Context`]'s `shares`.
 #[derive(Debug)]
 pub(super) struct Admission {
-    /// Bytes that new tasks may still take. The room of removed tasks is only added at the next
-    /// check.
+    /// The bytes of this node's budget that are free for new tasks. The bytes of removed tasks
+    /// become free only at the next tick.
     free_bytes: usize,
     /// Bytes that are still free for tasks from draining nodes. These tasks may exceed the budget,
     /// because their nodes cannot wait for room.
     reserve_bytes: usize,
-    /// The effective budget for tasks. It can be above the configured budget while the node has
-    /// taken over more than that: see [`Admission::note_eviction`].
+    /// This node's effective byte budget for tasks. It can be above the configured budget after a
+    /// failover has brought more tasks than that allows: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
-    /// The room for tasks and dead letters together, which grows by the tasks taken over from other
-    /// nodes. `new_bytes` counts the tasks committed since the last check.
+    /// How many bytes tasks and dead letters together may take before dead letters are evicted. It
+    /// grows to fit the tasks taken over from other nodes, so that only new pushes cause evictions.
+    /// `new_bytes` has the bytes of the pushes committed since the last tick.
     room_bytes: usize,
     new_bytes: usize,
-    /// Queues that were refused, and the nodes that have tasks or workers for them.
+    /// The new queues that this node has refused because it has too many, each with the nodes that
+    /// have tasks or workers for it.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
     strays: Strays,
     /// For each client with restricted rights, the number of queues whose names match its permitted
@@ -76,7 +79,8 @@ impl Admission {
         self.refused.keys()
     }
 
-    /// The number of stray queues, which have only got tasks of one frame, and never a worker.
+    /// The number of stray queues, which a misconfigured pusher has probably created. Such a queue
+    /// has never had a worker, and its tasks consist only of the frame with the queue's name.
     pub(super) fn strays(&self) -> usize {
         self.strays.len()
     }
@@ -85,14 +89,16 @@ impl Admission {
         self.strays.contains(queue)
     }
 
-    /// Replaces the queue names that restricted clients may use. Their queues are counted at the
-    /// next check.
+    /// Sets which queue names each restricted client may use. The number of queues of each such
+    /// client is recounted at the next tick.
     pub(super) fn set_shares(&mut self, context: &mut Context, shares: Shares) {
         self.shared = vec![0; shares.len()];
         context.shares = shares;
     }
 
-    /// Whether the node accepts tasks for a queue.
+    /// Whether this owner accepts a push from node `from`. It can refuse a push that would create a
+    /// queue. `has_bodies` is false if all pushed tasks are empty, which suggests a misconfigured
+    /// pusher.
     pub(super) fn accepts_tasks(
         &mut self,
         context: &mut Context,
@@ -115,7 +121,8 @@ impl Admission {
         true
     }
 
-    /// Whether the node accepts a registration. A registration without a credit creates no queue.
+    /// Whether this owner accepts a worker's registration for a queue. A registration with zero
+    /// credit is accepted only if the queue already exists.
     pub(super) fn accepts_worker(
         &mut self,
         context: &mut Context,
@@ -134,12 +141,13 @@ impl Admission {
         accepts
     }
 
-    /// Notes whether a queue that has come from another copy is *stray*: all its tasks lack a body,
-    /// which suggests a misconfigured pusher. A queue from another copy is accepted either way.
+    /// Checks a queue that a merge has just created at this node. If all its tasks lack a body,
+    /// counts it as *stray*: probably created by a misconfigured pusher. The queue is accepted
+    /// either way.
     pub(super) fn note_arrived(&mut self, queue: &Bytes, store: &Store) {
         if store.len() > 0 && store.iter().all(|(_, it)| it.body.is_empty()) {
             // Count the queue as stray (created by mistake), because none of its tasks has a body.
-            // That ends when a worker registers with this owner.
+            // It stops counting as stray when a worker registers for it.
             self.strays.insert(queue);
         }
     }
@@ -163,13 +171,15 @@ impl Admission {
         queue: &[u8],
     ) -> Capacity {
         if context.mesh.stops_on_disk() {
-            // Lift all limits, because the whole mesh is stopping: no pusher is read any more, and
-            // tasks that wait for room would be lost.
+            // Lift all limits of the queue, because the whole mesh is stopping, and tasks that wait
+            // for room would be lost. The nodes no longer read from pushers, so no more tasks
+            // follow.
             return Capacity::UNLIMITED;
         }
         let (rule, limits) = (context.rule(queue), &context.limits);
-        // The budget is divided by the number of queues. Count all queues of a client with
-        // restricted rights as one, so that it cannot shrink the shares of unrestricted queues.
+        // Each queue is guaranteed an equal share of the node's byte budget. For the share of an
+        // unrestricted queue, count all queues of a restricted client as one, so that such a client
+        // cannot shrink that share by creating queues.
         let extra = match context.shares.find(queue) {
             Some(_) => 0,
             None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
@@ -214,20 +224,23 @@ impl Admission {
             })
     }
 
-    /// Whether a new queue is refused because the node has too many queues.
+    /// Whether this node has reached its limit on the number of queues, and a refused queue waits
+    /// to be created.
     pub(super) fn lacks_slots(&self, context: &Context, queues: &Registry) -> bool {
         !self.refused.is_empty() && queues.free_slots(context) == 0
     }
 
-    /// Called before a group without members loses its backlog to make room. New tasks get that
-    /// room even if the node still exceeds its budget, as it can after a failover. Otherwise, one
-    /// new task would cause evictions until the whole excess is gone.
+    /// Raises the node's effective byte budget to its current usage, before a group without clients
+    /// drops its backlog to make room. So new tasks get the freed room even if a failover has put
+    /// the node over its configured budget. Without this, one new task would evict backlogs until
+    /// the node is within that budget.
     pub(super) fn note_eviction(&mut self, context: &Context, queues: &Registry) {
         self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes(context));
     }
 
-    /// Counts the free bytes, and the queues of restricted clients. If memory is short, the bytes
-    /// of `replicas` take room, too.
+    /// Recomputes how many bytes are free for new tasks, and how many queues each restricted client
+    /// has. `replicas` is the bytes of this node's replicas, which reduce the free bytes on a node
+    /// with little memory.
     pub(super) fn count_usage(&mut self, context: &Context, queues: &Registry, replicas: usize) {
         let mut shared = vec![0; self.shared.len()];
         let shares = queues
@@ -249,8 +262,8 @@ impl Admission {
         self.reserve_bytes = most.saturating_sub(open);
     }
 
-    /// Whether the node accepts this queue. If not, it asks the sender again when there is room for
-    /// another queue.
+    /// Whether this queue exists here, or the limit on the number of queues allows creating it. If
+    /// not, remembers node `from`, to ask it for its tasks and workers again when there is room.
     fn accepts(
         &mut self,
         context: &mut Context,
@@ -280,16 +293,17 @@ impl Admission {
         false
     }
 
-    /// Whether the limit on the number of queues allows this new queue. A client with restricted
-    /// rights gets another queue only while it has fewer than the node can still add.
+    /// Whether the limit on the number of queues allows this new queue. A restricted client gets
+    /// another queue only while its number of queues is below the number that the node can still
+    /// create.
     pub(super) fn has_slot(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
         let share = context.shares.find(queue);
         let taken = share.map_or(0, |share| self.shared[share]);
         taken < queues.free_slots(context)
     }
 
-    /// Asks the nodes whose queues were refused to resend their tasks and registrations, for as
-    /// many queues as now fit.
+    /// Asks nodes to resend the tasks and workers' registrations that this node has refused because
+    /// it had too many queues. It asks for as many queues as it can now create.
     pub(super) fn ask_refused(&mut self, context: &mut Context, queues: &Registry) {
         let is_active = |it: &Bytes| queues.get_active(it).is_some();
         self.strays.review(context, is_active);
@@ -311,8 +325,9 @@ impl Admission {
         }
     }
 
-    /// If new tasks have taken the node beyond its room, evicts dead letters from the queues with
-    /// the most. Dead letters within `all_dead_bytes` stay.
+    /// Evicts dead letters if newly pushed tasks have taken the node over its byte budget. It
+    /// evicts from the queues with the most bytes of dead letters, and stops when all dead letters
+    /// together fit into `all_dead_bytes`.
     pub(super) fn limit_dead_letters(&mut self, context: &mut Context, queues: &mut Registry) {
         let (limits, new) = (context.limits, std::mem::take(&mut self.new_bytes));
         let stores = || queues.active().map(|it| it.store());

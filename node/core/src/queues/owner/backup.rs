@@ -1,4 +1,4 @@
-//! Reads the tasks of this node's queues for a backup, and adds those of a backup.
+//! Reads the tasks of this node's queues for a backup, and restores tasks from a backup.
 
 use std::ops::Bound::{Included, Unbounded};
 
@@ -15,15 +15,17 @@ use crate::queues::disk::{task_pieces, task_row};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Piece, TaskId};
 
-/// How often a finished task can be restored from a backup under a new id, while the queue
-/// remembers its earlier ids.
+/// How many times the same finished task can be restored from a backup to run again. Each time
+/// needs a new task id, as long as the queue remembers the earlier ids as finished.
 const MAX_REPEATS: u64 = 1000;
 
-/// The queue and the position of the last task in a page of a backup.
+/// Where the reading of tasks for a backup continues: the queue's name and the position of the last
+/// task that was read.
 pub(crate) type Cursor = (Bytes, u64);
 
 impl QueueOwner {
-    /// Whether no queue here has tasks that belong to another owner.
+    /// Whether each queue that has tasks here belongs to this node, and has no bulk work pending,
+    /// such as sorting after a merge.
     pub(in crate::queues) fn is_settled(&self, context: &Context) -> bool {
         let mut queues = self.queues.all().iter();
         queues.all(|(name, it)| {
@@ -31,8 +33,8 @@ impl QueueOwner {
         })
     }
 
-    /// Adds about `bytes` of the tasks after a cursor to a page of a backup. Returns the next
-    /// cursor, or `None` at the end.
+    /// Adds about `bytes` of this node's tasks to `page`, one part of a backup, starting behind the
+    /// cursor `after`. Returns the cursor for the next part, or `None` when all tasks are read.
     pub(in crate::queues) fn read_backup(
         &self,
         after: &Cursor,
@@ -66,8 +68,8 @@ impl QueueOwner {
     }
 
     /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, tasks that are
-    /// already finished are added under new ids. Returns the number of the queue's change that
-    /// includes the added tasks.
+    /// already finished are added under new ids. Returns the sequence number of the queue's latest
+    /// change, so that the caller can wait until the tasks are replicated.
     pub(in crate::queues) fn add_backup(
         &mut self,
         context: &mut Context,
@@ -86,8 +88,9 @@ impl QueueOwner {
             || self.admission.has_slot(context, &self.queues, queue);
         for ((origin, number), row) in stored.take_tasks() {
             let is_finished = |id| copy.is_some_and(|it| it.finished.contains(id));
-            // With `again`, a finished task needs a new id. Derive it from the old id, so that a
-            // repeated restore finds the task and does not add it twice.
+            // If finished tasks are to run `again`, such a task needs an id that is not finished.
+            // Derive it from the old id, so that a repeated restore finds the task and does not add
+            // it twice.
             let mut ids = (0..MAX_REPEATS).map(|times| TaskId {
                 origin: origin ^ mix(times) ^ mix(0),
                 number,
@@ -125,12 +128,14 @@ impl QueueOwner {
         self.last_change(queue)
     }
 
-    /// The number of the latest change of a queue, if this node has the queue.
+    /// The sequence number of the latest change in a queue's replication, if this node has the
+    /// queue.
     pub(in crate::queues) fn last_change(&self, queue: &[u8]) -> Option<ChangeSeq> {
         self.queues.get(queue).map(|it| it.feeds().last_change())
     }
 
-    /// Adds tasks of a backup that a queue lacks.
+    /// Appends tasks from a backup to a queue, and charges them to the node's byte budget. The
+    /// queue must not have these tasks yet.
     fn append(&mut self, context: &mut Context, queue: &Bytes, pieces: Vec<Piece>) {
         let owned = self.queues.open(context, queue);
         let before = owned.store().bytes();

@@ -1,24 +1,27 @@
-//! How much a queue may accept from pushers.
+//! How many tasks and bytes a queue may accept from pushers.
 
 use crate::copies::Amount;
 use crate::queues::copy::Store;
 
-/// How much a queue may accept from pushers now.
+/// The limits that decide whether a queue may commit more pushed tasks now: the queue's own limits,
+/// and what is left of the node's byte budget.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
-    /// How many open tasks the queue may have, and how many bytes they may take.
+    /// How many committed tasks the queue may have, not counting dead letters. `bytes` limits their
+    /// total size.
     pub(super) tasks: usize,
     pub(super) bytes: usize,
-    /// Free bytes of the whole node.
+    /// The bytes that are still free in the node's budget for the tasks of all queues.
     pub(super) free: usize,
     /// The free bytes for tasks from draining nodes, which cannot wait for room. No other limit
     /// applies to these tasks.
     pub(super) reserve: usize,
-    /// Bytes that each queue may always have, so that queues without workers do not stop others.
+    /// The bytes that this queue may have even when the node's budget is used up, so that the
+    /// backlogs of other queues cannot block it.
     pub(super) share: usize,
     /// The minimum that a task counts against the node's free bytes, however small the task is.
     pub(super) min_task_bytes: usize,
-    /// How many of the node's free bytes new tasks have taken from this capacity.
+    /// The bytes of the new tasks that the queue has accepted since this capacity was computed.
     pub(super) taken: usize,
 }
 
@@ -49,13 +52,14 @@ impl Capacity {
         self.is_full_with(store.open())
     }
 
-    /// Whether a queue with these open tasks and bytes is full.
+    /// Whether the queue would be full with this number and size of committed tasks, not counting
+    /// dead letters.
     pub(super) fn is_full_with(&self, Amount { items, bytes }: Amount) -> bool {
         let is_over_share = self.free == 0 && bytes >= self.share;
         items >= self.tasks || bytes >= self.bytes || is_over_share
     }
 
-    /// A new task takes these bytes.
+    /// Subtracts the size of a newly accepted task from the node's free bytes.
     pub(super) fn take(&mut self, bytes: usize) {
         let bytes = bytes.max(self.min_task_bytes);
         self.taken += bytes;

@@ -1,5 +1,5 @@
-//! The messages that the owner exchanges with the other copies of its queues: hand-offs and
-//! replicas.
+//! Handles the messages that an owner of queues exchanges with their replicas, and with their
+//! former and next owners during hand-offs.
 
 use bytes::Bytes;
 
@@ -14,12 +14,14 @@ use crate::queues::replica::Replicas;
 use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::wire::queues::{FinishedIds, IdRange, Message, Piece};
 
-/// At most this many arriving queues are examined in a check, to find a queue that needs pieces.
+/// On each tick, an owner looks for one queue whose workers wait for more tasks from a hand-off. It
+/// examines at most this many of the queues that it is receiving.
 const MAX_SEARCHED: usize = 4096;
 
 impl QueueOwner {
-    /// Notes that more of a copy will arrive from a node, which can be this node. Reserves room for
-    /// the copy's open tasks, which are about `amount`.
+    /// Notes that more pieces of a queue's copy will come from node `from`, which is this node for
+    /// its own disk or replicas. Reserves room in the queue for that copy's unfinished tasks, whose
+    /// number and size `amount` estimates.
     pub(in crate::queues) fn expect_copy(
         &self,
         context: &mut Context,
@@ -45,7 +47,7 @@ impl QueueOwner {
         context.start_ticking();
     }
 
-    /// A former owner hands off a piece of a queue.
+    /// Merges a piece of a queue that its former owner `from` hands off to this node.
     pub(in crate::queues) fn handle_piece(
         &mut self,
         context: &mut Context,
@@ -74,9 +76,10 @@ impl QueueOwner {
         self.advance(context, queue);
     }
 
-    /// If a replica at this node knows that a task of the piece is finished, merges that replica's
-    /// finished ids first. The hand-off from the replica's owner would bring them only after a
-    /// worker has got the task again.
+    /// Keeps a received `piece` from bringing finished tasks back. If a replica of the queue at
+    /// this node knows one of the piece's tasks as finished, merges that replica's finished ids
+    /// into the queue. The replica's owner hands these ids off, too, but a worker could get the
+    /// task again before they arrive.
     pub(in crate::queues) fn adopt_finished(
         &mut self,
         context: &mut Context,
@@ -137,8 +140,8 @@ impl QueueOwner {
         }
     }
 
-    /// All pieces from this node's own replicas and disk are merged. The next step replicates the
-    /// queue, or hands it off.
+    /// Notes that a queue has merged all pieces from this node's own replicas and disk. Schedules a
+    /// step that replicates the queue, or hands it off.
     pub(in crate::queues) fn end_own_merge(&mut self, context: &mut Context, queue: &Bytes) {
         context
             .incoming
@@ -152,15 +155,16 @@ impl QueueOwner {
         });
     }
 
-    /// Sends pieces of a queue to its next owner or its replica, as far as their windows admit.
+    /// Sends pieces of a queue to its next owner or its replica, as far as the limits on unacked
+    /// pieces allow.
     pub(in crate::queues) fn send_pieces(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.send_pieces(context);
         }
     }
 
-    /// Notes that `peer` has the same ring as this node. See
-    /// [`Queues::note_same_ring`](crate::queues::Queues::note_same_ring).
+    /// Notes that `peer` now has the same ring as this node. So if it has handed off queues to this
+    /// node that it owns itself, they can be handed back without further delay.
     pub(in crate::queues) fn note_same_ring(&mut self, context: &Context, peer: Instance) {
         let delayed = self
             .queues
@@ -193,8 +197,9 @@ impl QueueOwner {
             .for_each(|it| it.clear_held());
     }
 
-    /// Asks a former owner for more pieces of one queue whose workers are waiting. These pieces
-    /// bypass the window, so each check asks for only one queue.
+    /// Finds a queue whose workers wait for tasks that are still being handed off to this node, and
+    /// asks the former owner for more pieces. Requested pieces bypass the limit on unacked pieces,
+    /// so each tick asks for only one queue.
     pub(super) fn ask_for_pieces(&mut self, context: &mut Context) {
         let wanted = context
             .incoming
@@ -216,8 +221,9 @@ impl QueueOwner {
         }
     }
 
-    /// The next owner asks for pieces. If this node has nothing left of the queue, an empty last
-    /// piece ends that owner's wait.
+    /// Handles a request from a queue's next owner for more pieces of the hand-off. If this node
+    /// has nothing left of the queue, it sends an empty last piece, so that the next owner stops
+    /// waiting.
     pub(in crate::queues) fn handle_ask(
         &mut self,
         context: &mut Context,
@@ -254,19 +260,22 @@ impl QueueOwner {
         }
     }
 
-    /// A new session to a peer begins, so the queues repeat the messages that may be lost.
+    /// Handles a new session from this node to `peer`. The queues resend the messages that may have
+    /// been lost with the previous session.
     pub(in crate::queues) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         self.queues.handle_link_up(context, peer);
     }
 
-    /// A peer has begun a new session to this node. Its acks may be lost, so this node repeats its
-    /// list of replicas, its requests to remove replicas, and its unacked pieces.
+    /// Handles a new session from `peer` to this node. The peer's earlier acks may be lost. So this
+    /// node resends the list of the queues that the peer should replicate, the requests to remove
+    /// replicas, and the unacked pieces of hand-offs.
     pub(in crate::queues) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
         self.queues.handle_linked_back(context, peer);
     }
 
-    /// The owner of a queue has sent its finished ids. A copy that is being handed off drops these
-    /// tasks without waiting for the ack.
+    /// Handles the finished ids that a queue's current owner has sent. If this node is still
+    /// handing the queue off, it drops the finished tasks from its copy, without waiting for their
+    /// pieces to be acked.
     pub(in crate::queues) fn handle_finished(
         &mut self,
         context: &mut Context,
@@ -286,7 +295,8 @@ impl QueueOwner {
         }
     }
 
-    /// A node with parked tasks or a waiting hand-off asks which tasks are finished.
+    /// Sends a queue's finished ids to node `to`. That node has asked for them, so that it can drop
+    /// finished tasks that it has parked or has yet to hand off.
     pub(in crate::queues) fn tell_finished(
         &self,
         context: &mut Context,

@@ -1,5 +1,6 @@
-//! Groups, at the owner. A group's messages are tasks of a queue with the group's name, and its
-//! members are the workers of that queue. See `pubsub/interest/groups.rs`.
+//! Moves or drops the messages of groups that have lost their members, which are the subscribed
+//! clients. A group has one queue for each topic prefix. Its messages are the tasks of these
+//! queues, and its members are their workers. See `pubsub/interest/groups.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,48 +22,53 @@ use crate::queues::timers::{
 };
 use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
 
-/// If a group's queue has no members and at most this many messages, they move to the group's other
-/// queues every [`GROUP_MOVE_EVERY`]. Such a queue can go on getting new messages for a day, and
-/// these should not wait for long.
+/// When a group's queue has lost its clients, its messages are moved to the group's other queues.
+/// With at most this many messages, that is tried more often: every [`GROUP_MOVE_EVERY`]. Such a
+/// queue can go on getting new messages for a day, and these should not wait for long.
 const SHORT_BACKLOG: usize = 1000;
 
-/// Decides what becomes of the messages of groups without members.
+/// Decides whether to move or drop the messages in a group's queue that has lost all its clients.
 ///
-/// **Invariant:** a message is only dropped if no other prefix of its group has members for it, and
-/// no member may be behind a network partition. Each dropped message is counted. Moved tasks never
-/// share an id.
+/// **Invariant:** a message is dropped only if no client of the group subscribes to another prefix
+/// that matches it, and no client may be hidden by a network partition. Each dropped message is
+/// counted. Each moved message gets a unique new task id.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// The last number of a task that has moved to another queue of its group.
+    /// The counter for the new task ids that messages get when they move to another queue of their
+    /// group. It has the last number that was used.
     last_moved: u64,
-    /// When this node was last cut off from another one.
+    /// When this node was last cut off from another node, at which clients of a group may still be
+    /// connected.
     split_at: Option<Time>,
-    /// Until this time, groups without members keep their messages.
+    /// Until this time, groups that have no clients drop no messages, so that the clients can
+    /// reconnect after a restart or a restore.
     keep_until: Time,
-    /// The number of messages that groups without members have dropped. See
+    /// The number of messages that were dropped because their groups had no clients. See
     /// [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
     unclaimed: u64,
     reviews: BTreeMap<Bytes, Review>,
-    /// The groups without members whose last members were durable subscribers.
+    /// The queues of groups that have no clients now, and whose last clients were durable
+    /// subscribers. They keep their messages as long as groups whose clients ack.
     durable: BTreeSet<Bytes>,
 }
 
-/// One pass over the messages of a group without members, which moves or drops them. A long backlog
-/// takes several checks.
+/// One pass over a group's queue that has lost its clients. It moves the messages to the group's
+/// other queues, or drops them. A pass over a long backlog takes several ticks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Review {
-    /// The last message that the review has looked at.
+    /// The position of the last message that this pass over the group's queue has examined.
     after: Order,
-    /// Other queues wait for the room of the group's messages.
+    /// Whether this pass drops the group's messages early, because other queues need the room.
     pub(super) needs_room: bool,
     dropped: usize,
-    /// The number of the queue's last change that has removed messages. The next move waits until
-    /// the replica has that change.
+    /// The number of the replicated change with which this pass last removed messages from the
+    /// group's queue. No more messages move to other queues until the replica has that change.
     pub(super) change: ChangeSeq,
 }
 
-/// The messages of a group's queue without members, by the other queue of that group that takes
-/// them over. The key `None` has the messages that no queue takes.
+/// Where the messages of a group's queue go after it has lost its clients. Each key names another
+/// queue of the group, and its value lists the messages that move there. The key `None` has the
+/// messages that no queue takes.
 type Fallbacks = BTreeMap<Option<Bytes>, Vec<TaskId>>;
 
 impl Groups {
@@ -70,18 +76,21 @@ impl Groups {
         self.unclaimed
     }
 
-    /// Groups without members keep their messages for this time, up to [`GROUP_RETURN_TIMEOUT`].
+    /// Keeps groups that have no clients from dropping their messages for `time`, so that the
+    /// clients can reconnect. The time is capped at [`GROUP_RETURN_TIMEOUT`].
     pub(super) fn keep(&mut self, time: Time, now: Time) {
         self.keep_until = self.keep_until.max(now + time.min(GROUP_RETURN_TIMEOUT));
     }
 
-    /// For how much longer groups without members keep their messages after a restart or a restore.
+    /// The rest of the grace period after a restart or a restore, during which groups that have no
+    /// clients drop no messages.
     pub(super) fn time_left(&self, now: Time) -> Time {
         self.keep_until.saturating_sub(now)
     }
 
-    /// Notes which groups without members had durable subscribers. The caller must tell, because a
-    /// durable subscriber registers just like a member that does not ack.
+    /// Notes which of the groups that have no clients belong to durable subscribers, whose messages
+    /// must stay during a long absence. The owner needs `is_durable` for this, because such a
+    /// subscriber registers like any client that does not ack.
     pub(super) fn note_durable(&mut self, queues: &Registry, is_durable: impl Fn(&[u8]) -> bool) {
         let groups = queues.all().range(Bytes::from_static(GROUP)..);
         let groups = groups.take_while(|it| it.0.starts_with(GROUP));
@@ -91,7 +100,8 @@ impl Groups {
         self.durable = durable.map(|it| it.0.clone()).collect();
     }
 
-    /// Notes whether this node is cut off from another one now.
+    /// Notes the time if this node is now cut off from another node. Groups then drop no messages
+    /// for a while, because their clients may be at that node.
     pub(super) fn observe(&mut self, context: &Context) {
         if context.mesh.may_hide_clients() {
             self.split_at = Some(context.now);
@@ -105,8 +115,8 @@ impl Groups {
             && context.owns(owned.name())
     }
 
-    /// Whether the members of groups may still be starting, or on the other side of a network
-    /// partition.
+    /// Whether the missing clients of groups may soon return: they may still be reconnecting after
+    /// a restart, or be on the other side of a network partition.
     fn may_return(&self, now: Time) -> bool {
         now < self.keep_until
             || self
@@ -114,8 +124,8 @@ impl Groups {
                 .is_some_and(|at| now < at + GROUP_ABANDONED_AFTER)
     }
 
-    /// Chooses the group whose backlog is dropped when another queue waits for room: the group that
-    /// has had no members for the longest time.
+    /// If a queue waits for room at this node, chooses a group whose backlog is dropped to make
+    /// that room. It is the group that has had no clients for the longest time.
     pub(super) fn victim(
         &self,
         context: &Context,
@@ -126,7 +136,8 @@ impl Groups {
         let mut others = queues.awake().filter(|it| !is_abandoned(it));
         let is_needed = admission.lacks_slots(context, queues)
             || others.any(|it| admission.lacks_room(context, queues, it.name()));
-        // No further group is evicted while an eviction is under way, because that will make room.
+        // Drop no group's backlog if no queue needs room, or the groups' clients may soon return.
+        // Also wait while another backlog is being dropped, because that will make room.
         if !is_needed
             || self.may_return(context.now)
             || self.reviews.values().any(|it| it.needs_room)
@@ -140,8 +151,9 @@ impl Groups {
         Some(oldest.name().clone())
     }
 
-    /// Begins or continues a pass over the messages of a group that has had no members for long.
-    /// Returns `None` if no pass is due.
+    /// Begins or continues a pass that moves or drops the messages of a group's queue that has long
+    /// had no clients. `needs_room` says that other queues need its room. Returns `None` if no pass
+    /// is due.
     pub(super) fn review(
         &mut self,
         context: &mut Context,
@@ -168,8 +180,8 @@ impl Groups {
         }))
     }
 
-    /// Stores an unfinished pass over a group's messages for the next check. A finished pass
-    /// reports its drops.
+    /// Ends this tick's part of a pass that moves or drops a group's messages. An unfinished pass
+    /// is stored for the next tick. A finished pass reports how many messages it has dropped.
     pub(super) fn end_review(&mut self, context: &mut Context, owned: &OwnedQueue, review: Review) {
         match owned.store().after(review.after).next() {
             None => review.report(context, owned.name()),
@@ -177,12 +189,13 @@ impl Groups {
         }
     }
 
-    /// The abandoned groups whose messages are being moved or dropped over several checks.
+    /// The queues of groups without clients in which a pass that moves or drops the messages is
+    /// still under way.
     pub(super) fn in_review(&self) -> impl Iterator<Item = &Bytes> {
         self.reviews.keys()
     }
 
-    /// Whether a group has been without members for so long that its backlog is dropped.
+    /// Whether a group has had no clients for so long that its backlog must be dropped.
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
         let time = match owned.activity().has_acks() || self.durable.contains(owned.name()) {
             true => GROUP_BACKLOG_LIFETIME,
@@ -195,7 +208,9 @@ impl Groups {
             && !self.may_return(context.now)
     }
 
-    /// Counts messages that no other queue takes as dropped. Returns `false` if they must stay.
+    /// Decides whether a group's queue without clients drops the `messages` that no other queue of
+    /// the group can take. If so, counts them as dropped and returns `true`. The caller removes
+    /// them.
     pub(super) fn give_up(
         &mut self,
         context: &mut Context,
@@ -211,8 +226,9 @@ impl Groups {
         is_due
     }
 
-    /// Copies tasks into pieces for another queue of their group, which has the same owner and
-    /// replica. They get new ids, because that queue's finished ids may include the old numbers.
+    /// Copies the tasks `ids` into pieces for another queue of the same group, which has the same
+    /// owner and replica. The tasks get new ids, because the target queue may count their old ids
+    /// as finished.
     pub(super) fn renumber(
         &mut self,
         context: &Context,
@@ -247,9 +263,10 @@ impl Groups {
 }
 
 impl Review {
-    /// The next messages of a group's queue without members to move or drop. If other queues of the
-    /// group have members, moves are paced: a call returns about a quarter of `window_bytes`, and
-    /// nothing until the replica has acked the previous move.
+    /// Returns the next batch of messages from a group's queue that has lost its clients, by the
+    /// queue to which each can move. If other queues of the group have clients, the moves are
+    /// paced. A batch then has about a quarter of `window_bytes`, and is empty until the replica
+    /// has acked the previous move.
     pub(super) fn next(
         &mut self,
         context: &Context,
@@ -288,7 +305,8 @@ impl Review {
     }
 }
 
-/// The other queues of the same group that have members, sorted by their prefixes.
+/// The other queues of `queue`'s group that have clients. A group has one queue for each topic
+/// prefix, and the result is sorted by these prefixes.
 fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a Bytes> {
     let all = name(parts(queue).unwrap_or_default().0, b"");
     let others = queues.all().range(all.clone()..);
@@ -297,8 +315,8 @@ fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<I
     others.map(|(name, _)| name)
 }
 
-/// Finds a new queue for each message: that of the longest other prefix of the same group that
-/// matches the message and has members.
+/// Finds a new queue for each of these messages of a group. Among the group's other queues that
+/// have clients, it chooses the one with the longest prefix that matches the message's topic.
 fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallbacks {
     let (queue, store) = (owned.name(), owned.store());
     let all = name(parts(queue).unwrap_or_default().0, b"");
@@ -312,7 +330,8 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
     let mut by_fallback = Fallbacks::new();
     for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
         let found = index.find(topic_of(&task.body));
-        // The last match is the longest prefix, because the prefixes are sorted.
+        // Choose the queue with the longest prefix that matches the topic. That is the last match,
+        // because the prefixes are sorted.
         let last = index.ids(found).last();
         let fallback = last.and_then(|number| others.get(*number as usize));
         let fallback = fallback.copied().cloned();
@@ -342,7 +361,8 @@ mod tests {
         let queue = grouped(None).queue;
         let shorter = name(b"g", b"");
         let second = Time::from_secs;
-        // After a start, nothing is dropped for ten minutes, but messages must move.
+        // Begin the grace period that follows a node's start. Groups drop no messages during it,
+        // but must still move them to queues that have clients.
         queues.keep_groups(Time::MAX, second(0));
         queues.handle_member(ClientId(1), queue.clone(), Some(9), false, second(0));
         queues.handle_client_closed(ClientId(1), second(10));
@@ -369,7 +389,8 @@ mod tests {
         };
         queues.handle_grouped(&vec![message("$group.g A"); 2], Time::ZERO);
         assert_eq!(queues.stats().ready, 1);
-        // A pusher's tasks are never deduplicated, whatever their bodies contain.
+        // Send the same body twice to a plain work queue. Both become tasks, because such a queue
+        // ignores an idempotency key in the body.
         queues.handle_grouped(&vec![message("jobs"); 2], Time::ZERO);
         assert_eq!(queues.stats().ready, 3);
     }

@@ -12,20 +12,23 @@ use crate::queues::context::Context;
 use crate::queues::sequences::Ticket;
 use crate::wire::queues::{Inquiry, Message, Verdict};
 
-/// How many answers may wait for replicas and disks. Further cancellations are put off.
+/// How many cancellations of tasks may wait to be replicated and synced before they are answered.
+/// Beyond this, the owner tells the asking node to try again later.
 const MAX_UNCONFIRMED: usize = 10_000;
 
-/// The node that has sent an inquiry, and the ticket that the answer must name.
+/// The node that has sent an inquiry about a task, and the ticket number by which that node matches
+/// the answer to its inquiry.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queues) struct Asker {
     node: Instance,
     ticket: Ticket,
 }
 
-/// The answers to cancellations that wait until the replica and the disks have their changes.
+/// The answers to cancellations of tasks. Each is held back until the task's removal has reached
+/// the queue's replica and the disks.
 ///
-/// **Invariant:** the answers of a queue are in the order of their changes, and `len` counts all
-/// answers.
+/// **Invariant:** the answers of a queue are in the order of their cancellations, and `len` counts
+/// the answers of all queues.
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
     queues: BTreeMap<Bytes, VecDeque<(Asker, Cancellation)>>,
@@ -41,8 +44,8 @@ impl QueueOwner {
         inquiry: Inquiry,
     ) {
         let owned = self.queues.get_mut(queue);
-        // Answer `Later` while the queue is moving between nodes, because another copy may have the
-        // task, or know that it has run.
+        // Tell the asker to try again later while the queue is moving between nodes. Another copy
+        // of the queue may have the task in question, or know that it has run.
         let is_unsure =
             !context.owns(queue) || context.mesh.expects_copies() || context.is_arriving(queue);
         let verdict = match (inquiry, owned) {
@@ -63,8 +66,8 @@ impl QueueOwner {
                 Err(verdict) => verdict,
             },
         };
-        // Answer `Later` instead of `Unknown` while data may be missing, because the task may be on
-        // the disk of an absent member.
+        // While the mesh may be missing data, tell the asker to try again later instead of calling
+        // the task unknown. The task may be on the disk of an absent node.
         let is_absent = context.mesh.coverage() != Coverage::Complete;
         match verdict {
             Verdict::Unknown if is_absent => asker.answer(context, Verdict::Later),
@@ -72,8 +75,9 @@ impl QueueOwner {
         }
     }
 
-    /// Sends the waiting answers to cancellations that no ack will trigger, such as those of a
-    /// queue that has moved away.
+    /// Sends the held-back answers to cancellations that are due, for all queues. A replica's ack
+    /// usually triggers such an answer, but no ack comes if, for example, the queue has moved to
+    /// another node.
     pub(super) fn check_unconfirmed(&mut self, context: &mut Context) {
         for queue in Vec::from_iter(self.unconfirmed.queues.keys().cloned()) {
             let owned = self.queues.get_mut(&queue);
@@ -94,8 +98,9 @@ impl Unconfirmed {
         self.len += 1;
     }
 
-    /// Sends the answers whose changes have reached the replica and the disks. If the queue has
-    /// gone, its next owner must answer.
+    /// Answers those cancellations of a queue's tasks that have reached the replica and the disks.
+    /// If this node no longer has the queue, tells the askers to try again, so that the next owner
+    /// answers.
     pub(super) fn release(
         &mut self,
         context: &mut Context,

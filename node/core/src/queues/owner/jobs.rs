@@ -1,4 +1,5 @@
-//! Reports of progress at the owner, and the search for tasks that a worker reports late.
+//! How an owner handles workers' reports of progress, and finds the tasks that a worker reports
+//! after it has reconnected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +13,14 @@ use crate::queues::copy::{State, Store};
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
-/// The tasks that a [`Job::Find`] asks for. The value is `None` if the worker has done the task,
-/// and otherwise the redelivery mark with which the worker got it.
+/// The tasks that a reconnected worker has reported, and that the owner must find in its queues.
+/// The value is `None` if the worker has done the task. Otherwise, it is the redelivery mark, which
+/// tells which delivery of the task the worker got.
 type Sought = BTreeMap<TaskId, Option<u8>>;
 
 impl QueueOwner {
-    /// A worker's node reports progress.
+    /// Handles a report from a worker's node that the worker is still busy, which restarts the
+    /// timeouts of these tasks.
     pub(in crate::queues) fn handle_working(
         &mut self,
         context: &mut Context,
@@ -33,8 +36,9 @@ impl QueueOwner {
         }
     }
 
-    /// Handles the list of a worker's tasks with their redelivery marks, which tell the deliveries
-    /// of one task apart. It comes from the worker's node, or through a former owner.
+    /// Handles a message that lists the tasks that a worker has. Each has its redelivery mark, a
+    /// number that tells the deliveries of one task apart. The message comes from the worker's
+    /// node, or is forwarded by the queue's former owner.
     pub(in crate::queues) fn handle_holding(
         &mut self,
         context: &mut Context,
@@ -45,8 +49,9 @@ impl QueueOwner {
         if let Some(owned) = self.queues.get_mut(&queue) {
             owned.handle_holding(context, worker, &tasks, from != worker.0);
         }
-        // If the queue has moved, forward the redelivery marks to the next owner, which needs them
-        // if the worker then fails one of these tasks.
+        // If the queue has moved, forward the list of the worker's tasks to the next owner. That
+        // owner must know which delivery of each task the worker has, in case the worker reports a
+        // failure.
         let to = context.owner_of(&queue);
         if from == worker.0 && to != context.me {
             let holding = Job::Holding {
@@ -81,9 +86,9 @@ impl QueueOwner {
         let (node, worker) = worker_id;
         for (queue, mut tasks) in found {
             let owned = self.queues.open(context, &queue);
-            // Set aside reports from before a dead letter was retried, which workers repeat after a
-            // reconnect. The worker's node must stop asking about them: the retried task reuses its
-            // redelivery marks, so an old report could match a new delivery.
+            // Skip reports about deliveries from before an operator retried the task as a dead
+            // letter, and tell the worker's node to stop repeating them. The retried task numbers
+            // its deliveries anew, so an old report could match a new delivery.
             let notes = owned.store().notes();
             let is_old =
                 |id: &mut TaskId| sought[id].is_some_and(|it| notes.of(*id).precedes_retry(it));
@@ -110,8 +115,8 @@ impl QueueOwner {
         }
     }
 
-    /// Tells a returning worker which of its jobs have exceeded their time limit, for the tasks
-    /// that have meanwhile been removed or become dead letters.
+    /// Tells a reconnected worker which of the tasks that it still runs have exceeded their time
+    /// limit. This covers only tasks that have meanwhile been removed or become dead letters.
     fn expire_abandoned(&self, context: &mut Context, (node, worker): WorkerId, sought: &Sought) {
         let mut expired = Vec::new();
         for (task, queue) in context.abandoned.overdue(context.now) {
@@ -127,8 +132,9 @@ impl QueueOwner {
     }
 }
 
-/// The sought tasks of a store that a worker may have had. The search iterates over the smaller of
-/// the two collections, because a node can have thousands of queues.
+/// Those `sought` tasks that are in `store`, and may have been delivered to a worker. It iterates
+/// over the smaller of `store` and `sought`, because it is called for each of possibly thousands of
+/// queues.
 fn delivered(store: &Store, sought: &Sought) -> Vec<TaskId> {
     let is_delivered = |id: &TaskId| store.get(*id).is_some_and(|it| it.may_be_delivered());
     if store.len() >= sought.len() {

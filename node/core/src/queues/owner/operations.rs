@@ -41,7 +41,8 @@ impl QueueOwner {
         Operated { owner, ..operated }
     }
 
-    /// Whether the replica of a queue includes this change, and the disks of both nodes do.
+    /// Whether a queue's changes up to the number `change` have reached its replica, and the disks
+    /// of both the owner and the replica.
     pub(in crate::queues) fn is_replicated(
         &self,
         context: &Context,
@@ -52,7 +53,7 @@ impl QueueOwner {
         owned.is_none_or(|it| it.feeds().is_replicated(context, change))
     }
 
-    /// The first waiting tasks of a queue, `max` at most.
+    /// The first `max` tasks of a queue that wait for a worker or for the end of a delay.
     pub(in crate::queues) fn waiting_tasks(
         &self,
         queue: &[u8],
@@ -104,7 +105,8 @@ impl QueueOwner {
         owned.map_or_else(Vec::new, |it| running(it.store(), max, now))
     }
 
-    /// Gives the next dead letters after a position to workers again.
+    /// Gives a batch of a queue's dead letters to workers again, starting behind the position
+    /// `after`.
     pub(in crate::queues) fn retry(
         &mut self,
         context: &mut Context,
@@ -152,8 +154,9 @@ impl QueueOwner {
         self.queues.active().filter(|it| it.moved_tasks() == 0)
     }
 
-    /// At most `max` queues: first those that are stopped or lack workers or a replica, then those
-    /// with the most tasks.
+    /// The statistics of the `max` queues that most need an operator's attention. First come queues
+    /// that are paused, whose workers keep failing, or that lack workers or a replica. Then come
+    /// those with the most tasks.
     pub(in crate::queues) fn busiest(&self, context: &Context, max: usize) -> Vec<QueueStats> {
         let mut queues: Vec<&OwnedQueue> = self.in_service().collect();
         queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
@@ -164,7 +167,8 @@ impl QueueOwner {
             .collect()
     }
 
-    /// The `max` fullest queues, each with its usage from 0 to 1. At 1, its pushers wait.
+    /// The `max` fullest queues, each with how full it is, from 0 to 1. At 1, the queue's pushers
+    /// must wait for room.
     pub(in crate::queues) fn fullest(&self, context: &Context, max: usize) -> Vec<(Bytes, f64)> {
         let usage = |owned: &OwnedQueue| {
             let capacity = self
@@ -178,7 +182,8 @@ impl QueueOwner {
         queues
     }
 
-    /// The `max` queues whose oldest ready tasks have waited longest, with these times.
+    /// The `max` queues in which a ready task has waited longest for a worker, each with that
+    /// waiting time.
     pub(in crate::queues) fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
         let age = |it: &OwnedQueue| Some((it.name().clone(), it.store().longest_wait(now)?));
         let mut queues = Vec::from_iter(self.in_service().filter_map(age));

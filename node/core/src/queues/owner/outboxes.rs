@@ -1,4 +1,4 @@
-//! The owner's part in the outboxes of an edge.
+//! The owner's operations on outboxes: the queues in which an edge stores data for its hub.
 
 use bytes::Bytes;
 
@@ -29,7 +29,8 @@ impl QueueOwner {
         })
     }
 
-    /// Makes tasks dead letters, although no worker has had them.
+    /// Turns tasks of an edge's outbox into dead letters with this `failure`, although no worker
+    /// has had them.
     pub(in crate::queues) fn reject(
         &mut self,
         context: &mut Context,

@@ -1,8 +1,9 @@
-//! One queue at its owner. It passes each input to the parts that are concerned.
+//! One queue at its owner. It passes each input to the submodules that are concerned.
 //!
 //! `commits` accepts a task into the `replicated` copy, `delivery` gives it to one of the
-//! `consumers`, and `redelivery` takes it back if that worker fails. A queue comes with an
-//! `arrival` and a `merge`, and goes with a `handoff`. `moving` has the inputs for these.
+//! `consumers`, and `redelivery` takes it back if that worker fails. `arrival` and `merge` receive
+//! a queue from a former owner, and `handoff` sends it to the next owner. `moving` handles the
+//! inputs for these three.
 
 mod activity;
 mod arrival;
@@ -61,7 +62,8 @@ use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask
 
 /// A queue at the node that owns it, or that still has to hand it off.
 ///
-/// **Invariant:** the parts of the queue agree, as [`OwnedQueue::assert_invariants`] states.
+/// **Invariant:** the fields are consistent with each other, as [`OwnedQueue::assert_invariants`]
+/// checks.
 #[derive(Debug)]
 pub(super) struct OwnedQueue {
     copy: ReplicatedCopy,
@@ -74,8 +76,8 @@ pub(super) struct OwnedQueue {
     sweep: Sweep,
     chores: Chores,
     watch: Watch,
-    /// The outcomes of the queue's tasks, except dead letters and expired jobs, which `redelivery`
-    /// counts.
+    /// Counters of what has become of the queue's tasks, such as done or cancelled. The field
+    /// `redelivery` counts dead letters and jobs that have exceeded their time limit.
     counts: Counts,
 }
 
@@ -128,7 +130,7 @@ impl OwnedQueue {
         &mut self.activity
     }
 
-    /// The queue's name, and its entry in the schedule of checks.
+    /// The queue's name, and the state by which the owner schedules the queue's periodic checks.
     pub(super) fn watch(&mut self) -> (&Bytes, &mut Watch) {
         (self.copy.name(), &mut self.watch)
     }
@@ -137,14 +139,16 @@ impl OwnedQueue {
         self.redelivery.has_failed_early(id)
     }
 
-    /// Whether nothing in the queue waits for a time to pass, or for another node.
+    /// Whether the queue has no tasks, has no pushes or received pieces left to ack, and is not
+    /// being handed off.
     pub(super) fn is_idle(&self) -> bool {
         let waits = self.commits.len() > 0 || self.arrival.has_unacked();
         self.store().len() == 0 && !waits && self.handoff.is_staying()
     }
 
     /// Whether the queue has no workers and no tasks, and is not paused. `is_slot_needed` says that
-    /// the node is refusing new queues. Dead letters are then ignored, except during a hand-off.
+    /// the node has too many queues to accept new ones. A queue with only dead letters then counts
+    /// as empty, too, unless it is being handed off.
     pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
         let store = self.store();
         let only_dead = is_slot_needed && self.handoff.is_staying() && store.len() == store.dead();
@@ -156,7 +160,8 @@ impl OwnedQueue {
         self.copy().finished.is_paused()
     }
 
-    /// Whether no other node needs this one for the queue.
+    /// Whether this queue lets a draining node stop. A queue that the node still owns must have no
+    /// tasks. Any other must be fully handed off, and have no workers registered here.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
         match context.owns(self.name()) {
             true => self.store().len() == 0,
@@ -166,21 +171,22 @@ impl OwnedQueue {
         }
     }
 
-    /// Whether the queue was handed off, and no worker's node reports its tasks here any more.
+    /// Whether this node can drop the queue: its hand-off is complete, no worker is still
+    /// registered here, and no push waits for an ack.
     pub(super) fn is_vacated(&self) -> bool {
         self.handoff.is_complete(&self.copy) && self.workers().is_empty() && self.commits.len() == 0
     }
 
-    /// Whether checks may skip the queue, because nothing urgent can happen in it before the next
-    /// input or the end of a delay.
+    /// Whether the owner's periodic checks may skip the queue, because nothing urgent can happen in
+    /// it before the next input, or before a delayed task is due.
     pub(super) fn may_rest(&self, context: &Context) -> bool {
         let (store, name) = (self.store(), self.name());
         let is_moving =
             self.arrival.has_unacked() || context.incoming.contains(name) || !context.owns(name);
         let has_work = store.given() > 0
             || store.has_ready() && !self.workers().is_empty() && !self.is_paused();
-        // Keep checking a queue that has tasks for the hub, because an edge finds such queues only
-        // through these checks.
+        // At an edge, do not let a queue rest while it has tasks for the hub. The uplink learns of
+        // such queues only through the owner's periodic checks, which skip resting queues.
         let is_outbox = store.len() > store.dead() && context.is_for_hub(name);
         !is_moving
             && !has_work
@@ -196,7 +202,8 @@ impl OwnedQueue {
         (self.store().len()).saturating_sub(self.commits.held_by(node))
     }
 
-    /// A pusher's node sends tasks. Returns `false` if tasks before them are missing.
+    /// Adds the tasks that the pusher's node `from` has sent. `after` is the number of that node's
+    /// preceding task. Returns `false`, and adds nothing, if that task has not arrived.
     pub(super) fn push(
         &mut self,
         context: &mut Context,
@@ -212,8 +219,8 @@ impl OwnedQueue {
         self.commits.note_last(from, number);
     }
 
-    /// Commits the tasks that the replica has, as far as the queue has room, and gives tasks to
-    /// workers.
+    /// Commits the pushed tasks that have reached the replica, as far as `capacity` allows. Then
+    /// gives ready tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
         self.chores.advance(context, &mut self.copy);
         self.fill_replica(context);
@@ -241,7 +248,8 @@ impl OwnedQueue {
         self.give(context);
     }
 
-    /// Gives tasks to workers, unless another node owns the queue or may have earlier tasks.
+    /// Gives ready tasks to workers. Does nothing if another node owns the queue, or if this node
+    /// must first wait for earlier tasks from other copies of the queue.
     fn give(&mut self, context: &mut Context) {
         let is_idle = !self.store().has_ready() || self.workers().is_empty() || self.is_paused();
         if is_idle || context.cached_owner_of(self.name()) != context.me {
@@ -259,7 +267,8 @@ impl OwnedQueue {
         }
     }
 
-    /// A worker was added, changed or removed.
+    /// Applies a registration from `node`, which adds, changes or removes one of the queue's
+    /// workers. Then gives ready tasks to workers.
     pub(super) fn register(&mut self, context: &mut Context, node: Instance, new: Registration) {
         if new.credit > 0 {
             self.activity.note_worker(!new.silent);
@@ -278,7 +287,7 @@ impl OwnedQueue {
         self.redelivery.handle_lost(context, copy, workers, lost);
     }
 
-    /// A worker has done these tasks.
+    /// Finishes the tasks that worker `by` reports as done.
     pub(super) fn handle_done(&mut self, context: &mut Context, by: WorkerId, tasks: Vec<TaskId>) {
         self.consumers.take_from(&by, &tasks);
         let (store, workers) = (self.copy.states(), self.consumers.pool_mut());
@@ -330,7 +339,8 @@ impl OwnedQueue {
         reclaims::handle_holding(context, copy, consumers, by, tasks, is_relayed);
     }
 
-    /// A worker reclaims a task from an earlier connection. Returns whether it gets the task.
+    /// Handles a reconnected worker's request to continue a task that it got over an earlier
+    /// connection. Returns whether the task is assigned to that worker again.
     pub(super) fn reclaim(
         &mut self,
         context: &mut Context,
@@ -344,21 +354,23 @@ impl OwnedQueue {
         is_reclaimed
     }
 
-    /// Adds tasks of a backup.
+    /// Appends tasks that come from no pusher: those of a backup, or those that an edge creates
+    /// itself.
     pub(super) fn append(&mut self, context: &mut Context, piece: Piece) {
         merge::append(context, &mut self.copy, piece);
         self.activity.attend(context.awake_time());
     }
 
-    /// Notes whether the queue has a replica and workers now.
+    /// Notes whether the queue has a replica and workers now, to measure for how long it lacks
+    /// either.
     pub(super) fn observe(&mut self, context: &Context) {
         self.copy.observe(context);
         self.activity
             .observe(self.consumers.is_any_active(), context.awake_time());
     }
 
-    /// Runs the timers of the queue: redelivers late tasks, ends delays, repeats hand-offs and
-    /// drops old tasks.
+    /// Runs the timers of the queue. Redelivers tasks that have timed out, makes delayed tasks
+    /// ready, resends unacked pieces of a hand-off, and drops tasks that exceed the maximum age.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.assert_invariants(context);
         self.commits.expire(context);
@@ -382,14 +394,16 @@ impl OwnedQueue {
         }
     }
 
-    /// Tells the publishers' nodes with uncommitted messages that this group is full.
+    /// Tells each node whose published messages wait to be committed here that this group's queue
+    /// is full.
     pub(super) fn report_full(&self, context: &mut Context) {
         for node in self.commits.waiting() {
             context.report_full(node, self.name());
         }
     }
 
-    /// Removes tasks from this copy, without finishing them.
+    /// Removes tasks from this node's copy of the queue. Their ids are not recorded as finished, so
+    /// a merge can bring the tasks back.
     pub(super) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
         self.copy.forget(context, tasks);
     }
@@ -406,13 +420,15 @@ impl OwnedQueue {
         counts
     }
 
-    /// Ends the queue at this node, with its replicas.
+    /// Closes the queue at this node: stops any hand-off, and asks the nodes with its replicas to
+    /// remove them.
     pub(super) fn close(mut self, context: &mut Context, releases: &mut Releases) {
         self.handoff.stop(context);
         self.copy.release_all(context, releases);
     }
 
-    /// Panics if the parts of the queue contradict each other.
+    /// Panics if the queue's state is inconsistent, for example if an uncommitted task is not
+    /// listed for an ack.
     fn assert_invariants(&self, context: &Context) {
         let store = self.store();
         store.assert_indexed();

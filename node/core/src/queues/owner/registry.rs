@@ -1,4 +1,5 @@
-//! The queues at an owner, from their creation until they become dormant and are dropped.
+//! Creates, finds and removes the queues that this node owns. An unused queue first becomes
+//! dormant: users no longer see it, but its finished ids stay.
 
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -18,27 +19,31 @@ use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
 use crate::wire::queues::Message;
 
-/// Each periodic check also visits this many idle queues in turn, for work that is not urgent, such
-/// as their `max-age`. It visits more while the node refuses new queues because it has too many.
+/// How many idle queues each tick visits in round-robin order, for work that is not urgent, such as
+/// dropping tasks older than `max-age`. The second number applies while the node is at its limit of
+/// queues and refuses new ones.
 const RESTING_VISITS: usize = 50;
 const RESTING_VISITS_IF_FULL: usize = 1000;
 
 /// The queues that this node owns, or still has to hand off.
 ///
-/// **Invariant:** `dormant` is the number of dormant queues. A queue is only dropped without tasks.
-/// Its replicas are then released, and its counts stay.
+/// **Invariant:** `dormant` counts the unused queues that stay only for their finished ids. A queue
+/// is removed only if it has no tasks. Its replicas are then removed, too, and its counters stay in
+/// the node's statistics.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     queues: BTreeMap<Bytes, OwnedQueue>,
     dormant: usize,
-    /// How many new queues may be opened beyond the limit, because other queues were evicted for
-    /// them.
+    /// How many new queues may be created although the node is above its limit of queues, because
+    /// other queues were evicted to make room for them.
     vacated: usize,
     releases: Releases,
-    /// Counts of queues that are no longer active.
+    /// The summed task counters of the queues that were removed or have fallen out of use, so that
+    /// the node's totals never decrease.
     past: Counts,
     schedule: Schedule,
-    /// The name at which the periodic check continues its round-robin visits of idle queues.
+    /// The name of the queue that the tick has last visited in its round-robin over idle queues.
+    /// The next tick continues after it.
     turn: Bytes,
 }
 
@@ -57,7 +62,8 @@ impl Registry {
         self.queues.get(queue)
     }
 
-    /// Returns a queue for a change, and makes the next check visit it.
+    /// Returns a queue for modification. The next tick then checks the queue's timers, even if the
+    /// queue was idle.
     pub(super) fn get_mut(&mut self, queue: &[u8]) -> Option<&mut OwnedQueue> {
         let owned = self.queues.get_mut(queue)?;
         self.schedule.wake(owned.watch());
@@ -68,19 +74,20 @@ impl Registry {
         self.past
     }
 
-    /// The queues that users see.
+    /// The queues that are shown to users: all except the unused queues that stay only for their
+    /// finished ids.
     pub(super) fn active(&self) -> impl Iterator<Item = &OwnedQueue> {
         self.queues
             .values()
             .filter(|it| !it.activity().is_dormant())
     }
 
-    /// The number of queues that are not dormant.
+    /// The number of queues, without the unused queues that stay only for their finished ids.
     pub(super) fn active_len(&self) -> usize {
         self.queues.len() - self.dormant
     }
 
-    /// The queue with this name, unless it is dormant.
+    /// The queue with this name, unless it is unused and stays only for its finished ids.
     pub(super) fn get_active(&self, queue: &[u8]) -> Option<&OwnedQueue> {
         self.queues
             .get(queue)
@@ -92,7 +99,8 @@ impl Registry {
         context.limits.queues.saturating_sub(self.active_len()) + self.vacated
     }
 
-    /// The bytes that count against the budget for tasks.
+    /// The bytes of the committed tasks that are still to be done, over all queues of this owner.
+    /// They count against the node's memory budget for tasks.
     pub(super) fn open_bytes(&self, context: &Context) -> usize {
         self.queues
             .values()
@@ -100,17 +108,19 @@ impl Registry {
             .sum()
     }
 
-    /// The bytes that all queues took at the start of the current check.
+    /// The bytes of unfinished tasks and of dead letters in all queues of this owner, as measured
+    /// on the latest tick.
     pub(super) fn usage(&self) -> Usage {
         self.schedule.usage()
     }
 
-    /// The queues that this check visits.
+    /// The queues whose timers the tick checks, as opposed to the idle queues that it skips.
     pub(super) fn awake(&self) -> impl Iterator<Item = &OwnedQueue> {
         self.schedule.awake().iter().map(|it| &self.queues[it])
     }
 
-    /// Whether everything is handed over, so that no other node needs this one as an owner.
+    /// Whether this node has no duties left as an owner of queues: each queue is empty or handed
+    /// off, and all requests to remove replicas are acked.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
         self.releases.is_idle() && self.queues.values().all(|it| it.is_drained(context))
     }
@@ -134,8 +144,8 @@ impl Registry {
         owned
     }
 
-    /// Merges pieces of another copy into a queue. If the queue was not in use and gets only old
-    /// finished ids, it is dormant afterwards, so users do not see it.
+    /// Opens a queue, and calls `merge` to add pieces of another copy to it. If the queue was not
+    /// in use and gets only old finished ids, it stays hidden from users (dormant).
     pub(super) fn merge(
         &mut self,
         context: &mut Context,
@@ -169,7 +179,8 @@ impl Registry {
         owned.is_some_and(|it| it.handle_ack(context, &mut self.releases, from, seq))
     }
 
-    /// Nodes have joined or left.
+    /// Handles a change of the mesh's nodes: stops waiting for nodes that have gone to ack the
+    /// removal of their replicas.
     pub(super) fn handle_nodes(&mut self, context: &Context) {
         invariant("the registry counts its dormant queues", || {
             self.active().count() == self.active_len()
@@ -184,24 +195,26 @@ impl Registry {
         }
     }
 
-    /// A new session to a peer begins. Repeats the messages that may have been lost with the old
-    /// session.
+    /// Handles a new session to `peer`. For all queues of this owner, resends the messages that may
+    /// have been lost with the old session.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for owned in self.queues.values_mut() {
             owned.handle_link_up(context, &mut self.releases, peer);
             self.schedule.wake(owned.watch());
         }
         self.releases.repeat(context, peer);
-        // List the peer's replicas only after new ones were begun above, so that the peer reports
-        // as missing only those that it really lacks.
+        // Send the peer the list of replicas that it should have only now, after the loop above has
+        // restarted them. The peer reports each listed replica that it lacks, so an earlier list
+        // would cause false reports.
         self.list_replicas(context, peer);
     }
 
-    /// A peer has begun a new session to this node. Its acks may be lost, so this node repeats its
-    /// list of replicas, its requests to remove replicas, and its unacked pieces.
+    /// Handles a new session from `peer` to this node. The peer's acks may have been lost with the
+    /// old session. So this node resends the list of replicas that the peer should have, the
+    /// requests to remove replicas, and the unacked hand-off pieces.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
-        // Repeat all that the peer must ack, because it has dropped its acks if it considered this
-        // node dead.
+        // Resend everything for which this node awaits the peer's ack. If the peer has considered
+        // this node dead, it has discarded the acks that it had queued.
         self.releases.repeat(context, peer);
         self.list_replicas(context, peer);
         for owned in self.queues.values_mut() {
@@ -209,9 +222,9 @@ impl Registry {
         }
     }
 
-    /// Sends a peer the list of the replicas that it should have. If either node has considered the
-    /// other dead by mistake, the peer may have promoted a replica, or missed a request to remove
-    /// one.
+    /// Sends node `to` the names of this owner's queues of which it should have replicas, so that
+    /// differences get repaired. If either node has wrongly considered the other dead, `to` may
+    /// have promoted a replica, or missed a request to remove one.
     fn list_replicas(&self, context: &mut Context, to: Instance) {
         let queues = self.queues.values();
         let queues = queues.filter(|it| it.feeds().nodes().any(|node| node == to));
@@ -219,8 +232,9 @@ impl Registry {
         context.send(to, Message::Replicas(queues));
     }
 
-    /// Begins a check, and returns the queues to visit. `refused` counts the new queues that the
-    /// node has no room for.
+    /// Returns the queues that this tick must check: those with changes or due work, and a few idle
+    /// queues in round-robin order. `refused` counts the new queues that the node has no room for.
+    /// If there are any, more idle queues are checked, to find unused ones.
     pub(super) fn begin_check(&mut self, context: &Context, refused: usize) -> Vec<Bytes> {
         while let Some(queue) = self.schedule.next_alarm(context.now) {
             self.get_mut(&queue).expect("a dropped queue has no alarm");
@@ -251,7 +265,8 @@ impl Registry {
         due
     }
 
-    /// A check has visited a queue. If nothing in the queue is due, later checks skip it.
+    /// Called after the tick has checked a queue. If the queue has no pending work, lets later
+    /// ticks skip it until it changes or a delayed task is due.
     pub(super) fn end_visit(&mut self, context: &Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue).filter(|it| it.may_rest(context)) {
             let (usage, until) = (usage_of(context, owned), owned.store().next_due());
@@ -260,15 +275,17 @@ impl Registry {
         }
     }
 
-    /// Forgets a queue that was handed off, once no worker's node reports its tasks here any more.
+    /// Removes a queue that was handed off completely, once all its workers have unregistered here.
+    /// Until then, their nodes may still send reports to this node.
     pub(super) fn drop_moved(&mut self, context: &mut Context, queue: &Bytes) {
         if self.queues.get(queue).is_some_and(|it| it.is_vacated()) {
             self.drop_queue(context, queue);
         }
     }
 
-    /// Makes a queue dormant if it has been empty for long. `refused` counts the new queues that
-    /// the node has no room for.
+    /// Makes a queue dormant (hidden, with only its finished ids left) if it has long had no tasks
+    /// and no workers. `refused` counts the new queues that the node has no room for. To make room
+    /// for them, a queue with only dead letters counts as empty, too.
     pub(super) fn retire_if_unused(
         &mut self,
         context: &mut Context,
@@ -279,8 +296,8 @@ impl Registry {
             true => DORMANT_AFTER_IF_MANY,
             false => DORMANT_AFTER,
         };
-        // Count a queue with only dead letters as empty while the node refuses new queues, so that
-        // it makes room for one.
+        // While the node refuses new queues because it has too many, treat a queue with only dead
+        // letters as empty. Evicting it makes room for a new queue.
         let is_full = refused > self.free_slots(context);
         let is_used = self.get_active(queue).is_some_and(|owned| {
             !owned.is_empty(is_full)
@@ -295,22 +312,24 @@ impl Registry {
         }
     }
 
-    /// Retires an active queue for a new queue, which gets the slot even if the node still has too
-    /// many queues. Otherwise, one new queue would cause evictions until all excess from a failover
-    /// is gone.
+    /// Takes `queue` out of use to make room for one new queue. The new queue is admitted even if
+    /// the node is still above its limit of queues, as can happen after a failover. Without that
+    /// exception, one new queue would cause evictions until the node is below the limit.
     pub(super) fn evict(&mut self, context: &mut Context, queue: &Bytes) {
         self.vacated += usize::from(self.active_len() > context.limits.queues);
         self.retire(context, queue);
     }
 
-    /// Makes a queue dormant at once if it has no tasks and no workers.
+    /// If a queue has no tasks and no workers, makes it dormant at once: users no longer see it,
+    /// but its finished ids stay.
     pub(super) fn retire_if_empty(&mut self, context: &mut Context, queue: &Bytes) {
         if self.get_active(queue).is_some_and(|it| it.is_empty(false)) {
             self.retire(context, queue);
         }
     }
 
-    /// Makes an unused queue dormant. It is removed when its ids have expired.
+    /// Makes an unused queue dormant, which hides it from users. Removes it completely once its
+    /// finished ids and idempotency keys have expired.
     fn retire(&mut self, context: &mut Context, queue: &Bytes) {
         let Some(owned) = self.queues.get_mut(queue) else {
             return;
@@ -324,8 +343,9 @@ impl Registry {
         }
     }
 
-    /// Removes the oldest idle queues beyond two limits: `queues` for the dormant queues, which
-    /// stay only for their finished ids, and `unused_queues` for all without tasks and workers.
+    /// Removes the least recently used empty queues, to enforce two limits. `limits.queues` caps
+    /// the dormant queues, which are hidden and stay only for their finished ids.
+    /// `limits.unused_queues` caps all queues that have neither tasks nor workers.
     pub(super) fn limit_unused(&mut self, context: &mut Context) {
         let limits = context.limits;
         if let Some(excess @ 1..) = self.dormant.checked_sub(limits.queues) {
@@ -350,7 +370,8 @@ impl Registry {
         idle.into_iter().map(|it| it.1.clone()).collect()
     }
 
-    /// Removes queues without tasks, although they still have finished ids.
+    /// Removes these empty queues before their finished ids have expired, and notes that these ids
+    /// are lost.
     fn forget(&mut self, context: &mut Context, queues: &[Bytes]) {
         for queue in queues {
             if let Some(age) = self.queues[queue].copy().finished.age(context.now) {

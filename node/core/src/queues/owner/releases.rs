@@ -10,10 +10,12 @@ use crate::queues::replica::{FORGOTTEN, NO_REPLICA};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Message};
 
-/// The unacked requests to other nodes to remove a replica. An owner waits for these acks before it
-/// stops, because a node with a leftover replica would take over its tasks.
+/// This owner's unacked requests to other nodes to remove a replica. The owner waits for the acks
+/// before it stops, because a node with a leftover replica would then revive the tasks in that
+/// replica.
 ///
-/// **Invariant:** each asked node is alive, and has no current replica of that queue.
+/// **Invariant:** each asked node is alive, and is not the node to which that queue is replicated
+/// now.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
     unacked: BTreeSet<PeerQueue>,
@@ -39,7 +41,7 @@ impl Releases {
         context.send(to, message);
     }
 
-    /// Tells a node again which replicas to remove.
+    /// Resends the requests to remove a replica that `peer` has not acked.
     pub(super) fn repeat(&mut self, context: &mut Context, peer: Instance) {
         let unacked = self.unacked.iter().filter(|it| it.node == peer);
         for PeerQueue { queue, .. } in unacked.cloned().collect::<Vec<_>>() {
@@ -47,7 +49,8 @@ impl Releases {
         }
     }
 
-    /// Notes an ack if it says that the node has no replica of a queue.
+    /// Stops waiting for node `from` to remove its replica of `queue`, if `seq` is one of the two
+    /// special acks that say that the replica is gone.
     pub(super) fn handle_ack(&mut self, from: Instance, queue: &Bytes, seq: ChangeSeq) {
         if seq == FORGOTTEN || seq == NO_REPLICA {
             self.unacked.remove(&PeerQueue::new(from, queue.clone()));
@@ -59,8 +62,8 @@ impl Releases {
         self.unacked.retain(|it| mesh.is_live(it.node));
     }
 
-    /// Withdraws the request to remove a replica, because the node gets a new replica of that
-    /// queue.
+    /// Forgets the unacked request that `node` remove its replica of `queue`, because that node is
+    /// getting a new replica of the queue.
     pub(super) fn cancel(&mut self, node: Instance, queue: &Bytes) {
         self.unacked.remove(&PeerQueue::new(node, queue.clone()));
     }

@@ -31,7 +31,8 @@ impl QueueOwner {
         }
     }
 
-    /// A node sends the registrations of all its workers for queues of this owner.
+    /// Handles the complete list of the workers at `node` for this owner's queues. Registers each
+    /// of them, and removes the workers of that node that are not listed.
     pub(in crate::queues) fn handle_registrations(
         &mut self,
         context: &mut Context,
@@ -75,7 +76,8 @@ impl QueueOwner {
         self.advance(context, queue);
     }
 
-    /// A worker's node or a former owner reports that the worker has not done some tasks.
+    /// Handles a report that a worker has failed some tasks, or has not received them. It comes
+    /// from the worker's node, or is forwarded by a former owner.
     pub(in crate::queues) fn handle_failed(
         &mut self,
         context: &mut Context,
@@ -108,10 +110,12 @@ impl QueueOwner {
         owned.handle_failed(context, report);
     }
 
-    /// The next owner of a queue, if a worker's report must be passed on to it: the task may have
-    /// moved before the worker's node has learned of that. A relayed report is not sent back, and
-    /// is only passed on if it `is_news` here. Otherwise, it would circle among nodes whose rings
-    /// differ.
+    /// The node to which a worker's report must be forwarded, if the queue has moved there before
+    /// the worker's node has learned of the move.
+    ///
+    /// A report that was already forwarded never goes back to `from`, and goes on only if `is_news`
+    /// says that this node has not seen it. Without these rules, it would circle among nodes whose
+    /// rings differ.
     fn next_owner(
         &self,
         context: &Context,

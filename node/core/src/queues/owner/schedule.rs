@@ -1,4 +1,5 @@
-//! Which queues a check visits. A queue in which nothing happens rests, and costs almost no time.
+//! Decides which queues the owner checks on each tick. Idle queues are skipped, so that they cost
+//! almost no CPU time.
 
 use std::collections::BTreeSet;
 
@@ -6,19 +7,21 @@ use bytes::Bytes;
 
 use crate::mesh::Time;
 
-/// Tracks which queues are awake, which means that the next check visits them.
+/// Tracks which queues are awake, which means that the next tick checks their timers.
 ///
-/// **Invariant:** each queue that has changed since its last visit is awake. `usage` is the sum
-/// over all queues.
+/// **Invariant:** each queue that has changed since it was last checked is awake. `usage` is the
+/// sum of the task bytes that were last measured for each queue.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     awake: BTreeSet<Bytes>,
-    /// For each idle queue that checks skip: when its next delayed task is due.
+    /// The wake-up times of the idle queues that the tick skips: when a queue's next delayed task
+    /// is due, and the queue's name.
     alarms: BTreeSet<(Time, Bytes)>,
     usage: Usage,
 }
 
-/// The entry of one queue in the schedule of checks.
+/// One queue's state in the [`Schedule`]: whether the next tick checks the queue, when an idle
+/// queue must wake up, and the last measured bytes of its tasks.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     is_awake: bool,
@@ -26,7 +29,8 @@ pub(super) struct Watch {
     usage: Usage,
 }
 
-/// The bytes that count against the budgets of a node.
+/// The bytes of unfinished tasks and of dead letters, in one queue or in all. They count against
+/// the node's memory budgets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) open_bytes: usize,
@@ -42,7 +46,8 @@ impl Schedule {
         &self.awake
     }
 
-    /// An idle queue that checks must visit again, because one of its delayed tasks is due.
+    /// The name of an idle queue that the tick must check again, because one of its delayed tasks
+    /// is due at `now`.
     pub(super) fn next_alarm(&self, now: Time) -> Option<Bytes> {
         self.alarms
             .first()
@@ -59,7 +64,7 @@ impl Schedule {
         }
     }
 
-    /// Lets checks skip a queue until this time, or until the queue changes.
+    /// Lets the tick skip an idle queue until the queue changes, or at most until the time `until`.
     pub(super) fn rest(&mut self, (queue, watch): (&Bytes, &mut Watch), until: Option<Time>) {
         if std::mem::take(&mut watch.is_awake) {
             self.awake.remove(queue);

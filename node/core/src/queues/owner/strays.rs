@@ -1,8 +1,9 @@
-//! Stray queues: those that have only got tasks of one frame, and never a worker.
+//! Limits stray queues, which were probably created by mistake: they have never had a worker, and
+//! their tasks consist only of the queue's name.
 //!
-//! A PUSH socket that knows nothing of queue names creates a stray queue for each message, because
-//! its payload counts as the name. Such queues take at most half the slots, so that real ones still
-//! find room.
+//! The first frame of a pushed message names the queue. So a PUSH socket that sends only a payload
+//! creates a queue with each message. Stray queues may use at most half of the node's limit of
+//! queues, so that real queues still find room.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +15,16 @@ use crate::output::Output;
 use crate::queues::context::Context;
 use crate::wire::queues::Message;
 
-/// From this many stray queues on, each further one is reported, because a client is probably
-/// misconfigured.
+/// Once a node has this many stray queues (with no worker, and only tasks without a body), it warns
+/// of each new one. A client is then probably sending its payloads in place of a queue name.
 const SUSPICIOUS: usize = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Strays {
     names: BTreeSet<Bytes>,
-    /// The stray queues that were refused for lack of room, and the nodes that have tasks for them.
+    /// The queues that were not created because this node has too many stray queues (with no
+    /// worker, and only tasks without a body). Each maps to the pushers' nodes, which are asked to
+    /// resend when there is room.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
 }
 
@@ -38,8 +41,9 @@ impl Strays {
         (context.limits.queues / 2).saturating_sub(self.names.len())
     }
 
-    /// Whether there is room for another stray queue, which has no worker and only tasks without a
-    /// body. If not, node `from` is later asked to resend.
+    /// Whether there is room for another stray queue: one with no worker, and only tasks without a
+    /// body. If not, remembers to ask the pusher's node `from` to resend its tasks when there is
+    /// room.
     pub(super) fn admit(&mut self, context: &mut Context, queue: &Bytes, from: Instance) -> bool {
         let has_room = self.free(context) > 0;
         if !has_room || self.names.len() >= SUSPICIOUS {
@@ -55,7 +59,8 @@ impl Strays {
         self.names.insert(queue.clone());
     }
 
-    /// A queue has got a worker or a task with a body, so it is no longer stray.
+    /// Stops treating a queue as created by mistake, because it has got a worker or a task with a
+    /// body. If its tasks were refused before, asks the pushers' nodes to resend them.
     pub(super) fn remove(&mut self, context: &mut Context, queue: &Bytes) {
         self.names.remove(queue);
         ask_again(
@@ -65,8 +70,9 @@ impl Strays {
         );
     }
 
-    /// Forgets the stray queues that are gone. For as many refused queues as now fit, asks the
-    /// pushers' nodes to resend their tasks.
+    /// Stops counting the stray queues (those probably created by mistake) that are no longer
+    /// active. That makes room for stray queues that were refused, so their pushers' nodes are
+    /// asked to resend the tasks.
     pub(super) fn review(&mut self, context: &mut Context, is_active: impl Fn(&Bytes) -> bool) {
         self.names.retain(is_active);
         for _ in 0..self.free(context) {

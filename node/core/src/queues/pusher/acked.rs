@@ -1,5 +1,5 @@
-//! Acked pushes: the pusher is notified when its task is committed. It may push the task again with
-//! the same id, through any node, and the owner keeps one of them (`deduplication`).
+//! Pushes that ask for an ack, which the client gets when its task is committed. The client may
+//! repeat a push with the same id through any node, because the owner deduplicates the tasks.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 use crate::mesh::{ClientId, Time};
 use crate::output::PushId;
 
-/// How many pushes with one key can wait for the same task. Further ones displace the oldest.
+/// How many repeated pushes with one idempotency key can wait for the ack of the same task. Beyond
+/// this, the oldest waiting push gets a timeout error.
 const MAX_WAITERS: usize = 1000;
 
 /// A task whose pusher wants an ack.
@@ -19,11 +20,12 @@ pub(crate) struct AckedPush {
     pub(crate) key: u128,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
-    /// For how long the task of an edge has been due.
+    /// For a task that an edge forwards: how long it has already waited at the edge, not counting a
+    /// delay that its pusher has asked for.
     pub(crate) age: Time,
     pub(crate) body: Bytes,
-    /// For a task from an edge, the number of the edge's previous task: see `AckedTask::OF_EDGE`.
-    /// Such a push never times out.
+    /// Set only for a task that an edge forwards: the sequence number that the edge gave the task
+    /// before it. A push from an edge never times out.
     pub(crate) previous: Option<u64>,
     /// Whether the pusher wants the id of the task with the ack.
     pub(crate) is_tracked: bool,
@@ -36,14 +38,16 @@ pub(super) struct Acked {
     pub(super) waiters: SmallVec<[Waiter; 1]>,
     pub(super) key: u128,
     pub(super) due_at: Time,
-    /// The task's age at `due_at`. Only a task that has waited at an edge has an age.
+    /// How long the task had already waited at an edge, as of `due_at`. It is zero for a task that
+    /// is not from an edge.
     pub(super) age: Time,
     pub(super) previous: Option<u64>,
 }
 
 impl Acked {
-    /// Adds a client that has pushed the task again. Returns the waiter that it displaces, if any,
-    /// and whether that waiter needs an answer of its own.
+    /// Adds a client that has pushed the task again to those that wait for its ack. Returns the
+    /// waiter that is removed for it, if any. The flag is `true` if that waiter was evicted from a
+    /// full list and must get an error, and `false` if it was the same client's earlier try.
     pub(super) fn add_waiter(&mut self, waiter: Waiter) -> Option<(Waiter, bool)> {
         let is_same = |it: &Waiter| it.client == waiter.client && it.id.id == waiter.id.id;
         let replaced = match self.waiters.iter().position(is_same) {
@@ -55,7 +59,7 @@ impl Acked {
     }
 }
 
-/// A client that waits for an ack.
+/// A client that waits for the ack of a task that it has pushed.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) client: ClientId,

@@ -1,4 +1,5 @@
-//! Counts the uncommitted tasks of each pusher and of all, and decides who may add more.
+//! Limits the memory of the uncommitted tasks at the pusher's node, for each client and for all
+//! clients together.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,27 +14,32 @@ use crate::output::{Inner, Output, PublishError, PushError, Receipt};
 use crate::queues::Limits;
 use crate::queues::context::Context;
 
-/// Limits for the uncommitted messages of a group. Further messages are dropped, because a slow
-/// group must not hold publishers back.
+/// How many uncommitted messages, and how many bytes, the publisher's node stores for one group.
+/// Messages beyond that are dropped, because a slow group must not slow publishers down.
 const MAX_GROUPED_TASKS: usize = 100_000;
 const MAX_GROUPED_BYTES: usize = 64 << 20;
 
-/// When the budget of all pushers is used up, each queue may still take the budget divided by this.
-/// So this many queues fit before the hard limit of twice the budget.
+/// When the node's memory budget for uncommitted tasks is used up, each queue may still use `budget
+/// / QUEUE_SHARES` bytes, so that full queues do not block the others. This many queues can do so
+/// before the hard limit of twice the budget is reached.
 const QUEUE_SHARES: usize = 64;
 
-/// Counts the memory of uncommitted tasks, and the acks that clients wait for.
+/// Limits the memory of this node's uncommitted tasks, and counts the acks that its clients wait
+/// for.
 ///
-/// **Invariant:** a task counts from [`Budget::add`] until [`Budget::release`], even if its pusher
-/// has gone. A pusher that was stopped by these limits is woken when it may be read again.
+/// **Invariant:** a task is counted from [`Budget::add`] until [`Budget::release`], even if its
+/// client has disconnected. If the limits have stopped the reading from a client, an output tells
+/// the driver when to resume.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Budget {
     pushers: HashMap<ClientId, Pusher>,
     shares: Shares,
     tasks: usize,
-    /// Number of acked messages and pushes without an answer.
+    /// How many acks this node's clients still wait for, for pushed tasks and for messages to
+    /// groups.
     awaited: usize,
-    /// Bytes from pushers, and bytes for groups.
+    /// The bytes of uncommitted pushed tasks (`bytes`), and of uncommitted messages for groups
+    /// (`grouped_bytes`).
     bytes: usize,
     grouped_bytes: usize,
 }
@@ -46,7 +52,8 @@ struct Pusher {
     awaited: usize,
 }
 
-/// The uncommitted tasks of one pusher, in all queues or in one.
+/// The count and the bytes of one client's uncommitted tasks, either in one queue or over all
+/// queues.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Used {
     tasks: usize,
@@ -62,7 +69,8 @@ impl Budget {
         self.pushers.insert(client, Pusher::default());
     }
 
-    /// A pusher has disconnected. Its tasks stay.
+    /// Forgets a client that has disconnected. Its uncommitted tasks still count against the node's
+    /// memory budget.
     pub(super) fn close(&mut self, client: ClientId) {
         self.pushers.remove(&client);
     }
@@ -71,15 +79,16 @@ impl Budget {
         self.shares.set_name(client, name);
     }
 
-    /// Whether the limits for pushers let a client be read now. [`Self::has_share`] checks the
-    /// further limit of a restricted client.
+    /// Whether the limits on uncommitted tasks let the node read more pushes from this client's
+    /// socket. For a restricted client, [`Self::has_share`] must be true as well.
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client);
         pusher.is_none_or(|it| !it.used.is_full(limits) && it.used.fits(self.usage(limits)))
     }
 
-    /// Whether a restricted client is within its share of the budget, and so may be read. No output
-    /// follows when that changes.
+    /// Whether a restricted client is within its share of the memory budget for uncommitted tasks,
+    /// so that the node may read from its socket. The driver is not notified when this becomes true
+    /// again, so it must poll.
     pub(super) fn has_share(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client).zip(self.share(client, limits));
         pusher.is_none_or(|(it, share)| it.used.fits(share))
@@ -90,8 +99,9 @@ impl Budget {
             .is_some_and(|it| it.fullness() == 2)
     }
 
-    /// Whether a pusher that has `used` this much in a queue may add another task to it. Even if
-    /// full queues take the whole budget, each other queue has a small share.
+    /// Whether `client` may push another task to a queue. `used` counts this client's uncommitted
+    /// tasks for that queue, and `queue_bytes` those of all clients. A queue with few such bytes
+    /// has room even if other queues have used up the node's memory budget.
     pub(super) fn has_room_in(
         &self,
         client: ClientId,
@@ -112,36 +122,42 @@ impl Budget {
         self.pushers.get(&client).is_some_and(|it| it.awaited > 0)
     }
 
-    /// Whether a client waits for an ack.
+    /// Whether any client waits for the ack of a pushed task, or of a message to a group.
     pub(in crate::queues) fn is_awaited(&self) -> bool {
         self.awaited > 0
     }
 
-    /// Whether clients wait for at least as many acks as there are uncommitted tasks.
+    /// Estimates whether every uncommitted task has a client that waits for its ack, by comparing
+    /// the number of tasks with the number of awaited acks.
     pub(super) fn are_all_awaited(&self) -> bool {
         self.tasks <= self.awaited
     }
 
-    /// Whether the acked pushes of a client are refused.
+    /// Whether a client's pushes that ask for an ack must get an error. They must when the
+    /// uncommitted tasks of this client, or of all clients together, have reached twice their
+    /// limit.
     pub(super) fn refuses(&self, client: ClientId, mut limits: Limits) -> bool {
-        // Refusals begin at twice the limits. A pusher that is also a worker is read beyond its
-        // limits, because it may have to report a task.
+        // Refuse only at twice the limits at which back-pressure begins. Back-pressure does not
+        // stop a pusher that is also a worker: the node keeps reading from it, to get its reports
+        // about tasks.
         limits.pusher_tasks *= 2;
         limits.pusher_bytes *= 2;
         let pusher = self.pushers.get(&client);
         pusher.is_some_and(|it| it.used.is_full(&limits)) || self.fullness(&limits) == 2
     }
 
-    /// Whether the queue of a group accepts no more messages. When all groups together reach their
-    /// limit, each may still have an equal share, so that slow groups do not stop others.
+    /// Whether this node must refuse further messages for a group for which it stores this amount
+    /// of uncommitted messages. Once all groups together have used up their memory budget, each may
+    /// still use the budget divided by `queues`, so that slow groups do not block the others.
     pub(super) fn is_group_full(
         &self,
         Amount { items, bytes }: Amount,
         queues: usize,
         limits: &Limits,
     ) -> bool {
-        // Halve each group's share for each further multiple of the limit that all groups use. That
-        // bounds the total, although groups that filled up earlier exceed their share.
+        // Compute this group's byte limit. Once all groups together have used up the budget, it is
+        // an equal share, which is halved at twice the budget, again at three times, and so on.
+        // That bounds the total memory, although groups that filled up earlier exceed their share.
         let share = match self.grouped_bytes / limits.uncommitted_bytes {
             0 => MAX_GROUPED_BYTES,
             times => (limits.uncommitted_bytes / queues.max(1)) >> (times - 1).min(63),
@@ -167,13 +183,14 @@ impl Budget {
         }
     }
 
-    /// A client waits for one more ack.
+    /// Counts one more push for whose ack `client` waits.
     pub(super) fn begin_wait(&mut self, client: ClientId) {
         self.pushers.entry(client).or_default().awaited += 1;
         self.awaited += 1;
     }
 
-    /// A client no longer waits for one of its acks.
+    /// Stops counting one push for whose ack `client` has waited, for example because it was
+    /// answered.
     pub(super) fn end_wait(&mut self, client: ClientId) {
         self.awaited -= 1;
         if let Some(pusher) = self.pushers.get_mut(&client) {
@@ -181,14 +198,16 @@ impl Budget {
         }
     }
 
-    /// The publisher of an acked message learns that a group is full.
+    /// Answers the published message that `receipt` identifies with the error that its group is
+    /// full, and stops counting its ack as awaited.
     pub(super) fn refuse(&mut self, context: &mut Context, receipt: Receipt) {
         self.awaited -= 1;
         let answer = Inner::GroupHas(receipt, Some(PublishError::GroupFull));
         context.outputs.push_back(Output::Inner(answer));
     }
 
-    /// Removes tasks from the budget, and notifies the clients that have waited for them.
+    /// Stops counting the memory of these tasks, which their owner has taken over. Answers the
+    /// clients that wait for their acks, and resumes the reading from clients that have room again.
     pub(super) fn release(&mut self, context: &mut Context, pushes: Vec<Push>, outcome: Outcome) {
         let fullness = self.fullness(&context.limits);
         for push in pushes {
@@ -203,8 +222,9 @@ impl Budget {
         }
     }
 
-    /// Removes a task from the budget, and notifies its client. `fullness` is the result of
-    /// [`Self::fullness`] before the owner's ack.
+    /// Stops counting the memory of one task, answers the clients that wait for its ack, and
+    /// resumes the reading from its pusher if that has room again. `fullness` is above 0 if the
+    /// node's budget was used up before this batch of tasks was released.
     fn release_one(
         &mut self,
         context: &mut Context,
@@ -247,7 +267,8 @@ impl Budget {
         }
     }
 
-    /// How many times the limit of all pushers together is exceeded: 0, 1 or 2.
+    /// How full the node's memory budget for uncommitted tasks is: 0 below the limit, 1 from the
+    /// limit on, and 2 from twice the limit on.
     fn fullness(&self, limits: &Limits) -> usize {
         self.usage(limits).fullness()
     }
@@ -277,15 +298,16 @@ impl Used {
         self.tasks == 0
     }
 
-    /// Whether a pusher with these tasks may add another.
+    /// Whether a client whose uncommitted tasks are `self` may push another task, given the `usage`
+    /// of a memory budget that it shares with other connections.
     fn fits(&self, usage: Usage) -> bool {
         match usage.fullness() {
             0 => true,
-            // Beyond the limit, only a pusher without uncommitted tasks may add a task, so that
-            // each gets its turn.
+            // The shared budget is used up. Accept a task only from a client that has no
+            // uncommitted task, so that every client still makes progress.
             1 => self.is_empty(),
-            // At twice the limit, no pusher may add a task. Otherwise, an endless series of
-            // connections could leave one task each.
+            // At twice the budget, accept no task at all. If each client could still push one task,
+            // an endless series of new connections would use unlimited memory.
             _ => false,
         }
     }

@@ -1,18 +1,20 @@
-//! The last tasks of a draining node. They would be lost when the node stops, so they do not wait
-//! at a full queue.
+//! Asks owners to accept the remaining uncommitted tasks of a draining node even into full queues,
+//! because these tasks would be lost when the node stops.
 
 use super::Pushes;
 use crate::queues::context::Context;
 use crate::wire::queues::Message;
 
-/// Which tasks of a draining node may exceed the limits of their queues. A client that can go on
-/// sending must still wait for room, or it would fill the queue for as long as the drain lasts.
+/// Which uncommitted tasks of a draining node the owners accept even into full queues. New tasks of
+/// a client that can go on sending are excluded, because that client would overfill the queue for
+/// as long as the drain lasts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LastTasks {
-    /// The tasks that were pushed before [`Pushes::mark`].
+    /// The tasks that were already uncommitted when the drain called [`Pushes::mark`] to begin
+    /// waiting for them.
     Marked,
-    /// The tasks of `Marked`, and all tasks of PUSH and PUB sockets, because these sockets are
-    /// being disconnected.
+    /// The tasks that `Marked` covers, and also all later tasks from PUSH and PUB sockets. These
+    /// sockets are being disconnected, so they cannot go on filling the queue.
     OfSenders,
 }
 
@@ -21,8 +23,8 @@ impl Pushes {
         self.last = Some(last);
     }
 
-    /// Tells the owners which tasks of this draining node cannot wait for room. Each check repeats
-    /// the message, so its loss does no harm.
+    /// Tells the owners which tasks of this draining node they must accept even into full queues.
+    /// It is called on each tick, so a lost message does no harm.
     pub(in crate::queues) fn announce_last(&self, context: &mut Context) {
         let Some(last) = self.last else {
             return;

@@ -1,4 +1,5 @@
-//! The uncommitted tasks of one queue, and the window in which they go to its owner.
+//! Stores the uncommitted tasks of one queue at the pusher's node, and sends them to the queue's
+//! owner, with a limit on the tasks in flight.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -19,16 +20,16 @@ use crate::queues::timers::PUSH_TIMEOUT;
 use crate::wire::Trailing;
 use crate::wire::queues::{AckedTask, Inquiry, Message, NewEntry, Pushed, TaskId};
 
-/// How many tasks of a queue, and how many bytes, may be in flight to its owner. A full queue may
-/// have to store this much from each node beyond its limit.
+/// How many tasks of one queue, and how many bytes, this node may have sent to the owner without an
+/// ack. So the owner of a full queue may have to store this much extra for each pushing node.
 const WINDOW_TASKS: usize = 8192;
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// Limits of one message to an owner.
+/// How many tasks, and about how many bytes, one message to a queue's owner carries at most.
 const BATCH_TASKS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Memory that a task takes in addition to its bytes.
+/// The memory that is charged for each uncommitted task in addition to its body.
 const OVERHEAD_BYTES: usize = 64;
 
 /// The client that a task comes from.
@@ -36,10 +37,11 @@ const OVERHEAD_BYTES: usize = 64;
 pub(super) enum Source {
     /// A PUSH socket.
     Pusher(ClientId),
-    /// A DEALER or REQ socket.
+    /// A DEALER or REQ socket, which waits for an ack of its push.
     Acked(ClientId, Box<Acked>),
-    /// A publisher whose message is for a group. `receipt` is set if the publisher waits for an
-    /// ack. With `is_patient`, the message waits for room in a full group.
+    /// A publisher whose message goes to a group. If the publisher waits for an ack, `receipt`
+    /// identifies the message to ack. With `is_patient`, the message waits for room in a full group
+    /// instead of failing.
     Publisher {
         receipt: Option<Receipt>,
         is_patient: bool,
@@ -49,39 +51,46 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct Push {
     pub(super) source: Source,
-    /// The name of the pusher, if its rights are restricted. The task then counts against that
-    /// client's share of the budget.
+    /// The name of the pusher, if it is a restricted client. The task then counts against that
+    /// client's share of the memory budget for uncommitted tasks.
     pub(super) share: Option<Name>,
-    /// See [`NewEntry::previous`].
+    /// The sequence number of the previous task that this node has pushed to the same queue.
     pub(super) previous: u64,
     pub(super) task: Pushed,
 }
 
-/// Uncommitted tasks of one queue.
+/// The tasks that this node's clients have pushed to one queue, and that its owner has not
+/// committed yet.
 ///
-/// **Invariant:** the tasks are in the order of their numbers, and only leave with an ack. A task
-/// that is sent a second time is flagged as a possible duplicate.
+/// **Invariant:** the tasks are sorted by sequence number, and are removed only when the owner acks
+/// them. A resent task is flagged as a possible duplicate.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     owner: Instance,
     tasks: VecDeque<Push>,
-    /// The task number of each acked push, by its idempotency key.
+    /// Maps the idempotency key of each push that asks for an ack to the sequence number of its
+    /// task.
     keys: HashMap<u128, u64, FixedState>,
-    /// The number and the bytes of each client's acked pushes in this queue.
+    /// For each client, the count and the bytes of its uncommitted tasks in this queue that ask for
+    /// an ack.
     used: HashMap<ClientId, Used, FixedState>,
-    /// Bytes of all tasks.
+    /// The memory of all uncommitted tasks for this queue, whether sent or not.
     bytes: usize,
-    /// How many tasks at the front have been sent to the owner, and their bytes.
+    /// How many of the first `tasks` have been sent to the owner and await its ack, and the bytes
+    /// of their bodies.
     sent: usize,
     sent_bytes: usize,
-    /// The number of the last task that was sent to this owner, or 0.
+    /// The sequence number of the last task that was sent to the current owner, or 0. The next
+    /// batch names it, so that the owner can detect a gap.
     last: u64,
-    /// The queue is a group, and its owner has had no room since it last committed a task.
+    /// Whether the owner has reported the queue as full, and has committed none of this node's
+    /// tasks since. Only used for the queues of groups.
     is_full: bool,
 }
 
 impl Push {
-    /// For a task from an edge, the number of the previous task at that edge.
+    /// For a task that an edge has forwarded, the sequence number that the edge gave the task
+    /// before it. `None` for all other tasks.
     fn previous_at_edge(&self) -> Option<u64> {
         match &self.source {
             Source::Acked(_, acked) => acked.previous,
@@ -110,7 +119,7 @@ impl Outgoing {
         }
     }
 
-    /// The number of the uncommitted tasks, and their bytes.
+    /// How many uncommitted tasks this node has for the queue, and their bytes.
     pub(super) fn size(&self) -> Amount {
         Amount {
             items: self.tasks.len(),
@@ -122,8 +131,9 @@ impl Outgoing {
         self.is_full
     }
 
-    /// Notes that the owner reports the group as full. Removes and returns the receipts of the
-    /// publishers that wait for acks, so that they can get an error.
+    /// Notes that the owner `from` reports the group's queue as full. Returns the ids of the
+    /// messages whose publishers must now get an error instead of an ack. The messages themselves
+    /// stay queued.
     pub(super) fn note_full(&mut self, from: Instance) -> Vec<Receipt> {
         if from != self.owner || std::mem::replace(&mut self.is_full, true) {
             return Vec::new();
@@ -148,13 +158,14 @@ impl Outgoing {
             .take_while(move |it| it.task.number <= number)
     }
 
-    /// The number of the last task.
+    /// The sequence number of this node's newest uncommitted task for the queue.
     pub(super) fn newest(&self) -> Option<u64> {
         self.tasks.back().map(|it| it.task.number)
     }
 
-    /// The number of the newest task that is not from an edge. A task from an edge keeps the edge's
-    /// id, so finishing it does not finish the number that this node gave it.
+    /// The sequence number that the next pushed task names as its predecessor: that of the newest
+    /// task that is not from an edge. A task from an edge keeps the edge's id, so its local number
+    /// is never finished, and would leave a gap in the queue's finished ids.
     pub(super) fn newest_own(&self) -> Option<u64> {
         self.tasks.back().map(|it| {
             it.previous_at_edge()
@@ -162,7 +173,7 @@ impl Outgoing {
         })
     }
 
-    /// The number of the last task whose client does not wait for an ack.
+    /// The sequence number of the newest uncommitted task whose client does not wait for an ack.
     pub(super) fn newest_without_ack(&self) -> Option<u64> {
         let is_plain = |it: &&Push| {
             matches!(
@@ -203,7 +214,8 @@ impl Outgoing {
         }
     }
 
-    /// Removes and returns the tasks up to this number.
+    /// Removes and returns the tasks with sequence numbers up to `number`, which the owner has
+    /// acked.
     pub(super) fn take_committed(&mut self, number: u64) -> Vec<Push> {
         let count = self.tasks.partition_point(|it| it.task.number <= number);
         let committed: Vec<Push> = self.tasks.drain(..count).collect();
@@ -231,7 +243,9 @@ impl Outgoing {
         committed
     }
 
-    /// Removes the clients that wait for the ids of the tasks up to this number.
+    /// Removes the waiting clients that want their task's id with the ack, from the tasks up to
+    /// sequence number `last`. Returns each client with the inquiry that asks the owner for that
+    /// id.
     pub(super) fn take_tracked(&mut self, me: Instance, last: u64) -> Vec<(Waiter, Inquiry)> {
         let mut tracked = Vec::new();
         for push in (self.tasks.iter_mut()).take_while(|it| it.task.number <= last) {
@@ -262,15 +276,16 @@ impl Outgoing {
         }
     }
 
-    /// A node may have missed tasks. It gets them again if it is the owner.
+    /// Resends all uncommitted tasks if `node` is the queue's owner. Called when messages to `node`
+    /// may have been lost.
     pub(super) fn repeat_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
         if self.owner == node {
             self.send_again(context, queue);
         }
     }
 
-    /// Resends the last task in flight, if `node` is the owner. An owner that no longer knows the
-    /// earlier tasks then asks for them.
+    /// If `node` is the queue's owner, resends the last sent task to get a new ack. If the owner
+    /// has forgotten the tasks before it, the owner sees a gap and asks for them, too.
     pub(super) fn repeat_last_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
         if self.owner != node || self.sent == 0 {
             return;
@@ -293,7 +308,7 @@ impl Outgoing {
         }
     }
 
-    /// Sends as many tasks to the owner as may be in flight.
+    /// Sends the unsent tasks to the queue's owner, up to the limit of tasks and bytes in flight.
     pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes) {
         loop {
             let first = self.sent;
@@ -311,7 +326,8 @@ impl Outgoing {
         }
     }
 
-    /// Sends everything again, because the owner may not have received it.
+    /// Starts over with sending the uncommitted tasks, because the owner may not have received
+    /// them. Tasks that were sent before are flagged as possible duplicates.
     fn send_again(&mut self, context: &mut Context, queue: &Bytes) {
         let sent = self.tasks.iter_mut().take(self.sent);
         sent.for_each(|push| push.task.again = true);
@@ -319,7 +335,8 @@ impl Outgoing {
         self.send(context, queue);
     }
 
-    /// The next tasks that may be in flight, as many as fit into one message.
+    /// Returns the unsent tasks for the next message to the owner, and counts them as sent. The
+    /// result is empty if none are left or too many are in flight.
     fn next_batch(&mut self) -> Vec<NewEntry> {
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while self.sent < WINDOW_TASKS
@@ -338,8 +355,9 @@ impl Outgoing {
         tasks
     }
 
-    /// The acked pushes among the sent tasks from this position on, and the ages of the tasks from
-    /// edges.
+    /// Builds the extra data for a message to the owner, which carries the sent tasks from index
+    /// `first` on. It has the idempotency key and delay of each push that asks for an ack, and the
+    /// age of each task from an edge.
     fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
         let sent = self.tasks.range(first..self.sent);
         let sent = sent.filter_map(|push| match &push.source {

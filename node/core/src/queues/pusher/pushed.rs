@@ -5,7 +5,8 @@ use zmesh_zmtp::frames::{Span, frames};
 
 use crate::command::wrong_queue_name;
 
-/// The queue and the body of a task from a PUSH socket, or what is wrong with it.
+/// Splits a message from a PUSH socket into the queue's name (the first frame) and the task's body
+/// (the rest). Returns an error text if the name is invalid.
 pub(super) fn task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String> {
     let range = span.range();
     let mut all = frames(chunk, range.clone());

@@ -1,4 +1,5 @@
-//! The clients whose pushes to a full queue are refused, so that the node can go on reading them.
+//! Tracks the clients that have asked for an error, instead of back-pressure, when they push to a
+//! full queue. The node can then keep reading their other messages.
 
 use std::collections::HashMap;
 
@@ -8,8 +9,9 @@ use foldhash::fast::FixedState;
 use super::AckedPush;
 use crate::mesh::ClientId;
 
-/// For how many queues of one client the first refused push is remembered, to keep later pushes
-/// from overtaking it. Beyond this, only the client itself keeps the order.
+/// For how many full queues the node remembers a client's first refused push, so that the client's
+/// later pushes cannot overtake the resend. For any further queue, the client must keep its pushes
+/// in order by itself.
 const MAX_QUEUES: usize = 10_000;
 
 /// Keeps the pushes of a client in order if it gets errors, instead of back-pressure, at a full
@@ -19,7 +21,9 @@ const MAX_QUEUES: usize = 10_000;
 /// refused push, unless the client has given that push up.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// For each client, the id of the first refused push to each queue.
+    /// For each client that wants errors instead of back-pressure: maps the name of a full queue to
+    /// the id of the first push that was refused. Other pushes to that queue are refused until this
+    /// push is resent.
     clients: HashMap<ClientId, HashMap<Bytes, Bytes>, FixedState>,
 }
 
@@ -36,15 +40,17 @@ impl Refusals {
         self.clients.contains_key(&client)
     }
 
-    /// A client gives up its first refused push to a queue, so its later pushes need not wait for
-    /// the resend.
+    /// Accepts a client's pushes to `queue` again, without waiting for the resend of its first
+    /// refused push. Called when the client has given that push up.
     pub(super) fn resume(&mut self, client: ClientId, queue: &[u8]) {
         if let Some(refused) = self.clients.get_mut(&client) {
             refused.remove(queue);
         }
     }
 
-    /// Decides whether a push is accepted.
+    /// Whether to accept a push from a client that wants errors instead of back-pressure. Without
+    /// room, the push is refused. The client's later pushes to that queue are then refused, too,
+    /// until a resend of the first is accepted, so that they stay in order.
     pub(super) fn admit(&mut self, client: ClientId, push: &AckedPush, has_room: bool) -> bool {
         let Some(refused) = self.clients.get_mut(&client) else {
             return true;

@@ -1,5 +1,5 @@
-//! Counts the uncommitted tasks of each client whose rights a rule restricts, over all its
-//! connections.
+//! Limits each restricted client, over all its connections, to a share of the node's memory budget
+//! for uncommitted tasks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,27 +8,31 @@ use foldhash::fast::FixedState;
 
 use crate::mesh::ClientId;
 
-/// A client's limit is a quarter of the budget that other clients leave free. It can reach twice
-/// its limit, so at least half stays free.
+/// A restricted client's limit for uncommitted tasks is the memory budget that other clients leave
+/// free, divided by this. The client can overshoot to twice its limit, which still leaves half of
+/// that memory free.
 const FREE_DIVISOR: usize = 4;
 
-/// A client's limit is at least the budget divided by this, even if other clients leave nothing
-/// free.
+/// A restricted client may always use the node's memory budget for uncommitted tasks divided by
+/// this, even if other clients have used up that budget.
 const MIN_DIVISOR: usize = 64;
 
 /// The name of a client whose rights a rule restricts. All its connections have the same name.
 pub(super) type Name = Arc<str>;
 
-/// The bytes of uncommitted tasks for each name of a restricted client.
+/// The bytes of each restricted client's uncommitted tasks, summed over all connections with the
+/// client's name.
 ///
-/// **Invariant:** a task counts for its name until it is released, even if its pusher has gone.
+/// **Invariant:** a task is counted for as long as this node stores it, even if its connection has
+/// closed.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     names: HashMap<ClientId, Name, FixedState>,
     bytes: HashMap<Name, usize, FixedState>,
 }
 
-/// The bytes of some pushers, and their limit.
+/// The bytes of uncommitted tasks and the limit for them, either of one restricted client or of all
+/// clients of the node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
     pub(super) bytes: usize,
@@ -36,7 +40,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// How many times the limit is reached: 0, 1 or 2.
+    /// Returns 0 if `bytes` is below `limit`, 1 from the limit on, and 2 from twice the limit on.
     pub(super) fn fullness(self) -> usize {
         (self.bytes / self.limit).min(2)
     }
@@ -50,7 +54,8 @@ impl Shares {
         };
     }
 
-    /// Counts a task of a restricted client, and returns the name for [`Shares::remove`].
+    /// Charges the `bytes` of a new task to a restricted client. Returns the client's name, which
+    /// [`Shares::remove`] needs later, or `None` if the client is not restricted.
     pub(super) fn add(&mut self, client: ClientId, bytes: usize) -> Option<Name> {
         let name = self.names.get(&client)?;
         *self.bytes.entry(Arc::clone(name)).or_default() += bytes;
@@ -66,8 +71,9 @@ impl Shares {
         }
     }
 
-    /// The bytes and the limit of a restricted client, given the usage of `all` pushers. `None` for
-    /// other clients.
+    /// The bytes of a restricted client's uncommitted tasks, and its limit for them. The limit
+    /// depends on how much of the node's budget (`all`) the other clients leave free. `None` if the
+    /// client is not restricted.
     pub(super) fn usage(&self, client: ClientId, all: Usage) -> Option<Usage> {
         let bytes = self
             .bytes

@@ -1,5 +1,5 @@
-//! Spares are copies that no owner changes any more. In steps, they are merged into this node's
-//! queues, or dropped.
+//! Spares are copies of queues that no owner updates any more, such as the replicas of a dead
+//! owner. Step by step, they are either merged into this node's own queues or dropped.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,17 @@ use crate::queues::context::{Context, Line, PeerQueue};
 use crate::queues::copy::{Former, QueueCopy, Reader, Store};
 use crate::wire::queues::{Change, Piece};
 
-/// The copies that wait to be merged into this node's queues, or to be dropped.
+/// The spares: copies of queues that no owner updates any more, and that wait to be merged into
+/// this node's own queues or to be dropped.
 ///
-/// **Invariant:** each listed queue has a spare, and is in `turns`. A task stays on the disk until
-/// it has left its spare.
+/// **Invariant:** each entry of `queues` has at least one spare, and is in the round-robin `turns`.
+/// A task stays on the disk for as long as it is in a spare.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Spares {
     queues: BTreeMap<Bytes, Vec<Spare>>,
     turns: Line,
-    /// The newly promoted copies with their open tasks, of which this node's owner role has yet to
-    /// learn.
+    /// For each copy that was just scheduled for a merge: the queue's name, and the count and size
+    /// of its unfinished tasks. The owner's code fetches this list, to know which tasks to expect.
     promoted: Vec<(Bytes, Amount)>,
 }
 
@@ -34,10 +35,11 @@ struct Spare {
 
 #[derive(Debug)]
 enum Fate {
-    /// The copy is merged into this node's queue, because its owner has died or it was parked.
+    /// The copy is merged into this node's own queue. It is either the replica of a dead owner, or
+    /// a parked copy that is needed again.
     Merge(Reader),
-    /// The copy is dropped, because its owner has released it. With `parks`, its tasks stay on the
-    /// disk.
+    /// The copy is dropped, because `owner` no longer needs this replica. With `parks`, its tasks
+    /// are parked on the disk instead of erased.
     Drop { owner: Instance, parks: bool },
 }
 
@@ -46,7 +48,8 @@ impl Spares {
         self.queues.is_empty()
     }
 
-    /// Merges a copy into this node's queue.
+    /// Schedules `copy` to be merged, step by step, into this node's own queue. So are the tasks in
+    /// `former`, which the replica had before its owner last restarted the replication.
     pub(in crate::queues) fn promote(&mut self, queue: Bytes, copy: QueueCopy, former: Former) {
         let spare = Spare {
             copy,
@@ -57,7 +60,8 @@ impl Spares {
         self.add(queue, spare);
     }
 
-    /// Drops a copy at its owner's request. Its tasks may have moved to other nodes.
+    /// Schedules a replica that its owner no longer needs to be dropped, step by step. Its tasks do
+    /// not count as finished, because they may have moved to other nodes.
     pub(super) fn release(
         &mut self,
         context: &Context,
@@ -83,8 +87,9 @@ impl Spares {
             .push(spare);
     }
 
-    /// Merges the copies that were about to be parked into this node's queues instead, because a
-    /// node has gone.
+    /// Schedules the replicas that were waiting to be parked for a merge into this node's own
+    /// queues instead. Called when a node has gone, which may have had the other copies of their
+    /// tasks.
     pub(in crate::queues) fn promote_parked(&mut self) {
         for (queue, spares) in &mut self.queues {
             for spare in spares {
@@ -96,7 +101,8 @@ impl Spares {
         }
     }
 
-    /// The queues with new copies to merge, and the open tasks of these copies.
+    /// Returns the copies that were scheduled for a merge since the last call: for each, the
+    /// queue's name, and the count and size of its unfinished tasks.
     pub(in crate::queues) fn take_promoted(&mut self) -> Vec<(Bytes, Amount)> {
         std::mem::take(&mut self.promoted)
     }
@@ -120,7 +126,8 @@ impl Spares {
             .any(Spare::is_merged)
     }
 
-    /// The queues with copies to merge, and the tasks that are left in these copies.
+    /// For each copy that is being merged into this node's own queues: the queue's name, and the
+    /// count and size of the tasks that are not merged yet.
     pub(in crate::queues) fn merging(&self) -> impl Iterator<Item = (&Bytes, Amount)> {
         self.queues.iter().flat_map(|(queue, spares)| {
             let merged = spares.iter().filter(|it| it.is_merged());
@@ -145,9 +152,10 @@ impl Spares {
             .for_each(Spare::clear_held);
     }
 
-    /// Continues to empty the copies that must be dropped or merged. Returns the next piece to
-    /// merge, or `None` if there is no more to do in this go. `replica_of` finds the current
-    /// replica of an owner's queue.
+    /// Continues the stepwise work of dropping unneeded replicas and reading promoted ones. Returns
+    /// a queue's name and the next piece for the caller to merge into that queue, or `None` if the
+    /// work or the current step is over. `replica_of` finds this node's current replica of an
+    /// owner's queue.
     pub(super) fn advance<'a>(
         &mut self,
         context: &mut Context,
@@ -188,7 +196,7 @@ impl Spare {
         self.former.stores().iter().chain([&self.copy.store])
     }
 
-    /// The tasks of the spare copy, without dead letters.
+    /// The count and size of the tasks that are left in this copy, without dead letters.
     fn open(&self) -> Amount {
         let dead = |it: &Store| Amount {
             items: it.dead(),
@@ -202,8 +210,8 @@ impl Spare {
         self.former.clear_held();
     }
 
-    /// Takes the next tasks out of the spare copy. Returns them as a piece if the copy is being
-    /// merged, and whether nothing is left.
+    /// Removes the next batch of tasks from this copy. Returns them as a piece if the copy is being
+    /// merged, or `None` if it is being dropped. The flag says whether the copy is now empty.
     fn advance<'a>(
         &mut self,
         context: &mut Context,
@@ -228,8 +236,10 @@ impl Spare {
                 let tasks = copy.store.iter().take(context.steps.allowance());
                 let tasks = Vec::from_iter(tasks.map(|it| it.0));
                 context.steps.spend(tasks.len());
-                // If this copy has no idempotency keys, use the keys and finished ids of the
-                // current replica. They stay there when an owner restarts the replication.
+                // If this copy has no idempotency keys, look up the keys and finished ids of its
+                // tasks in the queue's current replica. When an owner restarts the replication,
+                // only the old tasks move to this copy, while their keys and ids stay in the
+                // replica.
                 let ids = replica_of(*owner, queue).filter(|_| copy.deduplication.is_empty());
                 let ids = ids.unwrap_or(copy);
                 let moved = tasks.iter().filter(|id| !ids.finished.contains(**id));

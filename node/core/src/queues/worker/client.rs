@@ -31,18 +31,18 @@ use crate::workers::Siblings;
 
 /// One connection of a worker.
 ///
-/// **Invariant:** a task is in flight from when the owner assigns it to this connection, even while
-/// it is held back or not yet written. That ends when the worker has reported each of its
-/// deliveries, or when it returns to the owner undelivered.
+/// **Invariant:** a task is in flight from when the queue's owner assigns it to this connection,
+/// even before it is written to the socket. It stays in flight until the worker has reported an
+/// outcome for each delivery of the task, or the task returns to the owner undelivered.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     credits: Credits,
     in_flight: Tasks,
-    /// The number of the last task that has arrived for this worker.
+    /// Counts the tasks that have arrived for this worker, to number them in order of arrival.
     given: ArrivalSeq,
     backlog: Backlog,
     silent: Silent,
-    /// Other connections of the worker's socket.
+    /// The other connections of the worker's socket, which may connect to several nodes.
     siblings: Siblings,
     progress: Progress,
     isolation: Isolation,
@@ -81,7 +81,8 @@ impl Worker {
         self.in_flight.len()
     }
 
-    /// The group of each message that the worker has, and has not had for too long.
+    /// Yields a group's queue name for each group message that the worker is still processing.
+    /// Skips messages that have timed out.
     pub(super) fn groups_with_jobs(
         &self,
         context: &Context,
@@ -103,14 +104,14 @@ impl Worker {
         self.in_flight.get(&id).map(|it| &it.queue)
     }
 
-    /// Whether the worker was given a task with this redelivery mark.
+    /// Whether the worker has this task, and has received it with the redelivery mark in `task`.
     pub(super) fn has(&self, task: ReportedTask) -> bool {
         let in_flight = self.in_flight.get(&task.id);
         in_flight.is_some_and(|it| it.had_mark(task.mark))
     }
 
-    /// Sets whether the worker wants a group's messages of one topic together. Returns whether this
-    /// is a change.
+    /// Sets whether the worker asks its group to give all messages of a topic to the same worker.
+    /// Returns whether the setting has changed.
     pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
         self.credits.set_sticky(queue, sticky)
     }
@@ -122,8 +123,8 @@ impl Worker {
         }
     }
 
-    /// The worker asks for tasks. Returns whether this changes its registration, or why it is
-    /// refused.
+    /// Sets the worker's credit for a queue, and frees the credit that its timed-out tasks use.
+    /// Returns whether the queue's owner needs a new registration, or an error text for the worker.
     pub(super) fn work(
         &mut self,
         context: &Context,
@@ -134,9 +135,9 @@ impl Worker {
         Ok(self.note_late(queue, context.rule(queue).time, context.now) || is_changed)
     }
 
-    /// Flags the tasks of a queue as late that the worker has had for longer than `time`. Returns
-    /// whether any task has become late. A task that is not written yet is not late, because the
-    /// client will still get it.
+    /// Flags the worker's tasks of `queue` as late if they have exceeded the timeout `time`, which
+    /// frees their credit. Returns whether it has flagged any. Skips tasks that are held back, or
+    /// not yet written to a worker that does not ack, because the worker will still get them.
     fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
         let unwritten = self.backlog.unwritten(&self.silent);
         let in_flight = self.in_flight.iter_mut();
@@ -153,7 +154,8 @@ impl Worker {
         self.credits.leave(queue, &self.in_flight)
     }
 
-    /// The worker's registration with an owner. If the node `is_closed`, the worker takes no tasks.
+    /// Builds the message that tells a queue's owner this worker's credit and tasks. With
+    /// `is_closed` (this node drains or was paused), the credit is 0.
     pub(super) fn registration(&self, key: WorkerKey, is_closed: bool) -> Registration {
         let queue = key.queue;
         let credit = self.credits.get(&queue);
@@ -185,14 +187,14 @@ impl Worker {
     }
 
     /// Whether the worker takes no tasks of a queue now: it is out of reach, has too much to read,
-    /// or must run another task alone.
+    /// or must run a task alone that is suspected of crashing workers.
     fn is_blocked(&self, queue: &Bytes) -> bool {
         let is_behind = self.backlog.is_full() || self.silent.recalled().contains(queue);
         self.is_stalled || is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
     }
 
-    /// Notes that an owner's deliveries up to number `seq` have arrived. Returns whether the worker
-    /// takes their tasks.
+    /// Records `seq` as the sequence number of the last delivery of tasks from `owner`. Returns
+    /// whether the worker accepts the tasks of that delivery.
     pub(super) fn admit(
         &mut self,
         context: &Context,
@@ -200,15 +202,15 @@ impl Worker {
         queue: &Bytes,
         seq: DeliverySeq,
     ) -> bool {
-        // Note the delivery's number even if the worker refuses the tasks. It may take tasks again
-        // later, and its registration must then tell the owner which deliveries have arrived.
+        // Record the delivery's sequence number even if the worker refuses the tasks. If the worker
+        // registers again, its registration must tell the owner which deliveries have arrived.
         self.credits.note_seq(queue, owner, seq);
         self.backlog.check(context.limits.client_bytes);
         self.credits.get(queue).is_some() && !self.is_blocked(queue)
     }
 
-    /// An owner gives the worker a task. Returns whether the driver must be notified that there is
-    /// something to write.
+    /// Adds a task from a queue's owner to the worker's tasks. Returns whether the driver must be
+    /// notified that there is something to write to the worker.
     pub(super) fn give(
         &mut self,
         owner: Instance,
@@ -239,15 +241,16 @@ impl Worker {
         self.backlog.enqueue(task, owner)
     }
 
-    /// Ends one delivery of a task to the worker. Returns the task's queue and arrival number.
+    /// Ends one delivery of a task, and removes the task if the worker has no other delivery of it.
+    /// Returns the task's queue, and its position in the order in which the worker's tasks arrived.
     pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
         in_flight.times = in_flight.times.saturating_sub(1);
         if in_flight.times == 0 {
             self.in_flight.remove(&id);
-            // Drop any held-back redelivery of the task, because the worker has now reported the
-            // earlier delivery.
+            // Drop any redelivery of the task that this node still holds back from the worker. It
+            // is needless, because the worker has now reported the task's outcome.
             self.isolation.cancel(id);
         }
         Some(ended)
@@ -264,8 +267,8 @@ impl Worker {
         });
     }
 
-    /// Marks the unwritten tasks as redelivered, if `is_in_doubt` holds for the owner that gave
-    /// them.
+    /// Marks the tasks that wait to be written to the worker as redelivered, if `is_in_doubt`
+    /// returns true for the queue owner that sent them.
     pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
         self.backlog.mark(&mut self.in_flight, &is_in_doubt);
         self.isolation.mark(&mut self.in_flight, &is_in_doubt);
@@ -276,14 +279,14 @@ impl Worker {
         self.send_error(context, client, ["bad_request", text, ""]);
     }
 
-    /// Whether the worker's job with this redelivery mark has exceeded the time limit.
+    /// Whether the run of a task that `task` identifies has exceeded its queue's `time-limit`.
     pub(super) fn has_expired(&self, task: ReportedTask) -> bool {
         let in_flight = self.in_flight.get(&task.id);
         in_flight.is_some_and(|it| it.has_expired(task.mark))
     }
 
-    /// Whether a job is so far beyond the time limit that no owner watches it: its task was
-    /// deleted, or has gone to another worker.
+    /// Whether the worker has run a task well beyond its queue's `time-limit`. The queue's owner
+    /// would have ended the run by now, unless the task was deleted or has gone to another worker.
     pub(super) fn is_overdue(&self, context: &Context, task: ReportedTask) -> bool {
         let in_flight = self.in_flight.get(&task.id);
         in_flight.is_some_and(|it| {
@@ -293,7 +296,7 @@ impl Worker {
         })
     }
 
-    /// Tells the worker that a job has exceeded the time limit.
+    /// Records that a run of a task has exceeded `time-limit`, and sends the worker an error.
     pub(super) fn expire(&mut self, context: &mut Context, client: ClientId, task: ReportedTask) {
         if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
             in_flight.expire(task.mark);
@@ -316,13 +319,14 @@ impl Worker {
         }
     }
 
-    /// The next bytes to write: whole messages.
+    /// Takes the next bytes to write to the worker's socket. They consist of whole messages.
     pub(super) fn take_bytes(&mut self, limits: &Limits) -> Option<Bytes> {
         self.backlog
             .take_bytes(&mut self.silent, limits.client_bytes)
     }
 
-    /// Removes the tasks of a queue whose writing has not begun. They stay in flight.
+    /// Cancels the writing of a queue's tasks that wait for a slow worker that does not ack, and
+    /// returns their ids. They count as this worker's tasks until the caller ends them.
     pub(super) fn recall(&mut self, queue: &Bytes) -> Option<Vec<TaskId>> {
         self.backlog
             .recall(&mut self.silent, &self.in_flight, queue)
@@ -338,15 +342,15 @@ impl Worker {
         self.isolation.is_active()
     }
 
-    /// The arrival number of the first task that is held back from the worker, so that a task
-    /// suspected of crashing workers runs alone.
+    /// The first task that is held back from the worker, as its position in the order of arrival.
+    /// Tasks are held back so that a task suspected of crashing workers runs alone.
     pub(super) fn first_held(&self) -> Option<ArrivalSeq> {
         let held = self.in_flight.values().filter(|it| it.is_held);
         held.map(|it| it.number).min()
     }
 
-    /// Passes on the held-back tasks that the worker may get now. Returns whether its registrations
-    /// change.
+    /// Gives the worker the tasks that need no longer be held back to isolate a task suspected of
+    /// crashing workers. Returns whether the set of queues that the worker accepts has changed.
     pub(super) fn release_held(&mut self, context: &mut Context, client: ClientId) -> bool {
         while let Some((task, owner)) = self.isolation.take_held(context, &mut self.in_flight) {
             if self.backlog.enqueue(task, owner) {
@@ -356,8 +360,8 @@ impl Worker {
         self.isolation.review(context, client, &mut self.in_flight)
     }
 
-    /// Returns held-back tasks to their owners as undelivered, if `is_meant` holds for their id and
-    /// queue.
+    /// Returns tasks that this node holds back from the worker to their queues' owners, as
+    /// undelivered. `is_meant` selects the tasks by id and queue.
     pub(super) fn return_held(
         &mut self,
         context: &mut Context,
@@ -368,8 +372,8 @@ impl Worker {
         self.isolation.return_held(context, client, tasks, is_meant);
     }
 
-    /// The worker reports that it is working on a task. Returns the task's arrival number, if the
-    /// worker has the task.
+    /// Restarts the timeout of a task that the worker reports as still running. If the worker has
+    /// the task, returns the task's position in the order in which the worker's tasks arrived.
     pub(super) fn note_working(
         &mut self,
         context: &mut Context,
@@ -378,8 +382,8 @@ impl Worker {
     ) -> Option<ArrivalSeq> {
         let in_flight = self.in_flight.get_mut(&task.id)?;
         if in_flight.is_held {
-            // Drop the held-back redelivery, because the worker is still running the task from an
-            // earlier delivery, maybe over another connection.
+            // Drop the redelivery of the task that this node holds back. The worker is still
+            // running the task from an earlier delivery, maybe over another connection.
             (in_flight.is_held, in_flight.times) = (false, in_flight.times.max(1));
             self.isolation.cancel(task.id);
         }
@@ -387,8 +391,8 @@ impl Worker {
         if in_flight.reported != Some(task.mark) {
             in_flight.began_at = context.now;
         }
-        // The first report goes to the owner at once, so that the worker can reclaim the task if
-        // this node is lost.
+        // Send the first report of progress to the queue's owner at once, and batch later ones. The
+        // owner must know of it to let the worker keep the task if this node is lost.
         match in_flight.reported.replace(task.mark) {
             Some(_) => in_flight.is_unsent = true,
             None => send_working(context, client, &in_flight.queue, (vec![task], Vec::new())),
@@ -396,7 +400,8 @@ impl Worker {
         Some(in_flight.number)
     }
 
-    /// Sends an owner the redelivery marks of the worker's tasks, or of `only` one of them.
+    /// Sends a queue's owner the redelivery marks of the tasks that the worker has reported as
+    /// running, or of `only` one of them. Registrations and failures name tasks without marks.
     pub(super) fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
         let queue = &key.queue;
         let in_flight = &self.in_flight;
@@ -419,8 +424,8 @@ impl Worker {
         }
     }
 
-    /// Notes that the worker has reported the task with this arrival number. Returns whether the
-    /// caller must schedule a later [`Worker::send_progress`].
+    /// Records the worker's progress on the task that arrived as `number`, and tells the queues'
+    /// owners if that is due. Returns whether the caller must schedule [`Worker::send_progress`].
     pub(super) fn note_progress(
         &mut self,
         context: &mut Context,
@@ -434,7 +439,8 @@ impl Worker {
         !self.send_progress(context, client) && is_first
     }
 
-    /// Notifies the owners of the worker's progress. Returns `false` if it is too early for that.
+    /// Sends the worker's progress to the queues' owners, which restarts its tasks' timeouts.
+    /// Returns `false` without sending if the previous such message is too recent.
     pub(super) fn send_progress(&mut self, context: &mut Context, client: ClientId) -> bool {
         let is_due = self.progress.is_due(context.now);
         if is_due {
@@ -444,11 +450,11 @@ impl Worker {
         is_due
     }
 
-    /// The worker has disconnected. Returns the tasks that it had in each of its queues, and their
-    /// failure.
+    /// For a worker that has disconnected: returns its tasks by queue, and the kind of failure to
+    /// report for them. The kind tells whether the worker had exactly one task.
     pub(super) fn crash(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
-        // Leave out the tasks that were never written to a worker without acks, because they cannot
-        // have crashed it.
+        // If the worker does not ack, leave out the tasks that were never written to its socket,
+        // because they cannot have crashed it.
         let unwritten = self.backlog.unwritten(&self.silent);
         let mut had = Vec::from_iter(&self.in_flight);
         had.sort_unstable_by_key(|(id, it)| (it.number, **id));

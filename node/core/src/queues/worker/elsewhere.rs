@@ -1,5 +1,6 @@
-//! Routes the reports about tasks that a worker has received over another connection: to that
-//! connection (`relayed`), or to all owners (`unmatched`).
+//! Handles a worker that reports a task over another connection than the one that delivered it. The
+//! report is forwarded to the node of the delivering connection (`relayed`), or all queue owners
+//! are asked for the task (`unmatched`).
 
 use bytes::Bytes;
 
@@ -17,7 +18,8 @@ use crate::workers::relay;
 use crate::workers::relay::{Pattern, Reporter};
 
 impl Workers {
-    /// Handles a message from a node that has another connection of a local worker's socket.
+    /// Handles a message from a peer about a worker whose socket is connected to several nodes,
+    /// such as a report that the worker has sent to the peer instead of this node.
     pub(in crate::queues) fn handle_relayed(
         &mut self,
         context: &mut Context,
@@ -48,8 +50,9 @@ impl Workers {
         }
     }
 
-    /// Applies a worker's reports that another node has relayed. Confirms them to that node, so
-    /// that it does not ask all owners for the tasks.
+    /// Applies reports that a worker has sent to another node, about tasks that it may have got
+    /// from this node. Tells that node which tasks were found here, so that it stops asking the
+    /// queues' owners for them.
     fn handle_ended(
         &mut self,
         context: &mut Context,
@@ -61,7 +64,8 @@ impl Workers {
         self.relay.confirm(context, by);
     }
 
-    /// A client reports a task that it was not given over this connection.
+    /// Handles a report about a task that the client has not received over this connection. Passes
+    /// the report to the connection that has the task, or searches all nodes for the task.
     pub(super) fn end_elsewhere(
         &mut self,
         context: &mut Context,
@@ -71,7 +75,8 @@ impl Workers {
     ) {
         let (client, ended) = (by.at.1, (task, outcome));
         self.remember(&by, &ended);
-        // The client may have no entry yet, because this report can be its first command.
+        // Create the worker's state if it has none yet, because this report can be the first
+        // command on its connection.
         let worker = self.clients.entry(client).or_default();
         let sibling = worker.siblings().last();
         if let Some((node, worker)) = sibling.filter(|(node, _)| context.mesh.live().contains(node))
@@ -89,13 +94,15 @@ impl Workers {
         }
     }
 
-    /// Another node has handled a client's reports about these tasks, so the search for them ends.
+    /// Stops searching for tasks that `client` has reported here but received elsewhere. The node
+    /// that delivered them has applied the reports.
     pub(in crate::queues) fn handle_applied(&mut self, client: ClientId, tasks: &[TaskId]) {
         self.unmatched.confirm(client, tasks);
     }
 
-    /// An owner has found tasks that a client reported without having them here. The client gets
-    /// back the tasks that it is still working on.
+    /// Handles a queue owner's answer that it has tasks which a worker has reported here, but
+    /// received over another connection. Sends that owner the failures among these reports. Assigns
+    /// the tasks that are still running to the worker's current connection.
     pub(in crate::queues) fn handle_found(
         &mut self,
         context: &mut Context,
@@ -125,8 +132,8 @@ impl Workers {
         }
     }
 
-    /// Unregisters the other connections of a client's socket from a queue. Returns whether there
-    /// are any.
+    /// Unregisters the other connections of a client's socket from a queue. Returns whether the
+    /// socket is known to have other connections.
     pub(super) fn unwork_elsewhere(
         &self,
         context: &mut Context,
@@ -160,7 +167,8 @@ impl Pattern for Workers {
         queue.is_none_or(|it| scope.allows(it))
     }
 
-    /// The client that was given the task with this redelivery mark.
+    /// The client of this node that has the reported task, and has received it with the report's
+    /// redelivery mark.
     fn holder_of(&self, (task, _): &Self::Report) -> Option<ClientId> {
         let holder = self.clients.iter().find(|(_, worker)| worker.has(*task));
         holder.map(|(client, _)| *client)
@@ -181,8 +189,8 @@ impl Pattern for Workers {
         context.send(node, Message::Relayed(Relayed::Sibling { client, sibling }));
     }
 
-    /// Remembers a done task, to report it again in a new session. Failures are not repeated,
-    /// because the worker may have got the task again.
+    /// Remembers a relayed report that a task is done, to resend it when a new session to a peer
+    /// begins. A failure is not resent, because it could end a later run of the same task.
     fn remember(&mut self, by: &Reporter, (task, outcome): &Self::Report) {
         if *outcome == Outcome::Done {
             self.relay.remember(by, *task);

@@ -1,4 +1,4 @@
-//! Which workers of a draining node still get tasks, and which tasks it waits for.
+//! Decides which workers of a draining node still get tasks, and which tasks the drain waits for.
 
 use bytes::Bytes;
 
@@ -7,15 +7,16 @@ use super::client::Worker;
 use crate::mesh::ClientId;
 use crate::queues::context::Context;
 
-/// How far the drain is, for workers.
+/// The stage of this node's drain, which decides whether its workers still get tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::queues) enum Stage {
     #[default]
     Running,
-    /// Only workers without acks get tasks, because their tasks are done as soon as they are
-    /// written.
+    /// The drain has begun. Only workers that do not ack still get tasks, because their tasks are
+    /// done as soon as they are written to the socket.
     Leaving,
-    /// No worker gets tasks, and the drain no longer waits for running jobs.
+    /// The node is about to stop. No worker gets tasks, and the drain no longer waits for workers
+    /// to finish their running tasks.
     Retiring,
 }
 
@@ -25,7 +26,8 @@ impl Workers {
         self.update_all(context);
     }
 
-    /// Whether a client gets no tasks of a queue because of the node's state.
+    /// Whether a client gets no tasks of a queue because this node is draining, or has not caught
+    /// up after a pause.
     pub(super) fn is_closed(&self, client: ClientId, queue: &Bytes) -> bool {
         let goes_on = |it| goes_on(client, it, queue);
         self.is_held
@@ -36,7 +38,8 @@ impl Workers {
             }
     }
 
-    /// Whether any worker that a drain stops giving tasks to still has a task.
+    /// Whether any worker still has an unfinished task. Only workers that get no new tasks during a
+    /// drain count: those that ack, and those of an edge.
     pub(in crate::queues) fn have_jobs(&self) -> bool {
         let mut workers = self.clients.iter();
         workers.any(|(client, it)| it.tasks().any(|(_, queue)| !goes_on(*client, it, queue)))
@@ -60,15 +63,16 @@ impl Workers {
         self.clients.values().any(|it| it.silent().has_queues())
     }
 
-    /// Whether all task outcomes that this node's workers have reported have been passed to the
-    /// links.
+    /// Whether no report of this node's workers about a task still waits here to be sent to another
+    /// node.
     pub(in crate::queues) fn have_reported(&self) -> bool {
         !self.reports.has_done() && self.relay.is_empty()
     }
 }
 
-/// Whether a worker still gets tasks of a queue early in a drain. Workers without acks do, except
-/// those of an edge: they move to another node, which must know all tasks that they have here.
+/// Whether a worker still gets tasks of a queue in the first stage of a drain. Only workers that do
+/// not ack do. An edge's workers never do, because they move to another node of the hub, which must
+/// know all tasks that they have received here.
 fn goes_on(client: ClientId, worker: &Worker, queue: &Bytes) -> bool {
     worker.silent().is_of(queue) && !client.is_internal()
 }

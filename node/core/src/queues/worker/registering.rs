@@ -9,17 +9,19 @@ use crate::queues::context::Context;
 use crate::queues::worker::reports::WorkerKey;
 use crate::wire::queues::Registration;
 
-/// How many messages may wait to be written to a group member that does not ack. Other workers
-/// cannot get them in the meantime.
+/// How many of a group's messages may wait to be written to a worker that does not ack. The group's
+/// other workers cannot get these messages in the meantime.
 const SILENT_CREDIT: u32 = 100;
 
-/// How many tasks may wait to be written to a PULL socket. As with the high-water mark of a PUSH
-/// socket, it keeps its turns in a burst until this many tasks wait for it.
+/// How many tasks may wait to be written to a PULL socket. This acts like the high-water mark of a
+/// PUSH socket: in a burst, the PULL socket gets its share of the tasks until this many wait for
+/// it.
 const PULL_CREDIT: u32 = 1000;
 
 impl Workers {
-    /// A client joins a group. With a credit, it reports which messages it has done. Without one, a
-    /// message is done when it is written. `sticky` keeps the messages of a topic together.
+    /// Registers a client as a worker of a group. With a `credit`, the client acks each message.
+    /// Without one, a message is done once it is written to the client. `sticky` asks that all
+    /// messages of a topic go to the same worker.
     pub(in crate::queues) fn join(
         &mut self,
         context: &mut Context,
@@ -39,15 +41,16 @@ impl Workers {
         );
         let worker = self.clients.entry(client).or_default();
         if worker.credits().get(&queue).is_none() {
-            // The worker has no credit, so its registration was refused. Undo its settings for this
-            // group.
+            // The call of `work` has refused the worker, which has too many queues. So undo the
+            // settings that were made above for this group.
             worker.leave(&queue);
         } else if is_changed {
             self.reports.update(context, client, queue);
         }
     }
 
-    /// A PULL socket becomes a silent worker for a queue, which does not report outcomes.
+    /// Registers a PULL socket as a worker for a queue. The socket does not ack, so a task is done
+    /// once it is written to the socket.
     pub(in crate::queues) fn pull(
         &mut self,
         context: &mut Context,
@@ -59,8 +62,8 @@ impl Workers {
         self.work(context, client, queue, PULL_CREDIT);
     }
 
-    /// A client becomes a worker for a queue, or changes its credit. If it repeats the command, it
-    /// is waiting for tasks. So tasks that it has had for too long no longer use its credit.
+    /// Registers a client as a worker for a queue, or changes its credit. A client that registers
+    /// again shows that it is waiting for tasks, so its timed-out tasks stop using its credit.
     pub(in crate::queues) fn work(
         &mut self,
         context: &mut Context,
@@ -76,7 +79,7 @@ impl Workers {
         }
     }
 
-    /// A client gets no more tasks of a queue over any of its connections. It may finish the tasks
+    /// Unregisters a worker from a queue, on all connections of its socket. It may finish the tasks
     /// that it has.
     pub(in crate::queues) fn unwork(
         &mut self,
@@ -91,7 +94,8 @@ impl Workers {
         }
     }
 
-    /// A client gets no more tasks of a queue over one connection. Returns whether it was a worker.
+    /// Unregisters a worker from a queue, only on the connection `client`. Returns whether it was
+    /// registered.
     pub(in crate::queues) fn unwork_here(
         &mut self,
         context: &mut Context,
@@ -123,9 +127,9 @@ impl Workers {
         }
     }
 
-    /// After a pause of this node, its workers take no tasks until it has caught up with its peers.
-    /// Other workers may have finished the tasks that waited in its sockets, so these go back to
-    /// their owners.
+    /// Stops giving tasks to this node's workers after the node was paused, and resumes once it has
+    /// caught up with its peers. Tasks that arrive in between go back to their queues' owners,
+    /// because other workers may have finished them during the pause.
     pub(in crate::queues) fn check_pause(&mut self, context: &mut Context) {
         let is_held = context.mesh.was_paused();
         if std::mem::replace(&mut self.is_held, is_held) != is_held {
@@ -139,7 +143,8 @@ impl Workers {
         }
     }
 
-    /// The current registration of a worker with an owner.
+    /// Builds the message that tells a queue's owner a worker's current credit and tasks. If the
+    /// worker has gone, the message unregisters it.
     pub(super) fn registration(&self, key: WorkerKey) -> Registration {
         let is_closed = self.is_closed(key.client, &key.queue);
         match self.clients.get(&key.client) {
@@ -148,7 +153,7 @@ impl Workers {
         }
     }
 
-    /// Sends an owner the registrations of all workers for its queues.
+    /// Sends `owner` the registrations of this node's workers for all queues that `owner` owns.
     pub(in crate::queues) fn send_registrations(&mut self, context: &mut Context, owner: Instance) {
         let mut keys = Vec::new();
         for (client, worker) in &self.clients {
@@ -163,7 +168,8 @@ impl Workers {
             .for_each(|it| self.send_marks(context, it, None));
     }
 
-    /// The ring has changed: registers workers at the new owners.
+    /// After a change of the ring, moves the workers' registrations from the former owners of their
+    /// queues to the new owners.
     pub(in crate::queues) fn handle_ring(&mut self, context: &mut Context, before: &Ring) {
         let mut moved = Vec::new();
         for (client, worker) in &self.clients {
@@ -179,8 +185,8 @@ impl Workers {
         }
         for key in moved {
             self.reports.update(context, key.client, key.queue.clone());
-            // Unregister at the former owner, so that it gives the worker no more tasks and stops
-            // tracking the worker's current ones.
+            // Unregister the worker at the queue's former owner, so that this owner sends it no
+            // more tasks and stops tracking the tasks that the worker has.
             let former = key.owner;
             let registration = Registration {
                 credit: 0,

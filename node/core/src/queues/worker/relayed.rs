@@ -1,5 +1,6 @@
-//! Outcomes of tasks that a worker reports at another node than the one that gave them. See
-//! [`crate::workers::relay`]. They wait here until the link is ready, so that they go in batches.
+//! Forwards a worker's reports to the node that delivered the tasks, if the worker has sent them to
+//! this node instead. See [`crate::workers::relay`]. The reports wait here until the link is ready,
+//! so that they go in batches.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +12,28 @@ use crate::queues::context::Context;
 use crate::wire::queues::{Job, Message, Outcome, Relayed, ReportedTask, TaskId};
 use crate::workers::relay::{Recent, Reporter};
 
-/// How many outcomes may wait for links. Further ones are dropped, so their tasks are redelivered.
+/// How many workers' reports may wait to be forwarded to the nodes that delivered their tasks.
+/// Reports beyond this limit are dropped, so their tasks may be redelivered.
 const MAX_WAITING: usize = 100_000;
 
-/// The node that gets relayed outcomes, the connection that has reported them, and the connection
-/// there that had the tasks, if known.
+/// Identifies a batch of workers' reports to forward: the destination node, the connection over
+/// which the worker sent the reports, and the worker's connection at the destination, if known.
 type Key = (Instance, Reporter, Option<ClientId>);
 
-/// Outcomes of tasks that other nodes have given to sockets with a connection here.
+/// Forwards the reports that workers send to this node about tasks that they got from another node.
 ///
-/// **Invariant:** at most [`MAX_WAITING`] outcomes wait.
+/// **Invariant:** at most [`MAX_WAITING`] reports wait to be forwarded.
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     waiting: BTreeMap<Key, Vec<(ReportedTask, Outcome)>>,
-    /// The number of all waiting outcomes.
+    /// The number of workers' reports that wait to be forwarded, summed over all destination nodes.
     count: usize,
-    /// The last tasks that were done.
+    /// The most recent forwarded reports that a task is done. They are resent when a new session to
+    /// a peer begins.
     done: Recent<ReportedTask>,
-    /// While a message with relayed reports is handled: those of its tasks that a local client had.
-    /// They are then confirmed to the sender.
+    /// While this node handles workers' reports that a peer has forwarded: the reported tasks that
+    /// a local worker had. They are then confirmed to the node that received the reports from the
+    /// worker.
     applied: Vec<TaskId>,
 }
 
@@ -53,17 +57,20 @@ impl Relay {
         }
     }
 
-    /// Remembers a finished task, to report it again in new sessions.
+    /// Remembers a worker's report that a task is done, to forward it again when a new session to a
+    /// peer begins.
     pub(super) fn remember(&mut self, by: &Reporter, task: ReportedTask) {
         self.done.note(by, task);
     }
 
-    /// A client here had a task that another node has relayed a report about.
+    /// Records that a report which another node has forwarded matched a local worker's task.
+    /// [`Self::confirm`] then tells the node that received the report.
     pub(super) fn note_applied(&mut self, id: TaskId) {
         self.applied.push(id);
     }
 
-    /// Tells the reporter's node which of its reports were applied.
+    /// Tells the node at which a worker made its reports which of the reported tasks were found
+    /// here, so that it stops searching for them.
     pub(super) fn confirm(&mut self, context: &mut Context, by: &Reporter) {
         let ((node, worker), tasks) = (by.at, std::mem::take(&mut self.applied));
         if !tasks.is_empty() {
@@ -71,8 +78,8 @@ impl Relay {
         }
     }
 
-    /// Reports the recently done tasks to a peer again, because its former session may have lost
-    /// them.
+    /// Forwards the recent reports of done tasks to `peer` again, because they may have been lost
+    /// with the previous session to it.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for (by, task) in self.done.for_peer(peer) {
             self.send(context, (peer, by, None), vec![(task, Outcome::Done)]);
@@ -103,7 +110,7 @@ impl Relay {
         Some(Message::Relayed(relayed))
     }
 
-    /// Drops outcomes for nodes that have gone.
+    /// Drops the workers' reports that wait to be forwarded to nodes that are not in `live`.
     pub(super) fn keep_nodes(&mut self, live: &HashSet<Instance>) {
         self.waiting.retain(|(node, ..), _| live.contains(node));
         self.count = self.waiting.values().map(Vec::len).sum();

@@ -1,5 +1,5 @@
-//! The reports about this node's workers that the owners have yet to get. They wait here until the
-//! link is ready, so that one message can replace many.
+//! The done tasks and changed registrations of this node's workers that have yet to be sent to the
+//! queues' owners. They wait here until the link is ready, so that one message can replace many.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,14 +29,16 @@ impl WorkerKey {
     }
 }
 
-/// The finished tasks and changed registrations that this node has yet to report to the owners.
+/// The done tasks and changed worker registrations that this node has yet to send to the queues'
+/// owners.
 ///
-/// **Invariant:** a finished task stays until it is sent, to the next owner if its owner has gone.
-/// It is sent before its worker's registration, because the owner counts a task as lost if it is
-/// neither done nor listed there.
+/// **Invariant:** a done task stays here until it is reported, if need be to the queue's next
+/// owner. It is reported before its worker's registration, which lists the worker's tasks. The
+/// owner counts a task as lost if it is neither done nor in that list.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    /// Registrations that have changed. Their messages are built when the link is ready for them.
+    /// The workers whose changed registration has yet to be sent to a queue's owner. The message is
+    /// only built when the link is ready for it.
     changed: BTreeSet<WorkerKey>,
     /// Finished tasks that have not been reported to their owners.
     done: BTreeMap<WorkerKey, Vec<TaskId>>,
@@ -52,8 +54,9 @@ impl Reports {
         self.done.entry(key).or_default().push(id);
     }
 
-    /// Keeps the finished tasks of a lost message for the next owner. That owner would otherwise
-    /// wait for their report until their time is over, and then deliver them again.
+    /// If a message that was lost with `owner` reports tasks as done, queues that report again for
+    /// the queue's next owner. Without the report, the tasks would time out there and be
+    /// redelivered.
     pub(super) fn take_back(&mut self, context: &Context, owner: Instance, message: &Message) {
         if let Message::Done {
             queue,
@@ -67,21 +70,21 @@ impl Reports {
         }
     }
 
-    /// Notifies an owner that a registration has changed.
+    /// Schedules sending a worker's changed registration to the owner of `queue`.
     pub(super) fn update(&mut self, context: &mut Context, client: ClientId, queue: Bytes) {
         let owner = context.owner_of(&queue);
         self.changed.insert(WorkerKey::new(owner, queue, client));
         context.wake_link(owner);
     }
 
-    /// Notifies the owners of all queues of a worker that its registration has changed.
+    /// Schedules sending a worker's changed registrations to the owners of all its queues.
     pub(super) fn update_all(&mut self, context: &mut Context, client: ClientId, worker: &Worker) {
         for queue in worker.credits().queues() {
             self.update(context, client, queue.clone());
         }
     }
 
-    /// A worker has gone, so a change of its registration no longer matters.
+    /// Cancels the scheduled sending of a worker's registration, because the worker has gone.
     pub(super) fn cancel_update(&mut self, key: &WorkerKey) {
         self.changed.remove(key);
     }
@@ -97,7 +100,8 @@ impl Reports {
         self.done_message(context, key.clone())
     }
 
-    /// The next changed registration for an owner, once [`Reports::take_done`] has nothing for it.
+    /// Takes the next worker whose changed registration must be sent to the queue owner `to`.
+    /// Returns `None` while that worker's done tasks are unsent, because they must go first.
     pub(super) fn take_changed(&mut self, to: Instance) -> Option<WorkerKey> {
         let first = WorkerKey::new(to, Bytes::new(), ClientId(0));
         let key = self.changed.range(first..).next();
@@ -108,7 +112,8 @@ impl Reports {
         Some(key)
     }
 
-    /// Sends one registration at once.
+    /// Sends a worker's registration to a queue's owner at once, preceded by any unsent report of
+    /// that worker's done tasks.
     pub(super) fn send_one(&mut self, context: &mut Context, owner: Instance, one: Registration) {
         let key = WorkerKey::new(owner, one.queue.clone(), one.worker);
         if let Some(done) = self.done_message(context, key) {
@@ -117,7 +122,8 @@ impl Reports {
         context.send(owner, Message::Registration(one));
     }
 
-    /// Sends all registrations for an owner at once.
+    /// Sends `owner` the complete list of this node's worker registrations for its queues, preceded
+    /// by all unsent reports of done tasks.
     pub(super) fn send_all(
         &mut self,
         context: &mut Context,
@@ -130,8 +136,8 @@ impl Reports {
         context.send(owner, Message::Registrations(all));
     }
 
-    /// Nodes have joined or left. Finished tasks stay finished, so the new owners are notified of
-    /// them.
+    /// Redirects the unsent reports of done tasks from owners that have gone to the queues' new
+    /// owners. Drops the unsent registrations for the owners that have gone.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
         self.changed.retain(|it| context.mesh.is_live(it.owner));
         for (mut key, tasks) in std::mem::take(&mut self.done) {

@@ -1,5 +1,6 @@
-//! Reports about tasks that no connection has, because the worker has reconnected or changed its
-//! node. An id does not name its queue, so this node asks all owners, until one finds the task.
+//! Handles a worker's report about a task that no connection of this node has, because the worker
+//! has reconnected or changed its node. A task's id does not name its queue, so this node asks all
+//! queue owners, until one finds the task.
 //!
 //! This node asks several times: the owner may not have noticed the lost connection yet, and a dead
 //! owner's queues need a moment to reach the next owner.
@@ -12,16 +13,18 @@ use crate::queues::timers::{FIRST_SEARCH_PAUSE, MAX_SEARCH_PAUSE, RECLAIM_TIMEOU
 use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
 use crate::workers::relay::Reporter;
 
-/// For how many reports this node searches the tasks at a time. The tasks of further reports are
-/// redelivered. Reports of progress have twice this limit, because the search for a repeated `done`
-/// never succeeds and must not crowd them out.
+/// The most searches at a time for tasks that workers have reported here, but received over another
+/// connection. Beyond this limit, no search starts, so the task may be redelivered.
+///
+/// Reports of still running tasks have twice this limit, so that duplicate `done` reports, whose
+/// tasks are never found, cannot crowd them out.
 const MAX_REPORTS: usize = 10_000;
 
-/// The reports about tasks that the reporting connection was not given, and that no node has found
-/// yet.
+/// The reports that workers have made about tasks which they received over another connection. A
+/// report stays here while this node searches the mesh for its task.
 ///
-/// **Invariant:** there is one report for each client and task. Only a report of progress is ever
-/// replaced.
+/// **Invariant:** there is at most one report for each client and task. Only a report of a still
+/// running task is ever replaced by a later one.
 #[derive(Debug, Default)]
 pub(super) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
 
@@ -40,8 +43,9 @@ impl Unmatched {
         self.0.is_empty()
     }
 
-    /// Notes a report, and asks all owners for its task. With `at_sibling`, the question is put
-    /// off, because another connection of the same socket probably has the task.
+    /// Stores a worker's report about a task that its connection does not have, and asks all queue
+    /// owners for the task. With `at_sibling`, they are only asked later, because another
+    /// connection of the worker's socket probably has the task.
     pub(super) fn add(
         &mut self,
         context: &mut Context,
@@ -52,8 +56,8 @@ impl Unmatched {
         let (key, now) = ((by.at.1, task.id), context.now);
         let is_full = self.0.len() >= MAX_REPORTS * (1 + usize::from(outcome == Outcome::Working));
         match self.0.get_mut(&key) {
-            // The first outcome stays, because an owner's answer would not say which of two
-            // outcomes it confirms.
+            // Ignore the report if the worker has already reported this task as done or failed. The
+            // answer of the queue's owner would not say which of two outcomes it confirms.
             Some(known) if known.outcome != Outcome::Working => return,
             Some(known) if outcome == Outcome::Working => {
                 return known.until = now + RECLAIM_TIMEOUT;
@@ -70,16 +74,17 @@ impl Unmatched {
             until: now + RECLAIM_TIMEOUT,
         };
         if !at_sibling {
-            // Ask the owners for the task at once, ahead of the worker's next registration.
-            // Otherwise, the worker could get the same task again.
+            // Ask all queue owners for the task at once, so that they learn of the report before
+            // the worker registers again. If the registration came first, the owner could give the
+            // worker the same task again.
             ask(context, by, &[(task, report.outcome == Outcome::Done)]);
         }
         self.0.insert(key, report);
         context.start_ticking();
     }
 
-    /// Repeats each search for a reported task when it is due, and gives up searches that have
-    /// taken too long.
+    /// Asks all queue owners again for the tasks that workers have reported but no node has found
+    /// yet, with growing pauses. Gives up the searches that have taken too long.
     pub(super) fn check(&mut self, context: &mut Context) {
         let now = context.now;
         self.0.retain(|_, it| now < it.until);
@@ -96,14 +101,15 @@ impl Unmatched {
         }
     }
 
-    /// An owner has found a task. Returns the client's report about it.
+    /// Ends the search for a task that `client` has reported, because a queue's owner has found the
+    /// task. Returns the client's report.
     pub(super) fn take(&mut self, client: ClientId, id: TaskId) -> Option<(ReportedTask, Outcome)> {
         let Report { mark, outcome, .. } = self.0.remove(&(client, id))?;
         Some((ReportedTask { id, mark }, outcome))
     }
 
-    /// Stops a client's attempt to reclaim a task, because the job with this redelivery mark has
-    /// expired. A report of `done` still counts.
+    /// Drops a client's stored report about a task from an earlier connection, because that run of
+    /// the task has exceeded the queue's `time-limit`. A report that the task is done stays.
     pub(super) fn refuse_reclaim(&mut self, client: ClientId, task: ReportedTask) {
         let key = (client, task.id);
         let is_reclaim = |it: &Report| it.mark == task.mark && it.outcome != Outcome::Done;
@@ -112,7 +118,8 @@ impl Unmatched {
         }
     }
 
-    /// A client gets a task again. The failure of an earlier run must not end the new run.
+    /// Drops a client's stored report that a task has failed, because the client now gets the task
+    /// again. The old failure must not end the new run.
     pub(super) fn forget_failure(&mut self, client: ClientId, id: TaskId) {
         let is_failure = |it: &Report| !matches!(it.outcome, Outcome::Done | Outcome::Working);
         if self.0.get(&(client, id)).is_some_and(is_failure) {
@@ -120,23 +127,25 @@ impl Unmatched {
         }
     }
 
-    /// Another node has handled a client's reports about these tasks, so the search for them ends.
+    /// Stops searching for tasks that `client` has reported here but received elsewhere. The node
+    /// that delivered them has applied the reports.
     pub(super) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
         for id in tasks {
             self.0.remove(&(client, *id));
         }
     }
 
-    /// Stops trying to get running tasks back for a client that has disconnected. Its reports of
-    /// done and failed tasks still count.
+    /// Drops a disconnected client's stored reports of still running tasks, so that these tasks are
+    /// not assigned to it again. Its reports of done and failed tasks stay.
     pub(super) fn forget_reclaims(&mut self, client: ClientId) {
         let stays = |of: ClientId, it: &Report| of != client || it.outcome != Outcome::Working;
         self.0.retain(|key, it| stays(key.0, it));
     }
 }
 
-/// Asks all nodes to find these tasks. The flag tells whether a task is done, rather than
-/// reclaimed.
+/// Asks all nodes to look for these reported tasks in the queues that they own. A task's flag is
+/// `true` if the worker has done it, and `false` if the task is to be assigned to the worker's
+/// current connection.
 fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
     let done = tasks.iter().filter(|it| it.1).map(|it| it.0.id);
     let reclaimed = tasks.iter().filter(|it| !it.1).map(|it| it.0);

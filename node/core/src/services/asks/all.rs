@@ -1,5 +1,6 @@
-//! Requests to all workers of a service. Each node lists its workers, and each worker then gets a
-//! request of its own. The owner is not needed, so a change of the owner loses no worker.
+//! Requests to all workers of a service. The requester's node asks each node for its workers, and
+//! then sends each worker a separate request. The service's owner is not involved, so no worker is
+//! missed when the owner changes.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,22 +15,24 @@ use crate::services::context::Context;
 use crate::wire::RequestSeq;
 use crate::wire::services::{Code, Message, Patience};
 
-/// The open requests to all workers, by number. Each also has an [`Ask`] for its deadline.
+/// The open requests that go to all workers of a service, by request number. Each is also stored as
+/// an ordinary request ([`Ask`]), which tracks its deadline.
 pub(super) type Surveys = HashMap<RequestSeq, Survey>;
 
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) body: Bytes,
-    /// The nodes that have not listed their workers.
+    /// The nodes that have yet to answer which workers they have for the requested service.
     nodes: BTreeSet<Instance>,
-    /// The number of workers that were asked. Each has replied, has failed, or is still open.
+    /// The number of workers to which the request was sent, whether or not they have answered.
     asked: u32,
     replied: u32,
     open: u32,
 }
 
 impl Asks {
-    /// Asks all nodes for the workers of an open request's service.
+    /// Starts a request to all workers of a service, by asking every node which workers it has for
+    /// that service.
     pub(super) fn begin_survey(&mut self, context: &mut Context, number: RequestSeq, body: &Bytes) {
         if self.retry_bytes > 0 && self.retry_bytes + body.len() > context.limits.bytes {
             let text = "this node has too many bytes of open requests: ask later".into();
@@ -56,7 +59,8 @@ impl Asks {
         self.surveys.insert(number, survey);
     }
 
-    /// A node has listed its workers. Sends each of them the request.
+    /// Sends request `number`, which is for all workers of a service, to each of the `workers` that
+    /// `node` has listed.
     pub(in crate::services) fn handle_workers(
         &mut self,
         context: &mut Context,
@@ -93,7 +97,8 @@ impl Asks {
         self.end_if_complete(context, number);
     }
 
-    /// Passes one worker's outcome to the client that has asked all workers.
+    /// Writes one worker's reply or error to the client that has sent a request to all workers.
+    /// Ends the whole request if this was the last worker.
     pub(super) fn end_part(&mut self, context: &mut Context, ask: &Ask, outcome: Outcome) {
         let Some((number, survey)) = ask
             .survey
@@ -113,8 +118,9 @@ impl Asks {
         self.end_if_complete(context, number);
     }
 
-    /// Stops waiting for the worker lists of the nodes that `is_meant` selects. Returns whether
-    /// `number` is a request to all workers.
+    /// For a request to all workers: stops waiting for the nodes that `is_meant` selects to list
+    /// their workers. The client gets the error `code` for each such node. Returns `false` if
+    /// `number` is not an open request to all workers.
     pub(super) fn give_up_nodes(
         &mut self,
         context: &mut Context,

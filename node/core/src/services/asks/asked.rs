@@ -1,5 +1,5 @@
-//! The outcomes of this node's requests, by service. They are counted here, because the owner of a
-//! service does not see every failure.
+//! Counts the answered and failed requests of this node's clients, by service. The requester's node
+//! counts them, because the owner of a service does not see every failure.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +14,20 @@ use crate::mesh::Time;
 use crate::services::timers::{RATE_WINDOW, SERVICE_LISTED_FOR};
 use crate::wire::services::Code;
 
-/// How many services are remembered. Beyond this, the one with the oldest request is forgotten.
+/// For how many services the outcomes of requests are counted. Beyond this, the least recently
+/// requested service is forgotten.
 const REMEMBERED: usize = 1000;
 
-/// The outcomes of one service's requests.
+/// Statistics of the requests that this node's clients have sent to one service.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AskedStats {
     /// The name of the service.
     pub name: Bytes,
-    /// Requests with a reply.
+    /// The number of requests that have got a reply.
     pub answered: u64,
-    /// Failed requests, by [`Code`].
+    /// The number of failed requests, indexed by error [`Code`].
     pub failed: [u64; Code::ALL.len()],
-    /// The current rate of all requests.
+    /// The current rate of requests to the service, both answered and failed.
     pub requests_per_second: f64,
     /// The current rate of failed requests.
     pub failed_per_second: f64,
@@ -41,7 +42,8 @@ struct Counts {
     sample: Sample,
     last: Time,
     last_code: Option<Code>,
-    /// The failures in a row that no worker has answered, even with an error.
+    /// The current run of consecutive requests that have failed without any answer from a worker.
+    /// An error from a worker is an answer, and ends the run.
     unreplied: Option<Streak>,
     unsuccessful: Option<Streak>,
 }
@@ -59,7 +61,8 @@ impl Counts {
         }
     }
 
-    /// Counts an outcome, both for the statistics and for judging the service's health.
+    /// Counts a request that has got a reply (`None`) or has failed, both for the statistics and
+    /// for judging the service's health.
     fn add(&mut self, failed: Option<Code>, now: Time) {
         self.count(failed, now);
         self.sample.add(failed, now);
@@ -79,8 +82,9 @@ impl Counts {
     }
 
     fn trouble(&self, has_rule: bool, now: Time) -> Option<Trouble> {
-        // Timeouts do not prove that a service exists: a hung owner causes them for any name, and
-        // says `no_worker` once it is back.
+        // Report the service as unknown rather than down if it has no rule, no worker has ever
+        // answered, and the last error is `no_worker`. Earlier timeouts do not prove that it
+        // exists, because a hung owner causes them even for a mistyped name.
         let has_replied = self.answered + self.failed[Code::Failed as usize] > 0;
         if !has_rule && !has_replied && self.last_code == Some(Code::NoWorker) {
             return self.unreplied?.is_current(now).then_some(Trouble::Unknown);
@@ -93,10 +97,12 @@ impl Counts {
     }
 }
 
-/// A rate in a sliding window, so that it is 0 soon after the last event.
+/// Measures events per second over a sliding window, so that the rate is 0 soon after the last
+/// event.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rate {
-    /// The start of the current window. `before` is the count of the previous window.
+    /// The start of the current time window. `count` is the number of events in it, and `before`
+    /// the number in the previous window.
     since: Time,
     count: u32,
     before: u32,
@@ -132,14 +138,14 @@ impl Rate {
     }
 }
 
-/// The outcomes of this node's requests, by service.
+/// The counts of answered and failed requests of this node's clients, by service.
 #[derive(Debug, Default)]
 pub(in crate::services) struct Asked {
     services: HashMap<Bytes, Counts>,
 }
 
 impl Asked {
-    /// A request has got a reply, or has failed.
+    /// Counts a finished request to `service`. `failed` is its error, or `None` if it got a reply.
     pub(super) fn count(&mut self, service: &Bytes, failed: Option<Code>, now: Time) {
         self.change(service, |it| it.add(failed, now));
     }
@@ -170,8 +176,9 @@ impl Asked {
         }
     }
 
-    /// The services whose requests fail, sorted by name. A name with a rule counts as a real
-    /// service, not as a typo.
+    /// The services whose requests fail, sorted by name. A service for which `has_rule` is true is
+    /// configured, so it is never reported as a mistyped name. `pending` tells, by service, since
+    /// when requests without a deadline have waited for a worker.
     pub(in crate::services) fn failing(
         &self,
         has_rule: impl Fn(&[u8]) -> bool,
@@ -202,7 +209,8 @@ impl Asked {
         all
     }
 
-    /// The services with the most requests, `most` at most.
+    /// The statistics of up to `most` recently requested services, those with the most requests
+    /// first.
     pub(in crate::services) fn list(&self, most: usize, now: Time) -> Vec<AskedStats> {
         let all = self.services.iter();
         let lately = all.filter(|(_, counts)| now.saturating_sub(counts.last) < SERVICE_LISTED_FOR);
@@ -226,7 +234,8 @@ impl Asked {
 mod tests {
     use super::*;
 
-    /// The finding at second `at`, after requests with these outcomes, one every `gap` seconds.
+    /// How a service counts as failing at second `at`, after requests with these outcomes, one
+    /// every `gap` seconds.
     fn trouble(outcomes: &[Option<Code>], gap: u64, has_rule: bool, at: u64) -> Option<Trouble> {
         let mut asked = Asked::default();
         for (number, outcome) in (0..).zip(outcomes) {

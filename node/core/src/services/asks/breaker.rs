@@ -8,49 +8,54 @@ use crate::mesh::Time;
 use crate::services::timers::{BREAKER_FIRST_WAIT, BREAKER_MAX_WAIT, SAME_LOSS_WITHIN};
 use crate::wire::RequestSeq;
 
-/// How many services with failures are remembered.
+/// The most services that have a circuit breaker at a time. Failures of additional services are not
+/// counted.
 const MOST: usize = 10_000;
 
 #[derive(Debug)]
 struct Breaker {
-    /// Failures since the last answer.
+    /// The number of timeouts and lost workers since a worker of the service last answered.
     failures: u32,
     /// When the last failure was counted.
     failed_at: Time,
-    /// While the breaker is open: when the next probe may go, and the length of the current wait.
+    /// While the breaker is open: when it lets the next trial request through, and the length of
+    /// the wait that ends then. Each failed trial doubles the wait.
     open: Option<(Time, Time)>,
-    /// The request that tests whether the workers have recovered.
+    /// The trial request that the open breaker has let through, to test whether the service's
+    /// workers have recovered.
     probe: Option<RequestSeq>,
 }
 
-/// A breaker for each service with failures, as seen from this node.
+/// A circuit breaker for each service to which requests of this node's clients have failed.
 #[derive(Debug, Default)]
 pub(in crate::services) struct Breakers {
     breakers: HashMap<Bytes, Breaker>,
 }
 
-/// Whether a request is sent.
+/// A circuit breaker's decision whether a new request is sent or refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Pass,
-    /// The breaker is open.
+    /// The request is refused, because the service's circuit breaker is open.
     Refuse {
-        /// Failures since the last answer.
+        /// The number of timeouts and lost workers since a worker of the service last answered.
         failures: u32,
-        /// The time until the next probe; zero while a probe is in flight.
+        /// The time until the circuit breaker lets a trial request through. Zero while such a
+        /// request is in flight.
         wait: Time,
     },
 }
 
 impl Breakers {
-    /// The number of open breakers.
+    /// The number of services whose circuit breaker is open, and so refuses requests.
     pub(in crate::services) fn open(&self) -> usize {
         let open = self.breakers.values().filter(|it| it.open.is_some());
         open.count()
     }
 
-    /// Whether a new request may be sent. `is_open` tells whether an earlier probe still waits for
-    /// its reply.
+    /// Decides whether the service's circuit breaker lets request `number` through. After a wait,
+    /// an open breaker passes one trial request at a time. `is_open` tells whether a given request
+    /// still waits for its reply.
     pub(super) fn check(
         &mut self,
         service: &Bytes,
@@ -81,8 +86,9 @@ impl Breakers {
         }
     }
 
-    /// Counts a lost worker or a timeout. The breaker opens after `most` failures in a row. The
-    /// many requests of one lost worker count as one failure.
+    /// Counts a request that has timed out or lost its worker. The service's breaker opens after
+    /// `most` failures in a row. Requests that are lost together with one worker count as one
+    /// failure.
     pub(super) fn failed(
         &mut self,
         service: &Bytes,
@@ -113,8 +119,8 @@ impl Breakers {
                 breaker.open = Some((now + wait, wait));
                 breaker.probe = None;
             }
-            // Leave the breaker as it is: too few requests have failed, or this request was sent
-            // before the breaker opened.
+            // Neither open the breaker nor extend its wait. Either too few requests have failed, or
+            // the breaker is already open and this request was sent before it opened.
             _ => {}
         }
     }
@@ -150,7 +156,8 @@ mod tests {
             breakers.check(&RISK, RequestSeq::new(3), at(0.5), |_| true),
             refusal(3, 0.5)
         );
-        // One request passes as a probe, and the others are refused meanwhile.
+        // After its wait, the open breaker lets one trial request through. It refuses others while
+        // that request is in flight.
         assert_eq!(
             breakers.check(&RISK, RequestSeq::new(4), at(1.0), |_| true),
             Verdict::Pass
@@ -199,7 +206,7 @@ mod tests {
             breakers.succeeded(&RISK);
         }
         assert_eq!(breakers.open(), 0);
-        // With a limit of 0, the breaker never opens.
+        // With a failure threshold of 0, the breaker is disabled and never opens.
         (0..100).for_each(|number| {
             breakers.failed(&RISK, RequestSeq::new(number), at(0.0), 0, at(0.0))
         });

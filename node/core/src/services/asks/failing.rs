@@ -1,4 +1,5 @@
-//! Tells a service that is down from a mistyped name, and from one with some failures.
+//! Classifies a service whose requests fail: it is down, its name is probably mistyped, or only
+//! some of its requests fail.
 
 use bytes::Bytes;
 
@@ -8,8 +9,9 @@ use crate::services::timers::{
 };
 use crate::wire::services::Code;
 
-/// A service is down after this many requests in a row without a reply, over at least this time. A
-/// deployment or the death of a node causes fewer, or ends sooner.
+/// A service counts as down after this many requests in a row without a reply, over at least this
+/// time. The short outage of a deployment or of a node's death stays below one of the two
+/// thresholds.
 pub(super) const WITHOUT_REPLY: (u32, Time) = (3, DOWN_WITHOUT_REPLY_AFTER);
 
 /// A service is down when its workers fail this many requests in a row, over at least this time.
@@ -34,7 +36,7 @@ pub enum Trouble {
     Down(Time),
     /// Nothing shows that the service has ever had a worker.
     Unknown,
-    /// This part of the service's requests has failed lately.
+    /// This fraction of the service's recent requests has failed, from 0 to 1.
     Partly(f64),
 }
 
@@ -48,7 +50,8 @@ pub(super) struct Streak {
 }
 
 impl Streak {
-    /// Adds a failure.
+    /// Returns `streak` with one more failed request. Starts a new streak if there is none, or if
+    /// its last failure is too old.
     pub(super) fn extend(streak: Option<Self>, now: Time) -> Self {
         let streak = streak.filter(|it| now.saturating_sub(it.last) < MAX_FINDING_HOLD);
         Self {
@@ -59,12 +62,14 @@ impl Streak {
         }
     }
 
-    /// Whether the next request would probably fail, too.
+    /// Whether the last failure is so recent that the service's next request would probably fail,
+    /// too.
     pub(super) fn is_current(&self, now: Time) -> bool {
         now.saturating_sub(self.last) < hold(self.longest_gap)
     }
 
-    /// [`Trouble::Down`], if the streak has `count` failures over `time`, and has not ended.
+    /// Returns [`Trouble::Down`] if the streak has at least `count` failures that span at least
+    /// `time`, and the last failure is recent.
     pub(super) fn down(&self, (count, time): (u32, Time), now: Time) -> Option<Trouble> {
         let is_down = self.count >= count && self.last - self.first >= time;
         (is_down && self.is_current(now)).then(|| Trouble::Down(now.saturating_sub(self.first)))

@@ -31,8 +31,9 @@ impl Asks {
             };
             let text = format!("no answer within {seconds} s: {where_it_is}");
             if ask.survey.is_none() && !ask.is_hasty {
-                // The current time stands for the time of sending, so that the breaker counts each
-                // timeout separately.
+                // Count the timeout in the circuit breaker. Pass the current time as the time of
+                // sending, so that each timeout counts: the breaker can skip a request that was
+                // sent before the previous failure.
                 self.count_failure(context, &ask.service.clone(), number, context.now);
             }
             self.end(context, number, Err((Code::Timeout, text)));
@@ -43,7 +44,8 @@ impl Asks {
         self.ask_for_workers(context, workers);
     }
 
-    /// Nodes have gone. Their workers may have had requests, or requests were waiting there.
+    /// Retries or fails the requests that may have been lost with the `gone` nodes, because their
+    /// worker or their service's owner was there.
     pub(in crate::services) fn handle_gone(
         &mut self,
         context: &mut Context,
@@ -51,8 +53,8 @@ impl Asks {
     ) {
         let is_gone = |node: Option<Instance>| node.is_some_and(|it| gone.contains(&it));
         let lost = self.attempts(|ask| is_gone(ask.worker));
-        // Find the requests whose service's owner has gone, to retry them if allowed. They do not
-        // fail, because a worker may have them.
+        // Find the idempotent requests that were sent to an owner that has gone, to retry them.
+        // Other requests to that owner stay open, because they may have reached a worker.
         let unsure = self
             .attempts(|ask| ask.retry_body.is_some() && ask.worker.is_none() && is_gone(ask.owner));
         for id in lost {
@@ -60,8 +62,8 @@ impl Asks {
             self.fail_attempt(context, id.number, id.attempt, Code::WorkerLost, text);
         }
         for id in unsure {
-            // Ignore the result: if no time is left for a retry, the request soon ends at its
-            // deadline.
+            // Retry the request, because it may have been lost with its service's owner. If no time
+            // is left for a retry, do nothing: the request soon ends at its deadline.
             self.retry(context, id.number);
         }
         for number in BTreeSet::from_iter(self.surveys.keys().copied()) {
@@ -72,7 +74,7 @@ impl Asks {
         }
     }
 
-    /// The current attempts of all requests that match, sorted.
+    /// The id of the current attempt of each open request for which `holds` returns true.
     pub(super) fn attempts(&self, holds: impl Fn(&Ask) -> bool) -> BTreeSet<RequestId> {
         let those = self.open.values().filter(|ask| holds(ask));
         those.map(|ask| ask.id).collect()

@@ -1,8 +1,9 @@
 //! Requests of programs at an endpoint. As in plain ZeroMQ, they have no deadline and get no error.
 //!
-//! Such a request is called *patient*. It is *pending* at its own node while the service has no
-//! worker or no room. That node asks the owner until there is a worker. If it sent the request
-//! instead, the death of the owner would leave open whether a worker has it.
+//! Such a request is called *patient*. It is *pending* while it waits at the requester's node,
+//! because the service has no worker or too many requests. That node polls the service's owner
+//! until there is a worker. The request does not wait at the owner, because after the owner's death
+//! nobody would know whether a worker has got it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +28,8 @@ use crate::wire::services::{Code, Message, Patience, RequestId};
 pub(super) struct Pending {
     services: BTreeMap<Bytes, Line>,
     pub(super) next_tick: Option<Time>,
-    /// The bytes of all requests without a deadline, whether pending or sent.
+    /// The total body size of all open requests without a deadline, whether they still wait at this
+    /// node or were sent.
     pub(super) bytes: usize,
 }
 
@@ -37,8 +39,8 @@ struct Line {
     /// The request number with which this node asks the owner whether the service has a worker.
     question: RequestSeq,
     requests: BTreeSet<RequestSeq>,
-    /// The requests with which a client with restricted rights exceeds its share of the limits.
-    /// They wait separately, so that they delay no other requests.
+    /// The requests that wait because their restricted client has exceeded its quota of open
+    /// requests. They wait separately, so that they delay no other requests.
     excess: BTreeSet<RequestSeq>,
 }
 
@@ -46,7 +48,8 @@ struct Line {
 #[derive(Debug)]
 pub(super) struct Patient {
     pub(super) body: Bytes,
-    /// When the request was reported as possibly lost.
+    /// When this node concluded that the request may be lost, and reported that to the driver or
+    /// retried the request.
     reported_at: Option<Time>,
     /// Whether the service's owner may have forwarded the request to another node.
     pub(super) is_passed_on: bool,
@@ -81,7 +84,8 @@ impl Pending {
 }
 
 impl Asks {
-    /// For each service with pending requests, when the oldest of them was made.
+    /// For each service whose requests wait at this node for a worker: when the oldest of these
+    /// requests was made.
     pub(in crate::services) fn pending_since(&self) -> BTreeMap<&Bytes, Time> {
         let lines = self.pending.services.iter().filter_map(|(service, line)| {
             let mut asks = line.requests.iter().filter_map(|it| self.open.get(it));
@@ -90,8 +94,8 @@ impl Asks {
         lines.collect()
     }
 
-    /// The client of each open request that was made by `time`, except requests that are pending
-    /// for lack of a worker.
+    /// The client of each open request that was made at or before `time`. Skips requests without a
+    /// deadline that still wait at this node for a worker.
     pub(in crate::services) fn running_since(&self, time: Time) -> impl Iterator<Item = ClientId> {
         let asks = self.open.values();
         let running = asks.filter(|it| it.patient.is_none() || it.owner.is_some());
@@ -100,8 +104,12 @@ impl Asks {
             .map(|it| it.client)
     }
 
-    /// The services for which this node's clients wait. A client without deadlines counts only if
-    /// it has a single request. With more, it might never become idle, and it cannot be refused.
+    /// The services from which this node's clients await replies, so that a drain keeps their
+    /// workers serving.
+    ///
+    /// A client whose requests have no deadline counts only if it has exactly one open request.
+    /// With overlapping requests, it might never become idle, because the node cannot refuse them
+    /// with an error.
     pub(in crate::services) fn awaited_services(&self, context: &Context) -> BTreeSet<Bytes> {
         let is_blocked = |client| {
             context
@@ -114,9 +122,10 @@ impl Asks {
         awaited.map(|it| it.service.clone()).collect()
     }
 
-    /// Whether there is room to read from a client whose requests have no deadline. A client
-    /// without open requests gets twice the limit, so that a service without workers does not block
-    /// other services.
+    /// Whether the node may read from a client whose requests have no deadline: the total size of
+    /// all such requests must be below the byte limit. The limit is doubled for a client without
+    /// open requests, so that the backlog of a service without workers does not block other
+    /// services.
     pub(in crate::services) fn takes_patient(&self, context: &Context, has_requests: bool) -> bool {
         self.pending.bytes < context.limits.bytes * if has_requests { 1 } else { 2 }
     }
@@ -151,7 +160,8 @@ impl Asks {
             .get_or_insert(context.now + ASK_FOR_WORKER_EVERY);
     }
 
-    /// Asks the owners whether the services of pending requests have a worker.
+    /// For each service whose requests wait at this node, asks its owner whether it has a worker
+    /// now. Does nothing until the next poll is due.
     pub(super) fn ask_for_workers(&mut self, context: &mut Context, workers: &Workers) {
         if self.pending.next_tick.is_none_or(|at| context.now < at) {
             return;
@@ -200,8 +210,8 @@ impl Asks {
         self.pending.next_tick = waits.then(|| context.now + ASK_FOR_WORKER_EVERY);
     }
 
-    /// Handles the answer to the question whether a service has a worker. If so, sends its pending
-    /// requests.
+    /// Handles the answer to this node's question whether a service has a worker. If it has one,
+    /// sends the requests that wait here for that service.
     pub(super) fn take_answer(
         &mut self,
         context: &mut Context,
@@ -220,7 +230,8 @@ impl Asks {
     }
 
     /// Sends up to `most` of the requests that wait at this node for a worker of `service`. Also
-    /// sends one of those that wait because their client has exceeded its share of the limits.
+    /// sends one of those that wait because their restricted client has exceeded its quota of open
+    /// requests.
     pub(super) fn send_pending(&mut self, context: &mut Context, service: &Bytes, most: usize) {
         let Some(line) = self.pending.services.get_mut(service) else {
             return;
@@ -249,8 +260,9 @@ impl Asks {
         self.send(number, body);
     }
 
-    /// Starts a timer for a request that may be lost but must not be resent. Unless a worker gets
-    /// the request in time, the node reports it.
+    /// Starts a timer for a request without a deadline that may be lost, but must not be resent
+    /// because it may have run. If no worker is known to have the request when the timer expires,
+    /// the node reports it to the driver as possibly lost.
     pub(super) fn doubt(&mut self, context: &Context, number: RequestSeq) {
         if let Some(ask) = self.open.get_mut(&number)
             && let Some(patient) = &mut ask.patient
@@ -261,8 +273,9 @@ impl Asks {
         }
     }
 
-    /// The timer of a request has expired. Returns whether the request stays open, which is only
-    /// possible if it has no deadline.
+    /// Returns whether a request stays open although its timer has expired. Only a request without
+    /// a deadline can: its timer runs because it may be lost. If no worker is known to have it, it
+    /// is retried, or reported to the driver as possibly lost.
     pub(super) fn outlasts_doubt(&mut self, context: &mut Context, number: RequestSeq) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
@@ -276,8 +289,8 @@ impl Asks {
         if ask.owner.is_none() {
             return true;
         }
-        // Keep a request that was reported as possibly lost open for `MAX_DEADLINE`, because it may
-        // just be waiting for a busy worker.
+        // The request already counts as possibly lost. Still keep it open until `MAX_DEADLINE` has
+        // passed since then, because it may just be waiting for a busy worker.
         if let Some(at) = patient.reported_at {
             return context.now < at + MAX_DEADLINE;
         }

@@ -9,11 +9,12 @@ use crate::services::context::Context;
 use crate::services::timers::FIRST_RETRY_WAIT;
 use crate::wire::RequestSeq;
 
-/// The schedule of retries. A request may end before its retry is due.
+/// The times at which requests are to be retried. An entry stays even if its request ends before
+/// then.
 #[derive(Debug, Default)]
 pub(in crate::services) struct Retries {
     due: BinaryHeap<Reverse<(Time, RequestSeq)>>,
-    /// Retries that were sent.
+    /// How many retries of requests this node has sent since it started.
     pub(in crate::services) count: u64,
 }
 
@@ -23,14 +24,16 @@ impl Retries {
     }
 }
 
-/// The wait after this many attempts: a random time from half of the step to all of it.
+/// The wait before the next retry of a request. Its maximum doubles with each of the `attempts` so
+/// far. The random number `chance` picks a time between half of that maximum and all of it.
 fn wait(attempts: u32, chance: u64) -> Time {
     let step = FIRST_RETRY_WAIT.saturating_mul(1 << (attempts - 1).min(10));
     step / 2 + (step / 2).mul_f64((chance >> 11) as f64 / (1_u64 << 53) as f64)
 }
 
 impl Asks {
-    /// Schedules another attempt, if the request allows it and there is time for it.
+    /// Schedules a retry of a request, if its body was stored for retries and its deadline leaves
+    /// enough time. Returns whether a retry was scheduled.
     pub(super) fn retry(&mut self, context: &Context, number: RequestSeq) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
@@ -48,14 +51,14 @@ impl Asks {
         true
     }
 
-    /// Sends the attempts that are due.
+    /// Resends the requests whose scheduled retry is due.
     pub(super) fn send_retries(&mut self, context: &Context) {
         while let Some(Reverse((at, number))) = self.retries.due.peek().copied()
             && at <= context.now
         {
             self.retries.due.pop();
-            // The request may be finished, because a late reply has arrived or its client has
-            // disconnected.
+            // Resend the request only if it still waits for this retry. It may have ended
+            // meanwhile, because a late reply has arrived or its client has disconnected.
             if let Some(ask) = self.open.get(&number)
                 && ask.owner.is_none()
                 && let Some(body) = ask.retry_body.clone()

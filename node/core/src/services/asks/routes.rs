@@ -19,19 +19,24 @@ use crate::wire::services::{
     Code, Direct, Fence, Message, OVERHEAD_BYTES, Patience, RequestId, Shortcut,
 };
 
-/// The attempts that have yet to go to an owner or a worker.
+/// The requests of this node's clients that have yet to be sent to a service's owner or to a
+/// worker.
 ///
-/// Invariant: each attempt is sent once. While the owner is reachable, none overtakes an earlier
-/// one of its client on the way to a single worker, because programs rely on that order.
+/// Invariant: each attempt of a request is sent once. If a service has a single worker and its
+/// owner is reachable, no request overtakes an earlier one of the same client, because programs
+/// rely on that order.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
-    /// The numbers and bodies of the attempts that the current input has made.
+    /// The numbers and bodies of the requests and retries that are routed once the core has handled
+    /// its current input.
     new: VecDeque<(RequestSeq, Bytes)>,
-    /// The attempts that wait for a shortcut to open or close, or for a local worker while the
+    /// The bodies of the requests that are held back at this node, by service and request number.
+    /// They wait for a shortcut to open or close, or for a free local worker while the service's
     /// owner is unreachable.
     held: BTreeMap<Bytes, BTreeMap<RequestSeq, Bytes>>,
     held_bytes: usize,
-    /// The last request of each client and service that went to the owner, while it is open.
+    /// For each client and service: the last request that was sent through the service's owner,
+    /// until that request ends. Later requests must not overtake it on a shorter route.
     last_sent: HashMap<(ClientId, Bytes), RequestSeq, FixedState>,
     pub(super) shortcuts: Shortcuts,
 }
@@ -39,7 +44,8 @@ pub(super) struct Routes {
 enum Route {
     Owner(Instance),
     Worker(ClientId),
-    /// Directly to a node with workers. The number is a [`Direct::series`].
+    /// Over a shortcut, directly to the given node with workers. The number, if any, identifies a
+    /// series of requests that must stay in order ([`Direct::series`]).
     Host(Instance, Option<u64>),
     Hub,
     Hold,
@@ -79,18 +85,20 @@ impl Routes {
 }
 
 impl Asks {
-    /// Sends an attempt at the end of the current input.
+    /// Queues a request for sending. [`Self::route`] sends it once the core has handled its current
+    /// input.
     pub(super) fn send(&mut self, number: RequestSeq, body: Bytes) {
         self.routes.new.push_back((number, body));
     }
 
-    /// The number of requests that wait at this node.
+    /// The number of requests that are held back at this node until a shortcut has opened or
+    /// closed, or a local worker is free.
     pub(in crate::services) fn held(&self) -> usize {
         self.routes.held.values().map(BTreeMap::len).sum()
     }
 
-    /// Sends requests to their owners or workers: first those that were held back and can go now,
-    /// and then the new ones.
+    /// Sends requests to their services' owners or straight to workers. Requests that had to wait
+    /// for a route go first, if they have one now. New requests follow.
     pub(in crate::services) fn route(&mut self, context: &mut Context, workers: &mut Workers) {
         for service in Vec::from_iter(self.routes.held.keys().cloned()) {
             while let Some(held) = self.routes.held.get(&service)
@@ -120,8 +128,8 @@ impl Asks {
     ) -> Route {
         let ask = &self.open[&number];
         let subject = management::subject(&ask.service, body);
-        // At an edge, consider forwarding to the hub, except for a request that has come from
-        // there.
+        // At an edge, send the request to the hub if the edge does not serve it. Skip requests of
+        // internal clients: they have come from the hub, and must not go back.
         let forwarding = context
             .forwarding
             .as_ref()
@@ -130,13 +138,15 @@ impl Asks {
             return Route::Hub;
         }
         let owner = context.cached_owner_of(subject);
-        // If this node is the owner, the owner's choice prefers its idle workers anyway.
+        // Go through the service's owner if it must count requests for the limit `in-flight`. Also
+        // do so if this node is the owner, because the owner prefers idle local workers anyway.
         if owner == context.me || context.needs_owner(subject) {
             return Route::Owner(owner);
         }
         if !workers.serves(subject) {
-            // Send retries and requests without a deadline through the owner. The order of retries
-            // and the search for lost requests rely on that.
+            // Take no shortcut for a retry, or for a request without a deadline. Only the route
+            // through the service's owner keeps retries in order, and lets this node find out
+            // whether a request without a deadline was lost.
             if ask.patient.is_some() || ask.id.attempt > 0 {
                 return Route::Owner(owner);
             }
@@ -165,7 +175,8 @@ impl Asks {
         }
     }
 
-    /// Whether an earlier request of the client may be on its way to a worker of this node.
+    /// Whether `ask` could overtake an earlier request of its client if it went straight to a local
+    /// worker. The earlier request may still be on its way here through the service's owner.
     fn may_overtake(&self, context: &Context, ask: &Ask) -> bool {
         let last = self
             .routes
@@ -254,7 +265,8 @@ impl Asks {
         self.routes.shortcuts.handle_fence(fence);
     }
 
-    /// Closes all shortcuts, because owners have changed or messages may be lost.
+    /// Closes all shortcuts, because the owners of services may have changed, or messages to or
+    /// from a peer may be lost.
     pub(in crate::services) fn close_shortcuts(&mut self, context: &mut Context) {
         self.routes.shortcuts.close_all(context);
     }
@@ -277,8 +289,9 @@ impl Asks {
         }
     }
 
-    /// Takes back the requests that still wait for the link to an unreachable node, if they are
-    /// direct or a local worker can do them.
+    /// Reroutes requests that still wait for the link to an unreachable peer. Those on a shortcut
+    /// go through the service's owner instead. Those for an unreachable owner go to a local worker,
+    /// if the service has one.
     pub(in crate::services) fn reroute(&mut self, context: &mut Context, workers: &Workers) {
         let (mut links, mut direct) = (std::mem::take(&mut context.links), Vec::new());
         for owner in Vec::from_iter(links.peers().filter(|it| !context.reaches(*it))) {

@@ -1,4 +1,5 @@
-//! The last requests of a service: enough of them for a rate of failures, however rare they are.
+//! A sample of a service's recent requests, to compute the fraction that fails. For a rarely used
+//! service, the sample reaches further back in time.
 
 use std::collections::VecDeque;
 
@@ -8,20 +9,25 @@ use crate::mesh::Time;
 use crate::services::timers::{MAX_SAMPLE_PERIOD, MIN_SAMPLE_PERIOD};
 use crate::wire::services::Code;
 
-/// The sample reaches back until it has this many requests. In a smaller sample, ordinary bad input
-/// would often exceed its share by chance.
+/// The sample of a service's recent requests reaches back in time until it has this many. In a
+/// smaller sample, a few invalid requests would often push the failure rate over its threshold by
+/// chance.
 const MIN_REQUESTS: u64 = 100;
 
-/// Requests without a reply are a finding if they exceed this share and reach this number.
+/// A service is reported as partly failing if more than this fraction of its recent requests, and
+/// at least this many, got no answer from a worker.
 const WITHOUT_REPLY: (f64, u64) = (0.01, 5);
 
-/// Failures of any kind are a finding if they exceed this share and reach this number. The share is
-/// high, because workers also fail requests for their content.
+/// A service is reported as partly failing if more than this fraction of its recent requests, and
+/// at least this many, failed for any reason. The fraction is high, because healthy workers also
+/// fail invalid requests.
 const FAILED: (f64, u64) = (0.25, 10);
 
-/// The seconds in which requests have ended, the latest first.
+/// The counts of a service's recent requests and failures, with one entry for each second in which
+/// a request has ended, the latest first.
 ///
-/// **Invariant:** each second has a request, so there are at most [`MIN_REQUESTS`] + 1 of them.
+/// **Invariant:** each entry counts at least one request, so there are at most [`MIN_REQUESTS`] + 1
+/// entries.
 #[derive(Debug, Default)]
 pub(super) struct Sample(VecDeque<Second>);
 
@@ -52,7 +58,8 @@ impl Sample {
         second.without_reply += u32::from(failed.is_some_and(is_without_reply));
     }
 
-    /// The share of failed requests, if it is too high, and the failures go on.
+    /// The fraction of the service's recent requests that have failed. `None` unless it is high
+    /// enough to be reported, and the last failure is recent.
     pub(super) fn excess(&self, now: Time) -> Option<f64> {
         let is_excessive = self.exceeds(|it| it.failed, FAILED, now)
             || self.exceeds(|it| it.without_reply, WITHOUT_REPLY, now);
@@ -63,9 +70,9 @@ impl Sample {
         if self.sum(of, now) < least || self.share(of, now) <= share {
             return false;
         }
-        // Keep reporting for longer after the last failure if failures are far apart. Use the
-        // second longest gap, so that one old failure does not prolong the report of a short burst,
-        // as in a deployment.
+        // The service counts as failing for a while after its last failure, and for longer if its
+        // failures are far apart. Use the second longest gap between failures, so that one old
+        // failure does not prolong that time after a short burst, as in a deployment.
         let times = Vec::from_iter(self.seconds(now).filter(|it| of(it) > 0).map(|it| it.at));
         let mut gaps = Vec::from_iter(times.windows(2).map(|it| it[0] - it[1]));
         gaps.sort_unstable();
@@ -104,7 +111,8 @@ pub(super) fn is_without_reply(code: Code) -> bool {
 mod tests {
     use super::*;
 
-    /// Simulates 300 requests, one every `gap` seconds. Returns how many of them met a finding.
+    /// Simulates 300 requests, one every `gap` seconds. Returns how many of them were made while
+    /// the service counted as partly failing.
     fn findings(gap: u64, code: Code, fails: fn(u64) -> bool) -> usize {
         let mut sample = Sample::default();
         let found = (0..300).filter(|number| {

@@ -1,10 +1,14 @@
-//! Finds the requests without a deadline that were lost with a third node, and sends them again.
+//! Finds the requests without a deadline that were lost on their way to a worker, such as with the
+//! service's owner, and sends them again.
 //!
-//! Such a request must not run twice. So a worker's node asks the requester's node for *clearance*
-//! before it runs the first, and is then known as a *host* of the service. A search asks all hosts
-//! for their requests, and raises their *fence*: a request up to that number needs a clearance if
-//! it still arrives. A request that no host has cannot have run, because its reply would have come
-//! first.
+//! Such a request must not run twice. So a worker's node asks the requester's node for permission
+//! (*clearance*) before it runs the first request from there. The requester's node then knows it as
+//! a *host* of the service.
+//!
+//! A search asks all hosts which requests they have. It also gives them a request number, the
+//! *fence*: a request up to that number that arrives later needs its own clearance. An unanswered
+//! request that no host has cannot have run, because its reply would have arrived before the host's
+//! answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +21,10 @@ use crate::services::context::Context;
 use crate::wire::RequestSeq;
 use crate::wire::services::{RequestId, Waiting};
 
-/// For each service that this node's endpoints call: the nodes that may run its requests, and the
-/// current search for lost requests.
+/// The state for finding lost requests that have no deadline. For each service, it has the nodes
+/// whose workers may run this node's requests, and the current search among those nodes.
 ///
-/// Invariant: no request with a number above `fence` was sent again after a search.
+/// Invariant: searches have only resent requests with numbers up to `fence`.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
     hosts: BTreeMap<Bytes, BTreeSet<Instance>>,
@@ -46,7 +50,8 @@ impl Ask {
 }
 
 impl Asks {
-    /// A worker's node asks whether it may run a request.
+    /// Answers node `from`, which asks whether its worker may run a request without a deadline.
+    /// Also remembers that node, so that later searches for lost requests of `service` ask it.
     pub(in crate::services) fn decide_clearance(
         &mut self,
         context: &mut Context,
@@ -59,8 +64,9 @@ impl Asks {
         if let Some(search) = open.get_mut(&service) {
             search.missing.remove(&id);
         }
-        // Allow only the current attempt of an open request. If the requester has left, the request
-        // still runs, as in plain ZeroMQ, unless a search may have resent it.
+        // Permit only the current attempt, so that a resent request does not run twice. If the
+        // requester has disconnected, still permit the request, as plain ZeroMQ would run it. The
+        // exception is a number up to `fence`, because such a request may have been resent.
         let ask = self.open.get(&id.number);
         let (is_granted, fence) = (ask.map_or(id.number > *fence, |it| it.id == id), *fence);
         context.tell(
@@ -74,8 +80,8 @@ impl Asks {
         );
     }
 
-    /// Node `from` has forwarded a request without a deadline to node `to`, which may already be
-    /// dead.
+    /// Records that node `from` has forwarded a request without a deadline to node `to`. If `to` is
+    /// already dead, starts a search to find out whether the request is lost.
     pub(in crate::services) fn handle_passed_on(
         &mut self,
         context: &mut Context,
@@ -86,8 +92,8 @@ impl Asks {
         if let Some(ask) = self.attempt(id.number, id.attempt)
             && let Some(patient) = &mut ask.patient
         {
-            // Forget the worker's node if that node has returned the request, so that its death
-            // does not fail the request.
+            // If `from` is recorded as the node of the request's worker, clear that. It no longer
+            // has the request, so its death must not fail the request.
             ask.worker.take_if(|it| *it == from);
             patient.is_passed_on = true;
             if !context.mesh.is_live(to) {
@@ -96,7 +102,8 @@ impl Asks {
         }
     }
 
-    /// Searches for the requests that another node may have lost on their way to node `to`.
+    /// Handles a peer's notice that requests which it forwarded to node `to` may be lost. Starts a
+    /// search for this node's requests without a deadline that may have taken that path.
     pub(in crate::services) fn handle_interrupted(&mut self, context: &mut Context, to: Instance) {
         let unsure = self.attempts(|ask| {
             ask.worker == Some(to) || ask.patient.as_ref().is_some_and(|it| it.is_passed_on)
@@ -104,8 +111,9 @@ impl Asks {
         self.search(context, unsure.into_iter().map(|it| it.number));
     }
 
-    /// Searches for the requests whose path includes a `lost` node, which has gone or has lost
-    /// messages.
+    /// Starts a search for the requests without a deadline that may have passed through one of the
+    /// `lost` nodes, to resend those that no node has. A `lost` node has gone, or messages to or
+    /// from it may be lost.
     pub(in crate::services) fn search_after(
         &mut self,
         context: &mut Context,
@@ -120,8 +128,8 @@ impl Asks {
                 patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
                 let mut way = ask.owner.iter().chain(&ask.worker);
                 if patient.is_passed_on || way.any(|it| lost.contains(it)) {
-                    // Assume that the request was forwarded to another node, because the report of
-                    // that may be among the lost messages.
+                    // Search for this request. From now on, assume that it was forwarded to an
+                    // unknown node, because the notice of such a forwarding may be lost, too.
                     patient.is_passed_on = true;
                     numbers.insert(*number);
                 }
@@ -134,8 +142,8 @@ impl Asks {
         self.search(context, numbers);
     }
 
-    /// Asks the nodes that could have these requests whether they do. Requests with a deadline are
-    /// skipped.
+    /// Starts a search for requests that may be lost, by asking the nodes that could have them.
+    /// Skips requests with a deadline, which simply time out.
     pub(super) fn search(
         &mut self,
         context: &mut Context,
@@ -162,8 +170,9 @@ impl Asks {
             let search = searches.open.entry(service.clone()).or_default();
             (searches.fence, search.fence) = (fence, fence);
             search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();
-            // Also ask this node, whose workers run its requests without asking first. And ask the
-            // owner, so that requests that wait there are not resent and keep their turn.
+            // Besides the nodes that have asked for permission to run requests, ask this node,
+            // whose workers need no permission. Also ask the service's owner, so that requests in
+            // its queue are not resent and keep their place.
             search
                 .awaited
                 .extend([context.me, context.owner_of(&service)]);
@@ -174,7 +183,8 @@ impl Asks {
         }
     }
 
-    /// A node has answered a search. After the last answer, the missing requests are sent again.
+    /// Handles a node's answer to a search for lost requests: `found` lists the requests that it
+    /// has. Once all asked nodes have answered, resends the requests that none of them has.
     pub(in crate::services) fn handle_found(
         &mut self,
         context: &Context,

@@ -1,11 +1,12 @@
-//! Lets requests skip the owner of their service, at the requester's node.
+//! Lets the requester's node send requests straight to a worker's node, and skip the service's
+//! owner.
 //!
-//! The owner grants a shortcut while no request waits, and revokes it when one does or the workers
-//! change. A *host*, which is a node with workers, returns the requests that no worker can take, so
-//! an outdated shortcut loses nothing.
+//! The owner grants such a shortcut while no request waits for a worker. It revokes the shortcut
+//! when a request has to wait, or the workers change. A *host*, which is a node with workers,
+//! returns the requests that no worker can take, so an outdated shortcut loses nothing.
 //!
-//! Requests for a service with a single host keep their order. So before they change their path,
-//! they wait until a marker, the *fence*, has followed the earlier requests and returned.
+//! Requests for a service with a single host keep their order. So before the path changes, new
+//! requests wait until a marker, the *fence*, has followed the earlier requests and returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,28 +23,29 @@ use crate::wire::services::{Fence, Message, Shortcut};
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
     services: BTreeMap<Bytes, Paths>,
-    /// The last number that was given to a series of direct requests, or to a fence (the marker
-    /// that follows requests before their path changes).
+    /// The last id that was issued. This counter numbers both the series of ordered requests on a
+    /// shortcut, and the fences (markers that follow requests to confirm their arrival).
     last: u64,
     /// The earliest time at which the opening or closing of a shortcut can time out.
     next_check: Option<Time>,
 }
 
-/// Where the next request goes.
+/// Whether a request goes through its service's owner, takes a shortcut, or waits.
 pub(super) enum Way {
     Owner,
-    /// Directly to the given node with workers. If no other node has any, the number names a series
-    /// of requests that must stay in order.
+    /// The request goes directly to the given node, which has workers for the service. If that node
+    /// has all the workers, the number identifies a series of requests that must stay in order.
     Host(Instance, Option<u64>),
     /// The request waits until the shortcut has opened or closed, so that it overtakes no earlier
     /// request.
     Wait,
 }
 
-/// The shortcut of one service.
+/// The shortcut of one service: the nodes with workers to which requests may go directly.
 ///
-/// Invariant: a closed shortcut exists only while it has open requests. The next shortcut inherits
-/// their count, which limits the requests to a host that hangs.
+/// Invariant: a closed shortcut is only remembered while requests that took it are unanswered. The
+/// service's next shortcut inherits their count, so that a node that hangs does not get more
+/// requests with each new shortcut.
 #[derive(Debug)]
 struct Paths {
     phase: Phase,
@@ -58,12 +60,13 @@ enum Phase {
     /// The owner has granted the shortcut, but earlier requests may still be on their way through
     /// the owner.
     Granted,
-    /// New requests wait until a marker, the fence, has followed the earlier requests through the
-    /// owner and returned.
+    /// The shortcut is opening. New requests wait until a marker, the fence, has followed the
+    /// earlier requests through the service's owner and returned to this node.
     Opening(Wait),
     Open,
-    /// New requests wait until a marker, the fence, has followed the direct requests and returned.
-    /// Until then, the worker's node may still send some of them back.
+    /// The shortcut is closing. New requests wait until a marker, the fence, has followed the
+    /// earlier requests over the shortcut and returned to this node. Until then, the worker's node
+    /// may still send back earlier requests that no worker can take.
     Closing(Wait),
     Closed,
 }
@@ -78,13 +81,14 @@ struct Wait {
 struct Host {
     node: Instance,
     room: u32,
-    /// The number of direct requests to this node that have no outcome yet.
+    /// The number of requests that were sent to `node` over the shortcut, and have no outcome yet.
     open: u32,
     sent: u64,
 }
 
 impl Shortcuts {
-    /// The owner grants or revokes a shortcut.
+    /// Stores a shortcut that a service's owner has granted. A message that lists no nodes revokes
+    /// the shortcut instead.
     pub(super) fn handle(&mut self, context: &mut Context, shortcut: Shortcut) {
         if shortcut.hosts.is_empty() {
             return self.close(context, &shortcut.service);
@@ -115,9 +119,10 @@ impl Shortcuts {
         self.services.insert(compact(&shortcut.service), paths);
     }
 
-    /// Chooses the way of a request, and counts the request if it goes directly to a worker's node.
-    /// `follows` returns whether the last request of its client went to the owner, and is still
-    /// open.
+    /// Decides whether a request takes the service's shortcut, goes through `owner`, or waits. A
+    /// request on the shortcut counts towards the limit of the chosen node. `follows` tells whether
+    /// the same client has an unanswered request that went through the owner, and must not be
+    /// overtaken.
     pub(super) fn choose(
         &mut self,
         context: &mut Context,
@@ -145,7 +150,8 @@ impl Shortcuts {
         }
     }
 
-    /// Frees the room of a direct request to `node`, because the request has ended or was declined.
+    /// Lowers the count of open requests on the shortcut to `node`, because one has ended or `node`
+    /// has sent it back.
     pub(super) fn release(&mut self, service: &Bytes, node: Instance) {
         let Some(paths) = self.services.get_mut(service) else {
             return;
@@ -159,8 +165,8 @@ impl Shortcuts {
         }
     }
 
-    /// Finishes opening or closing a shortcut. The returned `fence` shows that all requests on the
-    /// former path have arrived.
+    /// Finishes opening or closing a shortcut, because `fence` has come back. This node sent that
+    /// marker behind its requests on the former path, so they have all arrived.
     pub(super) fn handle_fence(&mut self, fence: &Fence) {
         if let Some(paths) = self.services.get_mut(&fence.service) {
             match paths.phase {
@@ -209,8 +215,8 @@ impl Shortcuts {
         }
     }
 
-    /// Closes all shortcuts. One that is already closing repeats its fence (the marker behind its
-    /// last requests), because the first may be lost.
+    /// Closes all shortcuts. A shortcut that is already closing resends its fence (the marker that
+    /// confirms the arrival of its last requests), because the earlier fence may be lost.
     pub(super) fn close_all(&mut self, context: &mut Context) {
         let open = self
             .services
@@ -221,16 +227,17 @@ impl Shortcuts {
         }
     }
 
-    /// Closes a shortcut. Returns whether new requests must wait until the direct requests have
-    /// arrived.
+    /// Closes the shortcut of a service. Returns whether new requests must wait until those already
+    /// on the shortcut have arrived, to keep their order.
     fn close_to(&mut self, context: &mut Context, service: &Bytes) -> bool {
         if let Some(paths) = self.services.get(service)
             && let Some((host, _)) = paths.only
             && !paths.is_unused()
             && context.mesh.is_live(host)
         {
-            // Send the marker that closes the shortcut back through the owner, so that the owner
-            // learns the workers' load before it gets new requests.
+            // Send a marker behind the requests on the shortcut, to learn when they have arrived.
+            // Let it return through the service's owner, so that the owner learns the workers' load
+            // before it gets new requests.
             let path = [host, context.owner_of(service)];
             let wait = self.send_fence(context, service, path, SHORTCUT_CLOSING_TIMEOUT);
             self.set_phase(service, Phase::Closing(wait));
@@ -287,7 +294,9 @@ impl Paths {
         self.hosts.iter().all(|it| it.open == 0)
     }
 
-    /// Picks the node for a direct request, in proportion to the capacity of its workers.
+    /// Picks the node for the next request on this shortcut, and counts the request. Nodes get
+    /// requests in proportion to their workers' capacity. Returns `None` if no node can take one
+    /// now.
     fn pick(&mut self, context: &Context) -> Option<Instance> {
         let takes = |node| {
             context.reaches(node) && !context.is_full(node) && !context.mesh.is_peer_draining(node)

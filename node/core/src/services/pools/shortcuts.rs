@@ -1,5 +1,5 @@
-//! The owner of a service lets the nodes of requesters send straight to those of workers. See
-//! `asks/shortcuts.rs`.
+//! Grants and revokes shortcuts, at the owner of a service. With a shortcut, a requester's node
+//! sends requests straight to the workers' nodes. `asks/shortcuts.rs` has the requester's side.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ use crate::wire::services::{Host, Message, Shortcut};
 /// nodes.
 #[derive(Debug, Default)]
 pub(super) struct Granted {
-    /// When each node was last granted a shortcut.
+    /// For each requester's node, when the owner last considered granting it a shortcut. This
+    /// limits how often shortcuts are granted.
     at: BTreeMap<Instance, Time>,
     /// The nodes that may still use a shortcut, and must be told when it is revoked.
     holders: Vec<Instance>,
@@ -37,8 +38,9 @@ impl Granted {
 }
 
 impl Pool {
-    /// Grants `requester` a shortcut if its next request is likely to find a free worker. Its
-    /// current request has just got the worker `picked`.
+    /// Grants the node `requester` a shortcut if that node's next request is likely to find a free
+    /// worker. `picked` is the worker that the owner has just chosen for that node's current
+    /// request.
     pub(super) fn grant(
         &mut self,
         context: &mut Context,
@@ -66,7 +68,9 @@ impl Pool {
         }
     }
 
-    /// The nodes with workers, in round-robin order after the node `last`.
+    /// Lists the nodes with workers of this service, for a shortcut, in round-robin order after the
+    /// node `last`. Each entry says how many requests may be sent there at a time, at most
+    /// `most_in_flight`.
     fn hosts(&self, last: Instance, most_in_flight: u32) -> Vec<Host> {
         let mut nodes = BTreeMap::<Instance, (u32, u32)>::new();
         for ((node, _), worker) in self.workers.iter() {

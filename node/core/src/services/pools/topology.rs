@@ -27,7 +27,8 @@ impl Pools {
         }
     }
 
-    /// Removes the workers and the requests of nodes that have gone.
+    /// Removes the workers of nodes that are no longer live, and drops the waiting requests that
+    /// came from those nodes.
     fn forget_gone(&mut self, context: &mut Context) {
         let (me, live) = (context.me, context.mesh.live().clone());
         let is_gone = |node: Instance| node != me && !live.contains(&node);

@@ -10,7 +10,8 @@ use crate::mesh::{ClientId, Instance, WorkerId};
 pub(super) struct PooledWorker {
     pub(super) credit: u32,
     free: u32,
-    /// The value of a counter when the worker last got a request: the lowest has waited longest.
+    /// The pool's count of assigned requests when this worker last got a request or registered. The
+    /// worker with the lowest value has waited longest for a request.
     picked: u64,
 }
 
@@ -20,11 +21,12 @@ impl PooledWorker {
     }
 }
 
-/// Picks the least busy worker, and among equals the one that has waited longest.
+/// The workers of one service, as its owner tracks them. A request goes to the least busy worker.
 #[derive(Debug, Default)]
 pub(super) struct WorkerPool {
     workers: BTreeMap<WorkerId, PooledWorker>,
-    /// Workers with free credit, by node: less busy ones first, then those that have waited longer.
+    /// The workers with free credit, by node, in the order in which they are picked: fewest
+    /// requests in flight first, and then the longest wait for a request.
     free: BTreeMap<Instance, BTreeSet<(u32, u64, ClientId)>>,
     /// The workers that have got more requests than their credit. The excess waits at their nodes.
     overbooked: BTreeSet<WorkerId>,
@@ -50,14 +52,15 @@ impl WorkerPool {
         self.outstanding
     }
 
-    /// Whether a worker has more than one request.
+    /// Whether a worker has more than one request in flight.
     pub(super) fn has_backlog(&self, worker: WorkerId) -> bool {
         self.workers
             .get(&worker)
             .is_some_and(|it| it.outstanding() > 1)
     }
 
-    /// Adds a worker, or updates it. Returns whether it is new or has another credit.
+    /// Adds a worker, or updates its total and free credit. Returns whether the worker is new or
+    /// its total credit has changed.
     pub(super) fn insert(&mut self, worker: WorkerId, credit: u32, free: u32) -> bool {
         let picked = self.picked;
         let is_new = self.workers.entry(worker).or_default().credit != credit;
@@ -96,7 +99,8 @@ impl WorkerPool {
         !gone.is_empty()
     }
 
-    /// A worker has more requests than credit.
+    /// Records that a worker has got more requests than its credit allows. It then counts as having
+    /// no free credit, and the excess requests can later move to another worker.
     pub(super) fn note_overbooked(&mut self, worker: WorkerId) {
         if self.workers.contains_key(&worker) {
             self.change(worker, |state| state.free = 0);
@@ -104,8 +108,9 @@ impl WorkerPool {
         }
     }
 
-    /// Takes the workers with more requests than credit, once another worker is free. A service's
-    /// only worker keeps its requests, which preserves their order.
+    /// If any worker is free, takes the set of workers that have more requests than credit, so that
+    /// the caller can reassign the excess. Returns an empty set if the service has only one worker,
+    /// because reassigning could reorder that worker's requests.
     pub(super) fn take_overbooked(&mut self) -> BTreeSet<WorkerId> {
         let taken = self
             .has_room()
@@ -124,8 +129,9 @@ impl WorkerPool {
         });
     }
 
-    /// Picks the least busy worker. Among equals, it prefers one at the requester's node, and then
-    /// the one that has waited longest. `takes` returns whether a node's link has room.
+    /// Picks the least busy worker for a request, and uses one of its credits. Among equals,
+    /// prefers a worker at the requester's node, and then the one that has waited longest. Skips
+    /// the nodes for which `takes` is false, because the link to them is full.
     pub(super) fn pick(
         &mut self,
         requester: Instance,

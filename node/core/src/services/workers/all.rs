@@ -1,16 +1,20 @@
-//! Requests to all workers of a service, at a worker's node. They come from the requester's node,
-//! so they wait here until the worker has free credit.
+//! Handles requests that are addressed to all workers of a service, at a worker's node. They bypass
+//! the service's owner, which normally queues requests. So they wait here until the worker has free
+//! credit.
 
 use super::{Queued, Workers};
 use crate::memory::compact;
 use crate::services::context::Context;
 use crate::wire::services::{Code, Message, RequestId};
 
-/// How many requests may wait for one worker beyond its credit.
+/// If this many requests already wait for one worker's credit, a request addressed to all workers
+/// fails for that worker with `busy`.
 const MAX_WAITING: usize = 1000;
 
 impl Workers {
-    /// A requester's node sends a request to one worker.
+    /// Handles one worker's copy of a request that is addressed to all workers of a service. Queues
+    /// it until that worker has free credit, or fails it if the worker has gone or its queue is
+    /// full.
     pub(in crate::services) fn handle_work_for(&mut self, context: &mut Context, message: Message) {
         let Message::WorkFor {
             id,

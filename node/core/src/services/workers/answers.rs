@@ -1,7 +1,8 @@
 //! Writes requests to workers, and sends their replies to the requesters' nodes.
 //!
-//! A worker can answer a request that another connection was given. Then only that connection's
-//! node and the requester's node know the service, so they check the right of a restricted client.
+//! A worker can get a request from one node and reply through another, which does not know the
+//! request's service. If the worker is a restricted client, its right to serve that service is then
+//! checked by the nodes that do know: the one that gave it the request, and the requester's node.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ const UNASKED: &str =
     "it answers no request: send one reply to each, after all frames up to the empty one";
 
 impl Workers {
-    /// Handles the reply of a REP or ROUTER socket. If the socket can have several requests, the
+    /// Finds the request that a worker with a REP or ROUTER socket has answered, and sends the
+    /// reply to the requester. If the connection can carry several requests at a time, the reply's
     /// `first` frame is the request's id.
     pub(in crate::services) fn finish_unchanged(
         &mut self,
@@ -41,7 +43,8 @@ impl Workers {
         };
         match id {
             Some(id) => self.finish(context, dialed.unwrap_or(client), id, answer),
-            // The error is only logged, because a REP or ROUTER socket would take it for a request.
+            // The reply matches no request, so drop it and log that. Send no error, because a REP
+            // or ROUTER socket would mistake the error for a request.
             None => context
                 .outputs
                 .push_back(Output::Dropped(client, UNASKED.into())),
@@ -68,7 +71,8 @@ impl Workers {
         }
     }
 
-    /// A worker has failed a request.
+    /// Tells the requester's node that the worker `client` has reported request `id` as failed, and
+    /// frees the worker's credit.
     pub(in crate::services) fn fail(
         &mut self,
         context: &mut Context,
@@ -94,7 +98,9 @@ impl Workers {
         }
     }
 
-    /// Sends a reply or a part of one. Returns `false` if the client is known to lack the right.
+    /// Sends a final or partial reply of the worker `client` to the requester's node. Returns
+    /// `false` instead if this node knows that the worker has no right to serve the request's
+    /// service.
     pub(in crate::services) fn send(
         &self,
         context: &mut Context,
@@ -110,8 +116,9 @@ impl Workers {
         let body = match answer {
             Ok(body) => body.into(),
             Err(text) => {
-                // Fail the request only if the worker is known to have the right to serve it.
-                // Otherwise, the request ends at its deadline.
+                // The reply was dropped, so fail the request, but only if the worker is known to
+                // have the right to serve it. A restricted client must not be able to fail other
+                // services' requests. In doubt, the request ends at its deadline.
                 if scope.is_none() {
                     context.fail(id, Code::WorkerLost, text);
                 }
@@ -135,8 +142,9 @@ impl Workers {
         true
     }
 
-    /// Like [`Workers::unchecked_scope`]. If the client may not answer the request, it gets
-    /// `denied`, and the result is `None`.
+    /// Checks whether `client` has the right to answer request `id`. If not, sends it `denied` and
+    /// returns `None`. Returns `Some(None)` if it has the right. If this node cannot tell, returns
+    /// the services that the client may serve, for the requester's node to check.
     fn scope_or_deny(
         &self,
         context: &mut Context,
@@ -151,8 +159,9 @@ impl Workers {
         scope
     }
 
-    /// Checks whether a client may answer a request. If this node does not know the request's
-    /// service, returns the client's scope for the requester's node to check.
+    /// Checks whether `client` has the right to answer request `id`: `Ok(None)` if so, and `Err` if
+    /// not. If this node does not know the request's service, returns the services that the client
+    /// may serve, for the requester's node to check.
     fn unchecked_scope(
         &self,
         context: &Context,
@@ -172,7 +181,8 @@ impl Workers {
         }
     }
 
-    /// The service of a request that a worker of this node has. `client` is searched first.
+    /// The service of request `id`, if a worker of this node is working on it. `client` is the
+    /// worker that probably has the request, and only speeds up the search.
     pub(super) fn service_of(&self, client: Option<ClientId>, id: RequestId) -> Option<&Bytes> {
         let likely = client.and_then(|it| self.workers.get(&it));
         let mut workers = likely.into_iter().chain(self.workers.values());

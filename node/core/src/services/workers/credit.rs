@@ -9,17 +9,18 @@ use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
 use crate::wire::services::Message;
 
-/// The owner of a service, the service, and a worker of this node.
+/// Identifies a registration: the service's owner, the service's name, and the worker at this node.
 type Served = (Instance, Bytes, ClientId);
 
-/// The changes of workers' credit that the owners have yet to learn. They are sent when a link has
-/// nothing else, so that one message covers many requests.
+/// Changes in the free credit of this node's workers that are not yet reported to the services'
+/// owners. A report is sent only when no other message waits for the link, so that it covers many
+/// requests.
 #[derive(Debug, Default)]
 pub(super) struct FreeCredit {
     done: BTreeMap<Served, u32>,
-    /// The workers that have got requests which skipped the service's owner. The owner is told of
-    /// them after the freed credit, so that local requests cannot starve the requests that wait at
-    /// the owner.
+    /// The workers that have got requests which skipped the service's owner, and whose lower free
+    /// credit must still be reported to it. Freed credit is reported first. So the owner can still
+    /// assign its waiting requests, and this node's own requests cannot starve them.
     used: BTreeSet<Served>,
 }
 
@@ -44,22 +45,24 @@ impl FreeCredit {
         }
     }
 
-    /// Notes that a worker has got a request that the owner did not assign, so that the owner is
-    /// told.
+    /// Schedules a report of a worker's free credit to the service's owner, because the worker has
+    /// got a request that the owner did not assign.
     pub(super) fn note_used(&mut self, context: &mut Context, served: Served) {
         context.wake_link(served.0);
         self.used.insert(served);
     }
 
-    /// Takes the next worker that has got a request without `owner` knowing.
+    /// Removes and returns the next worker whose free credit must be reported to `owner`, because
+    /// the worker has got a request that `owner` did not assign.
     pub(super) fn take_used(&mut self, owner: Instance) -> Option<Served> {
         let next = self.used.range((owner, Bytes::new(), ClientId(0))..).next();
         let served = next.filter(|it| it.0 == owner)?.clone();
         self.used.take(&served)
     }
 
-    /// Takes the next worker of `service` that has got a request without `owner` knowing. First
-    /// reports the credit that the worker has freed.
+    /// Removes and returns the next worker of `service` that has got a request which `owner` did
+    /// not assign. The caller must report that to `owner`. If the worker also has unreported freed
+    /// credit, sends that report first.
     pub(super) fn take_used_of(
         &mut self,
         context: &mut Context,
@@ -87,7 +90,7 @@ impl FreeCredit {
         self.used.retain(stays);
     }
 
-    /// The next report of freed credit for an owner.
+    /// Takes the next message that tells `owner` how much credit a worker of this node has freed.
     pub(super) fn take(&mut self, owner: Instance) -> Option<Message> {
         let first = (owner, Bytes::new(), ClientId(0));
         let (served, _) = self.done.range(first..).next()?;

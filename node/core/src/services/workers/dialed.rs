@@ -1,7 +1,8 @@
-//! A ROUTER socket that this node dials. It is one worker with many connections.
+//! Workers with a ROUTER socket that this node dials. Each is one worker with many connections.
 //!
-//! Its replies have no ids, and it may send them late or twice. So only the connection shows whom a
-//! reply is for. The driver opens a new connection whenever an unused connection gets a request.
+//! Such a worker's replies have no request ids, and may come late or twice. So each connection
+//! serves only one requester, and thereby shows whom a reply is for. Whenever a fresh connection
+//! gets its first request, the driver opens another as a spare.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use crate::services::context::Context;
 use crate::services::timers::IDLE_CONNECTION_TIMEOUT;
 use crate::wire::services::{Caller, Code, RequestId};
 
-/// The most idle connections to one ROUTER socket. Each costs the program a file descriptor.
+/// How many idle connections this node keeps to one worker's ROUTER socket. Each costs the worker a
+/// file descriptor.
 const MAX_IDLE: usize = 100;
 
 /// The connections to one ROUTER socket, which together count as one worker.
@@ -32,7 +34,8 @@ pub(super) struct Dialed {
 #[derive(Debug)]
 struct Connection {
     state: State,
-    /// The only requester that may reuse the connection, with its node.
+    /// The requester that has used this connection, as its node's id and its socket. Only its
+    /// requests may reuse the connection, so that a late reply cannot reach another requester.
     requester: Option<(u64, Caller)>,
     is_usable: bool,
 }
@@ -45,7 +48,9 @@ enum State {
 }
 
 impl Dialed {
-    /// Chooses the connection for a request, if one is ready.
+    /// Chooses a connection to the worker's ROUTER socket for a request, and marks it as busy.
+    /// Prefers an idle connection of the same requester to a fresh one. Returns `None` if there is
+    /// neither.
     pub(super) fn assign(&mut self, request: &Queued) -> Option<ClientId> {
         let requester = request.caller.map(|it| (request.id.requester, it));
         let ready = self.connections.iter_mut().filter(|(_, it)| {
@@ -64,7 +69,8 @@ impl Dialed {
         Some(*client)
     }
 
-    /// Retires the connection of an abandoned request, because a late reply may still come over it.
+    /// Gives up waiting for the reply to request `id`. Its connection is never used again, because
+    /// a late reply would be mistaken for that of the next request.
     pub(super) fn abandon(&mut self, id: RequestId, now: Time) {
         let mut all = self.connections.values_mut();
         if let Some(connection) = all.find(|it| it.state == State::Busy(id)) {
@@ -85,7 +91,8 @@ impl Dialed {
         }
     }
 
-    /// The idle connections that are not worth keeping.
+    /// The idle connections to close: those that no requester may reuse, those that have been idle
+    /// for too long, and the oldest beyond `MAX_IDLE`.
     fn surplus(&self, now: Time) -> Vec<ClientId> {
         let (mut surplus, mut reusable) = (Vec::new(), Vec::new());
         for (client, connection) in &self.connections {
@@ -103,7 +110,8 @@ impl Dialed {
 }
 
 impl Workers {
-    /// A connection to a ROUTER socket is open.
+    /// Adds `client` as a new connection to the ROUTER socket `worker`, which this node dials. The
+    /// first connection registers the socket as a worker of `service`.
     pub(in crate::services) fn add_connection(
         &mut self,
         context: &mut Context,
@@ -127,7 +135,7 @@ impl Workers {
         self.close_surplus(context, worker);
     }
 
-    /// The request that a connection carries.
+    /// The unanswered request on the connection `client` to the dialed ROUTER socket `worker`.
     pub(in crate::services) fn request_at(
         &self,
         worker: ClientId,
@@ -136,7 +144,8 @@ impl Workers {
         self.dialed.get(&worker)?.request_of(client)
     }
 
-    /// A reply has arrived over a connection. Returns its request.
+    /// Marks the connection `client` to the dialed ROUTER socket `worker` as idle, because a reply
+    /// has arrived over it. Returns the request that the reply answers.
     pub(super) fn take_request(
         &mut self,
         worker: ClientId,
@@ -152,7 +161,8 @@ impl Workers {
         self.dialed.get_mut(&worker)?.connections.get_mut(&client)
     }
 
-    /// Sets whether a connection gets further requests.
+    /// Sets whether the connection `client` to the dialed ROUTER socket `worker` gets new requests.
+    /// The worker stays registered while any of its connections does.
     pub(in crate::services) fn set_usable(
         &mut self,
         context: &mut Context,
@@ -166,7 +176,8 @@ impl Workers {
         }
     }
 
-    /// A connection has ended. Its request is lost.
+    /// Removes the closed connection `client` to the dialed ROUTER socket `worker`. An unanswered
+    /// request on that connection fails with `worker_lost`.
     pub(in crate::services) fn lose_connection(
         &mut self,
         context: &mut Context,
@@ -179,8 +190,8 @@ impl Workers {
         };
         dialed.connections.remove(&client);
         if lost.is_some() {
-            // Close the program's connections that carry no request, too. It has probably ended, so
-            // they would lose the next request.
+            // Close the worker's idle connections, too. A connection has broken during a request,
+            // so the worker has probably exited, and requests sent over the others would be lost.
             dialed.connections.retain(|client, it| {
                 let stays = matches!(it.state, State::Busy(_));
                 context
@@ -199,8 +210,8 @@ impl Workers {
     pub(super) fn close_surplus(&mut self, context: &mut Context, worker: ClientId) {
         if let Some(dialed) = self.dialed.get_mut(&worker) {
             for client in dialed.surplus(context.now) {
-                // The last connection stays, so that the worker remains registered until the next
-                // connection opens.
+                // Close this idle connection unless it is the worker's last one. Without any
+                // connection, the worker would be deregistered until the next one opens.
                 if dialed.connections.len() > 1 {
                     dialed.connections.remove(&client);
                     context.outputs.push_back(Output::CloseClient(client));

@@ -1,9 +1,11 @@
-//! Takes *direct* requests, which have skipped the owner of their service. See `asks/shortcuts.rs`.
+//! Handles *direct* requests at the worker's node. They come over a shortcut, and so skip the owner
+//! of their service. `asks/shortcuts.rs` has the requester's side.
 //!
-//! If several nodes have workers, the owner learns of a direct request at once, so that it can
-//! choose another worker. If only this node has workers, it delays the report of one request per
-//! worker, so that serial requests cost the owner nothing. With more unreported requests, the owner
-//! would send a burst to a worker without credit.
+//! If several nodes have workers, this node reports each direct request to the owner at once, so
+//! that the owner prefers other workers. If only this node has workers, it delays the report of one
+//! request per worker. So a client that sends one request at a time causes no messages to the
+//! owner. Delaying more reports would let the owner send many requests to a worker without free
+//! credit.
 
 use bytes::Bytes;
 
@@ -19,10 +21,11 @@ use crate::wire::services::{Direct, Message};
 /// is still to be sent.
 #[derive(Debug, Default)]
 pub(super) struct DirectLoad {
-    /// The number of the worker's direct requests that the owner does not know about.
+    /// The number of this worker's running requests that came over a shortcut, and are not yet
+    /// reported to the service's owner.
     unreported: u32,
-    /// Whether the owner may pick this worker over an idle one, because it does not know of a
-    /// direct request yet.
+    /// Whether this worker has got a request over a shortcut while the service has other workers.
+    /// The service's owner may not know that yet, and may pick this busy worker over an idle one.
     is_contested: bool,
 }
 
@@ -31,8 +34,9 @@ impl DirectLoad {
         self.unreported = 0;
     }
 
-    /// A request has ended, and the worker has `load` others. Returns whether the owner already
-    /// counts the credit as free, and so needs no report.
+    /// Records that one of the worker's requests has ended, while `load` requests remain. Returns
+    /// `true` if the service's owner was never told that this credit was in use, and so need not be
+    /// told that it is free.
     pub(super) fn end_unreported(&mut self, load: u32) -> bool {
         self.is_contested &= load > 0;
         let was_unreported = self.unreported > 0;
@@ -73,11 +77,13 @@ impl Workers {
         }
     }
 
-    /// The worker for a direct request, and whether the service has others.
+    /// Picks a local worker for a request that came over a shortcut, or returns `None` to decline
+    /// the request. The flag says whether the service has other workers, at any node.
     fn pick_for(&mut self, context: &Context, direct: &Direct) -> Option<(ClientId, bool)> {
         let (service, requester) = (&direct.service, Instance(direct.id.requester));
-        // Decline if this node is about to stop, or the owner must count the request. Also decline
-        // if the requester's node is dead, because the reply would be dropped.
+        // Decline the request if this node is about to stop, or if the service has an `in-flight`
+        // limit, which only its owner can enforce. Also decline it if the requester's node is dead,
+        // because the reply would be dropped.
         if self.is_retiring || context.needs_owner(service) || !context.mesh.is_live(requester) {
             return None;
         }
@@ -91,9 +97,10 @@ impl Workers {
         Some((worker?, has_rivals))
     }
 
-    /// Accepts a request for which the owner has picked a local worker. If that worker has
-    /// meanwhile got a request that skipped the owner, the owner must pick again: the worker may be
-    /// slow, while others are idle.
+    /// Accepts a request that the service's owner has assigned to a local worker. But if that
+    /// worker has meanwhile got a request over a shortcut, and the service has other workers,
+    /// returns the assigned request to the owner. It might otherwise wait behind a slow request
+    /// while other workers are idle.
     pub(super) fn accept_unless_taken(&mut self, context: &mut Context, work: Work) {
         let served = self.service(work.worker, &work.service);
         if !served.is_some_and(|it| std::mem::take(&mut it.direct.is_contested)) {
@@ -104,8 +111,8 @@ impl Workers {
         work.request.send_back(context, work.owner, &work.service);
     }
 
-    /// Tells the owner about all direct requests of a service, so that it knows the load before it
-    /// picks workers again.
+    /// Reports to a service's owner, without delay, the credit that requests over shortcuts are
+    /// using at this node. So the owner knows the workers' load before it assigns the next request.
     pub(in crate::services) fn report_direct(&mut self, context: &mut Context, service: &Bytes) {
         for client in self.list(service) {
             if let Some(served) = self.service(client, service)
@@ -118,7 +125,8 @@ impl Workers {
         }
     }
 
-    /// Tells the owners about direct requests that have been in flight for a while.
+    /// If the report timer has expired, tells the services' owners about the running requests that
+    /// came over shortcuts and are still unreported.
     pub(super) fn report_direct_if_due(&mut self, context: &mut Context) {
         if self.next_report.take_if(|at| *at <= context.now).is_none() {
             return;

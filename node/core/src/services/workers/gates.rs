@@ -1,5 +1,6 @@
-//! Holds requests without a deadline back until their requester's node allows them to run. See
-//! `asks/searches.rs`. Without faults, only a node's first request to a service waits for this.
+//! At the worker's node, holds back a request without a deadline until the requester's node permits
+//! it to run. That node resends such requests if they seem lost (`asks/searches.rs`), and they must
+//! not run twice. Without faults, only a node's first request to a service needs this permission.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,23 +12,28 @@ use crate::services::context::Context;
 use crate::wire::RequestSeq;
 use crate::wire::services::{RequestId, Waiting};
 
-/// The requests that wait for permission to run, by requester's node and service.
+/// The requests without a deadline that this node holds back until the requester's node permits
+/// them to run, by that node and the service. This keeps a resent request from running twice.
 pub(super) type Gates = BTreeMap<(Instance, Bytes), Gate>;
 
-/// Holds back one node's requests to one service until that node permits them to run.
+/// Holds back one node's requests to one service until that node permits them to run, so that a
+/// resent request cannot run twice. This applies only to requests without a deadline.
 ///
-/// Invariant: requests pass in order, and permission has been asked for the first one that waits.
-/// Each waiting request uses a worker's credit at the owner, which limits their number.
+/// Invariant: requests reach the workers in order, and this node has asked for permission for the
+/// first one that waits. The service's owner counts each waiting request against a worker's credit,
+/// which limits their number.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
-    /// Requests with higher numbers run without asking their requester's node. `None` until that
-    /// node has answered once.
+    /// Requests with numbers up to this one may have been resent, so they run only with permission
+    /// from the requester's node. While this is `None`, all requests need that permission.
     fence: Option<RequestSeq>,
     held: VecDeque<Work>,
 }
 
 impl Workers {
-    /// Passes a request without a deadline to its worker, as soon as it may run.
+    /// Passes a request without a deadline to its worker. If the request may have been resent,
+    /// first holds it back until the requester's node permits it to run, so that it cannot run
+    /// twice.
     pub(super) fn pass_gate(&mut self, context: &mut Context, work: Work) {
         let key = (Instance(work.request.id.requester), work.service.clone());
         if !context.mesh.is_live(key.0) {
@@ -40,8 +46,9 @@ impl Workers {
         }
     }
 
-    /// Passes held-back requests to their workers. Stops at the first that needs permission to run,
-    /// and asks the requester's node for it.
+    /// Passes the held-back requests of one requester's node and service (`key`) to their workers,
+    /// in order. Stops at the first request that may have been resent, and asks that node whether
+    /// it may run.
     fn advance(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
         while let Some(gate) = self.gates.get_mut(key)
             && let Some(work) = gate.held.pop_front()
@@ -56,7 +63,9 @@ impl Workers {
         }
     }
 
-    /// Drops a request that must not run. It is treated as expired, which frees its credit.
+    /// Drops a request instead of giving it to its worker. The request is queued as already
+    /// expired, so that the usual path frees the credit that the service's owner has reserved for
+    /// it.
     fn discard(&mut self, context: &mut Context, mut work: Work) {
         work.request.until = Time::ZERO;
         if self.service(work.worker, &work.service).is_some() {
@@ -64,8 +73,9 @@ impl Workers {
         }
     }
 
-    /// The requester's node has said whether a held-back request may run. Requests with numbers
-    /// above `fence` need no such permission.
+    /// Handles the answer of a requester's node on whether the held-back request `id` may run:
+    /// passes the request to its worker, or drops it. From now on, that node's requests to
+    /// `service` with numbers above `fence` run without asking.
     pub(in crate::services) fn handle_clearance(
         &mut self,
         context: &mut Context,
@@ -88,9 +98,12 @@ impl Workers {
         }
     }
 
-    /// Lists a service's requests at this node, for node `from`, which searches for lost requests.
-    /// Those with numbers up to `fence` that arrive later need its permission to run. Returns
-    /// `None` if a worker replies through other nodes, because the list could overtake a reply.
+    /// Lists the requests of `service` that wait or run here, for the node `from`, which resends
+    /// its requests that no node has. If a request of `from` with a number up to `fence` arrives
+    /// later, it runs only with that node's permission.
+    ///
+    /// Returns `None` if a worker is also connected to other nodes. The list could overtake a reply
+    /// that travels through them, so an answered request would seem lost.
     pub(in crate::services) fn handle_search(
         &mut self,
         context: &Context,
@@ -120,8 +133,9 @@ impl Workers {
         Some(found)
     }
 
-    /// Makes requests from `node` wait for its permission to run again, because messages to or from
-    /// that node may be lost.
+    /// Holds back the requests without a deadline from `node` until that node again permits them to
+    /// run. Call it when messages to or from `node` may be lost, because this node may then not
+    /// know which requests were resent.
     pub(in crate::services) fn reset_gates(&mut self, context: &mut Context, node: Instance) {
         for key in Vec::from_iter(self.gates.keys().filter(|it| it.0 == node).cloned()) {
             self.gates.entry(key.clone()).or_default().fence = None;
@@ -129,7 +143,8 @@ impl Workers {
         }
     }
 
-    /// Drops the held requests of nodes that have gone.
+    /// Drops the requests that wait for their requester's node to let them run, if that node has
+    /// gone.
     pub(super) fn close_gates(&mut self, context: &mut Context) {
         for (key, gate) in std::mem::take(&mut self.gates) {
             if context.mesh.is_live(key.0) {

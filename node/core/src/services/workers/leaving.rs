@@ -1,7 +1,8 @@
-//! Takes the workers of a draining node out of service: first the slow ones, and then all.
+//! Pauses the workers of a draining node, so that they get no new requests: first those with slow
+//! requests, and then all.
 //!
-//! A program may have no worker on another host. So a paused worker returns while a client of this
-//! node waits for its service.
+//! A service may have no worker at another node. So a paused worker gets requests again while a
+//! client of this node waits for a reply from its service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,22 +14,24 @@ use crate::mesh::{ClientId, Time};
 use crate::services::context::Context;
 use crate::services::timers::SLOW_REQUEST_AFTER;
 
-/// Which workers get no more requests.
+/// Selects the workers to which a draining node stops giving requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pause {
-    /// The workers with a slow request, if they have no credit left or have got that request since
-    /// this time.
+    /// Only the workers that have had a request for at least `SLOW_REQUEST_AFTER`. If a worker
+    /// still has free credit, only the requests that it got since the given time count.
     SlowSince(Time),
     AllSince(Time),
 }
 
-/// The workers that a drain has paused.
+/// The workers that this node has paused because it drains: they get no new requests.
 ///
-/// Invariant: a paused worker still offers its service, but no owner has its registration.
+/// Invariant: a paused worker still offers its service, but is not registered at the service's
+/// owner.
 #[derive(Debug, Default)]
 pub(super) struct Leaving {
     has_begun: bool,
-    /// The credit of each paused worker and service.
+    /// For each worker that the drain has paused: its services, each with the credit to register
+    /// again if the worker resumes.
     paused: BTreeMap<ClientId, BTreeMap<Bytes, u32>>,
 }
 
@@ -37,7 +40,9 @@ impl Leaving {
         self.has_begun
     }
 
-    /// A worker registers. Returns whether the drain keeps it out of service.
+    /// Returns whether a worker's registration must be ignored because this node drains. That
+    /// applies to internal clients, and to workers that the drain has paused. For a paused worker,
+    /// stores `credit` in case it resumes.
     pub(super) fn holds_back(&mut self, client: ClientId, service: &Bytes, credit: u32) -> bool {
         let paused = self
             .paused
@@ -46,7 +51,8 @@ impl Leaving {
         paused.map(|it| *it = credit).is_some() || self.has_begun && client.is_internal()
     }
 
-    /// Forgets that a worker is paused for `service`, or for all services if that is `None`.
+    /// Removes a worker from the list of those that the drain has paused, without registering it
+    /// again. This applies to `service`, or to all its services if that is `None`.
     pub(super) fn forget(&mut self, client: ClientId, service: Option<&Bytes>) {
         match self.paused.get_mut(&client).zip(service) {
             Some((paused, service)) => drop(paused.remove(service)),
@@ -67,7 +73,8 @@ impl Pause {
 }
 
 impl Workers {
-    /// The node begins to drain. Edges move their workers to another node.
+    /// Handles the start of this node's drain. Deregisters the workers that serve through an
+    /// uplink, because their edges register them at another node.
     pub(in crate::services) fn handle_leaving(&mut self, context: &mut Context) {
         self.leaving.has_begun = true;
         for client in Vec::from_iter(self.workers.range(ClientId::INTERNAL..).map(|it| *it.0)) {
@@ -75,7 +82,7 @@ impl Workers {
         }
     }
 
-    /// A worker gets no more requests of any service.
+    /// Deregisters a worker from all its services. It can still answer the requests that it has.
     pub(in crate::services) fn stop_all(&mut self, context: &mut Context, client: ClientId) {
         self.leaving.forget(client, None);
         for service in Vec::from_iter(self.services_of(client).cloned()) {
@@ -83,13 +90,15 @@ impl Workers {
         }
     }
 
-    /// When the workers got the requests that they have.
+    /// For each request that a worker of this node is working on, the time when the worker got it.
     pub(in crate::services) fn begin_times(&self) -> impl Iterator<Item = Time> {
         let requests = self.workers.values().flat_map(|it| it.in_flight.values());
         requests.map(|it| it.since)
     }
 
-    /// Pauses workers, except those of the `needed` services.
+    /// In a drain, stops giving requests to the workers that `pause` selects. `needed` has the
+    /// services for whose replies this node's clients still wait. Their workers are not paused, and
+    /// resume if they were.
     pub(in crate::services) fn pause(
         &mut self,
         context: &mut Context,
@@ -100,8 +109,8 @@ impl Workers {
         for (client, worker) in &self.workers {
             let services = worker.services.iter().filter(|it| !needed.contains(it.0));
             let due = services.filter(|it| pause.applies(worker, it.0, context.now));
-            // A worker stays while a request to all workers waits for it, because that request
-            // would fail.
+            // Do not pause a worker while a request addressed to all workers is queued for it. No
+            // other worker can take that request over, so it would fail.
             let due = due.filter(|it| !it.1.queue.iter().any(|it| it.is_pinned));
             pausing.extend(due.map(|(service, it)| (*client, service.clone(), it.credit)));
         }
@@ -126,8 +135,9 @@ impl Workers {
         }
     }
 
-    /// The local services whose new requests a drain can refuse. A service stays open while another
-    /// service works on a request from before `time`, because that worker may call it.
+    /// The services of this node's workers for which the draining node can refuse new requests. A
+    /// service is left out while a local worker of another service still has a request from before
+    /// `time`. That worker may need to call the service to finish its request.
     pub(in crate::services) fn closing_services(&self, time: Time) -> BTreeSet<Bytes> {
         let requests = self.workers.values().flat_map(|it| it.in_flight.values());
         let busy = BTreeSet::from_iter(requests.filter(|it| it.since < time).map(|it| &it.service));
@@ -138,7 +148,8 @@ impl Workers {
             .collect()
     }
 
-    /// Whether a worker still has a request of a service for which it is paused.
+    /// Whether any worker that the drain has paused for a service is still working on a request of
+    /// that service.
     pub(in crate::services) fn is_any_paused_busy(&self) -> bool {
         self.leaving.paused.iter().any(|(client, services)| {
             let mut requests = self

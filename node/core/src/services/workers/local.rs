@@ -1,8 +1,9 @@
-//! Gives requests of this node's clients to its own workers, without the owner.
+//! Gives requests of this node's clients straight to this node's workers, skipping the service's
+//! owner.
 //!
-//! The owner learns of this afterwards, and may have picked the same worker meanwhile. The owner's
-//! request then waits here for that worker's next credit, before all local ones. The owner recalls
-//! it if another worker is free sooner.
+//! The owner learns of this afterwards, and may meanwhile have assigned another request to the same
+//! worker. That request waits here, and is the next that the worker gets. If another worker becomes
+//! free sooner, the owner takes the request back.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -16,10 +17,11 @@ use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
 use crate::wire::services::Message;
 
-/// The workers of this node, by service.
+/// The workers of this node, by service, for requests that skip the service's owner.
 ///
-/// Invariant: each idle worker is in its service's `idle` exactly once. Busy ones are removed only
-/// at their turn, so that requests from the owner cost nothing here.
+/// Invariant: each idle worker is in its service's `idle` list exactly once. A worker that becomes
+/// busy stays listed until it reaches the front, so that a request from the owner needs no search
+/// in the list.
 #[derive(Debug, Default)]
 pub(super) struct LocalPools(HashMap<Bytes, LocalPool, FixedState>);
 
@@ -27,9 +29,9 @@ pub(super) struct LocalPools(HashMap<Bytes, LocalPool, FixedState>);
 pub(super) struct LocalPool {
     all: BTreeSet<ClientId>,
     idle: VecDeque<ClientId>,
-    /// For each requester's node: the number of its last series of ordered, direct requests of
-    /// which this node has returned one. The rest of that series is returned, too, to keep the
-    /// order.
+    /// Requests over a shortcut that must stay in order share a series number. This has, for each
+    /// requester's node, the last series of which this node has declined a request. Later requests
+    /// of that series are declined, too, so that they cannot overtake it.
     pub(super) declined: BTreeMap<Instance, u64>,
 }
 
@@ -44,7 +46,8 @@ impl LocalPools {
         self.0.get_mut(service)
     }
 
-    /// Forgets the declined requests of nodes that have gone.
+    /// For requesters' nodes that are not `live`, forgets which of their requests over shortcuts
+    /// this node has declined.
     pub(super) fn keep_nodes(&mut self, live: impl Fn(Instance) -> bool) {
         for pool in self.0.values_mut() {
             pool.declined.retain(|node, _| live(*node));
@@ -69,7 +72,8 @@ impl LocalPools {
         }
     }
 
-    /// A worker may have become idle.
+    /// Adds a worker to its service's list of idle workers, if it has no requests and is not listed
+    /// yet.
     pub(super) fn note_load(&mut self, service: &Bytes, client: ClientId, served: &mut Service) {
         if !served.is_listed
             && served.load() == 0
@@ -91,13 +95,14 @@ impl Workers {
         !self.is_retiring && self.pools.0.contains_key(service)
     }
 
-    /// The workers that take requests of a service.
+    /// This node's workers for a service. The list is empty if the node is about to stop.
     pub(in crate::services) fn list(&self, service: &Bytes) -> Vec<ClientId> {
         let pool = self.pools.0.get(service).filter(|_| !self.is_retiring);
         pool.into_iter().flat_map(|it| &it.all).copied().collect()
     }
 
-    /// The next idle worker in turn. It must be given a request.
+    /// Picks an idle local worker of a service, in round-robin order. The caller must give it a
+    /// request, because it is no longer listed as idle.
     pub(in crate::services) fn pick_idle(&mut self, service: &Bytes) -> Option<ClientId> {
         loop {
             let client = self.pools.0.get_mut(service)?.idle.pop_front()?;
@@ -109,7 +114,8 @@ impl Workers {
         }
     }
 
-    /// The least busy worker with free credit. It must be given a request.
+    /// Picks the least busy local worker of a service that has free credit. The caller must give it
+    /// a request, because it is no longer listed as idle.
     pub(in crate::services) fn pick_free(&mut self, service: &Bytes) -> Option<ClientId> {
         self.pick_idle(service).or_else(|| {
             let rank = |client: &ClientId| {
@@ -121,7 +127,8 @@ impl Workers {
         })
     }
 
-    /// Gives a picked worker a request.
+    /// Gives a request of a local client to the local worker `client`, skipping the service's
+    /// owner. Schedules a report of the used credit to the owner.
     pub(in crate::services) fn give(
         &mut self,
         context: &mut Context,
@@ -136,8 +143,9 @@ impl Workers {
         self.free.note_used(context, used);
     }
 
-    /// Tells an owner now which workers of a service have got local requests. Otherwise it would
-    /// take them for idle when it gets the next request of this node.
+    /// Tells a service's owner at once which local workers have got requests that it did not
+    /// assign. Without this, the owner would take those workers for idle when it assigns this
+    /// node's next request.
     pub(in crate::services) fn report_used(
         &mut self,
         context: &mut Context,
@@ -154,7 +162,8 @@ impl Workers {
         }
     }
 
-    /// Returns the requests that wait for `client` to the owner, which has another free worker.
+    /// Sends the requests that are queued for the busy worker `client` back to the service's owner.
+    /// The owner has asked for them, because another worker is free.
     pub(in crate::services) fn handle_recall(
         &mut self,
         context: &mut Context,
@@ -174,7 +183,9 @@ impl Workers {
 }
 
 impl Service {
-    /// Notifies the owner if requests wait that another worker could take.
+    /// Tells the service's owner if requests are queued here for the busy `worker`, so that the
+    /// owner can reassign them. Requests addressed to all workers do not count, because they cannot
+    /// move.
     pub(super) fn report_overbooked(
         &mut self,
         context: &mut Context,

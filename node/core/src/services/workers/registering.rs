@@ -1,4 +1,5 @@
-//! Keeps the workers of this node registered while owners and links change.
+//! Keeps this node's workers registered at the owners of their services, while owners and links
+//! change.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::services::links::Links;
 use crate::wire::services::Message;
 
 impl Workers {
-    /// Each service with the sum of its workers' credits.
+    /// Each service that this node's workers offer, with the sum of their credits.
     pub(in crate::services) fn offers(&self) -> BTreeMap<Bytes, u32> {
         let mut offers = BTreeMap::new();
         for (service, served) in self
@@ -62,7 +63,8 @@ impl Workers {
         }
     }
 
-    /// Sends an owner the registrations of all workers here, which replace the previous ones.
+    /// Sends `owner` the full list of this node's workers for the services that it owns. The list
+    /// replaces all earlier registrations from this node.
     pub(in crate::services) fn send_registrations(
         &mut self,
         context: &mut Context,
@@ -79,11 +81,11 @@ impl Workers {
         context.send(owner, registrations);
     }
 
-    /// The registrations of all workers for services of this owner. There are none if the node is
-    /// about to stop.
+    /// Builds the message that lists this node's workers for the services of `owner`. The list is
+    /// empty if this node is about to stop.
     fn registrations(&mut self, owner: Instance) -> Message {
-        // The registrations include the free credit, so separate reports would count that credit
-        // twice.
+        // Drop the unsent reports of freed credit for this owner. The registrations include that
+        // credit, so the owner would count it twice.
         self.free.retain(|(of, ..)| *of != owner);
         let mut registrations = Vec::new();
         for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_retiring) {
@@ -96,7 +98,9 @@ impl Workers {
         Message::Registrations(registrations)
     }
 
-    /// The next message for an owner, if nothing else waits for the link.
+    /// Takes the next update for `owner` about this node's workers: all their registrations if
+    /// those are due, or else a change of one worker's free credit. Call it when no other message
+    /// waits for the link to `owner`.
     pub(in crate::services) fn take_message(
         &mut self,
         links: &mut Links,

@@ -1,8 +1,8 @@
-//! Replies that a worker sends to another node than the one that gave it the request. See
-//! [`crate::workers::relay`].
+//! Handles a worker that is connected to several nodes, gets a request from one of them, and
+//! replies through another. See [`crate::workers::relay`].
 //!
-//! The reply itself goes to the requester's node as usual, because the request's id contains this
-//! node. But the node that gave the request must release the worker's credit.
+//! The reply goes straight to the requester's node, which the request's id names. But the node that
+//! gave the worker the request must be told, too, so that it frees the worker's credit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,9 @@ use crate::wire::services::{Message, Relayed, RequestId};
 use crate::workers::relay::{self, Pattern, Reporter};
 
 impl Workers {
-    /// A worker of this node has sent a message to another node, which relays it.
+    /// Handles news from the peer `from` about a worker that is connected to several nodes. For
+    /// example, the worker has sent that peer a heartbeat, or the reply to a request that it got
+    /// from this node.
     pub(in crate::services) fn handle_relayed(
         &mut self,
         context: &mut Context,
@@ -55,7 +57,9 @@ impl Workers {
         }
     }
 
-    /// A client has answered a request that it was not given over this connection.
+    /// Frees the credit of a request that a worker has answered over the connection `client`, but
+    /// got over another connection. If no local connection has the request, reports the answer to
+    /// the peers that may have it.
     pub(super) fn release_elsewhere(
         &mut self,
         context: &mut Context,
@@ -79,9 +83,9 @@ impl Workers {
         }
     }
 
-    /// Frees the credit of a worker's expired requests when it registers again, if it was also
-    /// connected to a node that has gone. The worker may have replied there, and that node's report
-    /// may be lost.
+    /// When a worker registers again, frees the credit that its expired requests still use, but
+    /// only if the worker was also connected to a node that has gone. The worker may have replied
+    /// through that node, which can no longer tell this one.
     pub(super) fn release_late(
         &mut self,
         context: &mut Context,
@@ -100,9 +104,10 @@ impl Workers {
         }
     }
 
-    /// Tells a peer again, in a new session, which requests workers have answered here. If the
-    /// first report was lost, these requests would use a worker's credit at the peer until the
-    /// worker disconnects.
+    /// At the start of a new session with `peer`, reports again which requests workers got from
+    /// other nodes but answered through this one. The first report may be lost with the old
+    /// session. These requests would then use a worker's credit at the peer until the worker
+    /// disconnects.
     pub(in crate::services) fn release_again(&mut self, context: &mut Context, peer: Instance) {
         let mut connections: BTreeMap<Reporter, Vec<RequestId>> = BTreeMap::new();
         for (by, id) in self.answered.for_peer(peer) {
@@ -171,7 +176,8 @@ impl Pattern for Workers {
     }
 }
 
-/// Notes another connection of a client's socket.
+/// Records that the local connection `client` and the connection `sibling` belong to the same
+/// socket of a worker.
 fn note_sibling(context: &mut Context, client: ClientId, sibling: WorkerId) {
     if let Some(client) = context.clients.get_mut(&client) {
         client.siblings.note(sibling);

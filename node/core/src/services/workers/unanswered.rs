@@ -1,5 +1,6 @@
-//! Frees the credit of requests that a ROUTER socket leaves unanswered. Unlike other workers, it
-//! may do so, and its other requesters must not suffer.
+//! Frees the credit of requests that a worker with a ROUTER socket leaves unanswered. Unlike other
+//! workers, such a worker is allowed to ignore requests. They must not use up its credit and so
+//! block other requesters.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,9 @@ use crate::services::timers::{DEAD_REQUESTER_TIMEOUT, ROUTER_CHECK_EVERY};
 use crate::services::verbs::Sender;
 use crate::wire::services::{RequestId, Waiting};
 
-/// The most overdue requests that a ROUTER socket can have beyond its credit. Each may need a
-/// connection.
+/// A request that a worker's ROUTER socket leaves unanswered for long stops counting against the
+/// worker's credit. This is the maximum of such requests per worker, because each may keep a
+/// connection open.
 const MAX_OVERDUE: usize = 500;
 
 impl Workers {
@@ -86,7 +88,8 @@ impl Workers {
         self.abandon(context, abandoned);
     }
 
-    /// Frees the credit of requests at ROUTER sockets whose requesters no longer wait.
+    /// Gives up `requests`, whose requesters no longer wait, and frees the credit that they use.
+    /// This applies only to workers with a ROUTER socket, which may never answer.
     pub(in crate::services) fn abandon(&mut self, context: &mut Context, requests: Vec<RequestId>) {
         for id in requests {
             let Some(worker) = self.holder(id).filter(|it| self.is_router(context, *it)) else {
@@ -95,8 +98,9 @@ impl Workers {
             if let Some(dialed) = self.dialed.get_mut(&worker) {
                 dialed.abandon(id, context.now);
             } else if is_serial(context, worker) {
-                // The socket stays blocked, because a late reply would count for the next request.
-                // Reconnecting does not help: libzmq would send the reply over the new connection.
+                // Report the worker as blocked, and do not free its credit. Its replies have no
+                // ids, so a late reply would be mistaken for that of the next request. Reconnecting
+                // does not help: libzmq would send the late reply over the new connection.
                 let service = self.workers[&worker].in_flight[&id].service.clone();
                 context.outputs.push_back(Output::RouterBlocked(service));
                 continue;
@@ -106,7 +110,8 @@ impl Workers {
     }
 }
 
-/// Whether the worker has a single connection, and its replies have no ids.
+/// Whether the worker must get one request at a time, because it has a single connection and its
+/// replies have no request ids.
 fn is_serial(context: &Context, worker: ClientId) -> bool {
     context
         .clients

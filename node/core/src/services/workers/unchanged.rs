@@ -1,4 +1,5 @@
-//! REP and ROUTER sockets, which cannot register themselves. Their node does it for them.
+//! Workers with plain REP or ROUTER sockets. They cannot send `$zmesh.serve`, so their node
+//! registers them for their service.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use crate::mesh::ClientId;
 use crate::services::context::Context;
 use crate::wire::services::Code;
 
-/// The service and credit of a REP or ROUTER socket, from its endpoint or user name.
+/// The service and credit with which the node registers a REP or ROUTER socket as a worker. They
+/// come from the settings of the socket's endpoint, or from the user name in its handshake.
 #[derive(Clone, Debug)]
 pub(in crate::services) struct Offer {
     pub(in crate::services) service: Bytes,
@@ -20,14 +22,16 @@ pub(in crate::services) struct Offer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Socket {
     Rep,
-    /// A ROUTER socket that has connected.
+    /// A worker's ROUTER socket that has connected to this node.
     Router,
-    /// A ROUTER socket that this node dials, with its id as a worker.
+    /// A worker's ROUTER socket that this node dials. All connections to the socket count as one
+    /// worker, which has this id.
     Dialed(ClientId),
 }
 
 impl Workers {
-    /// A connection gets no more requests.
+    /// Permanently stops giving requests to a connection of a REP or ROUTER worker. It can still
+    /// answer its current requests.
     pub(in crate::services) fn retire(&mut self, context: &mut Context, client: ClientId) {
         self.set_serving(context, client, false);
         if let Some(state) = context.clients.get_mut(&client) {
@@ -55,7 +59,9 @@ impl Workers {
         }
     }
 
-    /// Lets other workers try the idempotent requests of a connection. The first reply wins.
+    /// Reports the idempotent requests on the stalled worker connection `client` as lost, so that
+    /// the requesters' nodes retry them at other workers. The stalled worker may still answer, and
+    /// the requester gets whichever reply comes first.
     pub(in crate::services) fn retry_elsewhere(&self, context: &mut Context, client: ClientId) {
         let dialed = context.dialed_worker(client);
         let worker = self.workers.get(&dialed.unwrap_or(client));

@@ -1,7 +1,8 @@
 //! How an owner in a hub stamps the writes that come from an edge.
 //!
-//! A write counts from when it was made, but no later than it has entered the hub: an edge cannot
-//! move the clock. It loses against a later value, and waits while such a value may be missing.
+//! A write is stamped with the time when it was made at the edge. That time is capped at its
+//! arrival in the hub, so that an edge cannot advance the hub's clock. The write is dropped if its
+//! topic has a later value, and postponed while an absent node may have such a value.
 
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
@@ -17,13 +18,14 @@ use crate::wire::edges::offers::date_in;
 use crate::wire::values::Record;
 use crate::wire::{PartitionId, Stamp};
 
-/// The lowest stamp that stands for a real time. Lower stamps are placeholders: for values written
-/// before an edge first reached its hub, and for values that only replace those that the hub has
-/// lost.
+/// The lowest stamp that stands for a real time. Lower stamps are placeholders for an unknown time.
+/// They are given to values that an edge wrote before it first reached its hub, or that it resends
+/// in case the hub has lost them.
 const FIRST_DATE: Stamp = Stamp::new(1_000_000);
 
-/// Stamps an edge's write. Empties the record if the topic has a later value, or the write has
-/// expired or must be resent later. Returns `None` if the record has no idempotency key.
+/// Chooses the stamp of an edge's write at the hub. Returns the record without its message if the
+/// topic has a later value, or the write has expired or must be resent later. Returns `None` if the
+/// record has no idempotency key.
 pub(super) fn place(
     context: &Context,
     record: &Record,
@@ -39,8 +41,9 @@ pub(super) fn place(
     let incomplete_since = context.mesh.incomplete_since();
     let stamp = if stated.is_if_lost() {
         let may_be_deleted = values.has_lost_names(PartitionId::of_topic(name));
-        // Use the time of the original write only if no data may be missing. That time is an
-        // estimate, and must not win against a value that an absent node still has.
+        // The edge resends this value in case the hub has lost it. Stamp it with its original time
+        // only if no data may be missing in the hub. That time is an estimate, and must not win
+        // against a value that an absent node still has.
         let time = date_in(key, name).filter(|_| incomplete_since.is_none());
         (last == Stamp::ZERO && !may_be_deleted)
             .then(|| time.unwrap_or_default().min(entered).max(Stamp::OLDEST))
@@ -54,8 +57,9 @@ pub(super) fn place(
     let age = values.clock().read(now).since(written);
     let may_have_lost = last == Stamp::ZERO && incomplete_since.is_some_and(|it| it + age > now);
     if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
-        // Fail the write, so that the edge resends it. Clear `publisher` for that, because an
-        // emptied record of an edge would be acked.
+        // An absent node may have a later value, so fail the write, which the edge will resend.
+        // Clear `publisher`, which identifies the record as an edge's, because an edge's record is
+        // acked even if its message was removed.
         let mut failed = record.clone().emptied();
         failed.header.publisher = 0;
         return Some((failed, entered));
@@ -81,8 +85,9 @@ fn has_expired(record: &Record, name: &[u8], stamp: Stamp, values: &mut Store, n
     }
 }
 
-/// Whether an edge's write may fail now and be resent later. That excludes urgent writes, guarded
-/// records, whose keys read as urgent, and topics with a history, which would get out of order.
+/// Whether the hub may fail an edge's write now, to have it resent later. It may not if the write
+/// is flagged as urgent, as when the edge drains, or if the topic has `keep` above 1, because its
+/// messages would get out of order. A conditional write (one with a `Guard`) counts as urgent.
 pub(super) fn may_postpone(record: &Record, values: &mut Store) -> bool {
     key_of(record)
         .is_some_and(|(key, name)| !WriteStamp::of_key(key).is_urgent && !values.has_history(name))

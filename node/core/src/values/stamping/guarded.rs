@@ -1,8 +1,9 @@
 //! How an owner in an edge stamps the values that come from the hub.
 //!
-//! The node that publishes the hub's values may not know the latest local write. Only the owner can
-//! tell, so each record has a *guard* that names the value to replace. If the guard fails, the
-//! publishing node compares both sides again.
+//! The edge's node that publishes the hub's values may not know the latest local write. So each
+//! record has a *guard* that names the value to replace, as in a compare-and-swap. If the owner
+//! finds another value, it drops the record, and the publishing node compares the edge's and the
+//! hub's values again.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
@@ -17,9 +18,9 @@ use crate::wire::Stamp;
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
 
-/// Stamps a record from the hub that has a guard, which names the values that it may replace.
-/// Returns the record without the guard, or emptied if the topic has another value. Returns `None`
-/// if there is no guard.
+/// Stamps a conditional write from the hub: a record whose *guard* names the values that it may
+/// replace. Returns the record without the guard, or without any messages if the topic has another
+/// value. Returns `None` if the record has no guard.
 pub(super) fn place(
     record: &Record,
     entered: Stamp,

@@ -1,4 +1,5 @@
-//! Adds the topics of a backup. It replaces only older messages, and deletes nothing.
+//! Restores topics from a backup into the store. That replaces only older messages, and deletes no
+//! topic.
 
 use super::forgetting::has_keep;
 use super::{Store, has_expired};
@@ -10,9 +11,9 @@ use crate::wire::values::{Contents, TopicEntries};
 use crate::wire::{PartitionId, Stamp};
 
 impl Store {
-    /// Adds a topic from a backup, and counts the outcome. With `again`, a topic that has since
-    /// been deleted, evicted or expired gets the messages back under new ids. Returns whether the
-    /// copy has changed.
+    /// Restores a topic from a backup, and counts the result in `outcomes`. A topic that was
+    /// deleted, evicted or expired after the backup is restored only with `again`, under new
+    /// message ids. Returns whether the store has changed.
     pub(in crate::values) fn add_topic(
         &mut self,
         mut theirs: TopicEntries,
@@ -50,8 +51,8 @@ impl Store {
         };
         let mut is_changed = self.merge(partition, of(theirs.clone()), now);
         if again && current(self).is_none() {
-            // Put a deletion before the restored messages. Otherwise, another copy could bring back
-            // their originals, and they would appear twice.
+            // The messages are restored under new ids, so put a deletion before them. Without it, a
+            // merge could bring them back under their old ids, too, and they would appear twice.
             let mut deletion = last.clone();
             deletion.message = topic::deletion_of(&last.message);
             theirs.entries.insert(0, deletion.into());
@@ -69,7 +70,7 @@ impl Store {
         is_changed
     }
 
-    /// Whether a topic fits without evicting another one.
+    /// Whether a backup's topic fits into `kept-size` without evicting another topic.
     fn has_room_for(&self, topic: &TopicEntries) -> bool {
         let bytes = self.index.bytes() + topic::cost_of(topic);
         self.limit.is_none_or(|it| bytes <= it)
@@ -77,8 +78,8 @@ impl Store {
 }
 
 /// Lowers the stamps of a backup's topic if they are ahead of this mesh's clock, and so cannot be
-/// compared with local stamps. Halving puts them before all values here, and keeps two backups in
-/// order.
+/// compared with local stamps. They are roughly halved. That makes them older than all values
+/// written here, while a newer backup still wins against an older one.
 fn backdate(topic: &mut TopicEntries, present: Stamp) {
     let last = topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp);
     let age = Time::from_millis(topic.silent_ms).saturating_sub(BACKUP_CLOCK_TOLERANCE);

@@ -1,4 +1,4 @@
-//! Builds the values' part of a batch for the disk, within a limit.
+//! Turns changed last values into the rows of the next disk batch, up to a size limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -17,9 +17,9 @@ use crate::wire::{PartitionId, PartitionSet, Stamp};
 /// other changes. That is about 3000 small rows each.
 const SHARE_BYTES: usize = 2 << 20;
 
-/// The size that a batch counts for a row, without its message.
+/// The bytes that each row counts towards a disk batch's size limit, in addition to its message.
 const ROW_BYTES: usize = 512;
-/// The size that a batch counts for an idempotency key.
+/// The bytes that each idempotency key counts towards a disk batch's size limit.
 const KEY_BYTES: usize = 128;
 
 /// Up to this many unchanged rows before each changed row count towards a batch's size, because the
@@ -27,22 +27,24 @@ const KEY_BYTES: usize = 128;
 const PAGE_ROWS: usize = 16;
 const SKIPPED_BYTES: usize = 256;
 
-/// While copies arrive or leave, unchanged rows between two changes count this many times towards a
-/// batch's size. Such rows are about to change, too, so their database page would be written twice.
+/// While partitions move to or from this node, an unchanged row between two changed rows counts
+/// this many times towards a disk batch's size limit. That keeps scattered writes few: such a row
+/// is about to change, too, so its database page would be written twice.
 const MOVING_WEIGHT: usize = 8;
 
-/// A batch that is being built.
+/// The rows of last values that are being collected for one disk batch.
 struct Builder {
     partitions: BTreeMap<PartitionId, PartitionRows>,
     keys: Vec<KeyRow>,
-    /// The bytes that still fit into the batch: first for acked messages, then for other changes.
+    /// The bytes that still fit into the current half of the disk batch. The first half is for
+    /// changes that publishers' acks wait for, and the second for all other changes.
     room: usize,
     clocks: Clocks,
     now: Time,
 }
 
 impl Store {
-    /// From now on, changes are noted for a disk.
+    /// Starts tracking which values change, so that they can be written to the disk.
     pub(in crate::values) fn note_changes(&mut self) {
         self.index.changed = Some(Changed::default());
         self.keys.new = Some(BTreeSet::new());
@@ -53,7 +55,7 @@ impl Store {
         changed.is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether changes did not fit into the last batch.
+    /// Whether some changed values did not fit into the last disk batch.
     pub(in crate::values) fn has_left_rows(&self) -> bool {
         self.index.changed.as_ref().is_some_and(|it| it.has_left)
     }
@@ -65,27 +67,30 @@ impl Store {
         changed.map(Changed::awaited).unwrap_or_default()
     }
 
-    /// The next batch must have all changes.
+    /// Lifts the size limit of the next disk batch, so that it has all changed values.
     pub(in crate::values) fn lift_batch_limit(&mut self) {
         if let Some(changed) = &mut self.index.changed {
             changed.is_unlimited = true;
         }
     }
 
-    /// Writes the changes of a partition first, because an ack waits for them.
+    /// Gives a partition's changes priority in the next disk batches, because an ack waits for them
+    /// to be written.
     pub(in crate::values) fn hurry_rows(&mut self, partition: PartitionId) {
         if let Some(changed) = &mut self.index.changed {
             changed.hurry(partition);
         }
     }
 
-    /// How many topics of a merged copy wait for the disk.
+    /// How many topics of a partition have yet to be written to the disk after a copy was merged
+    /// into it. Zero if no merged data waits.
     pub(in crate::values) fn backlog_in(&self, partition: PartitionId) -> usize {
         let changed = self.index.changed.as_ref();
         changed.map_or(0, |it| it.backlog_in(partition))
     }
 
-    /// The changed rows for the next batch.
+    /// Takes as many changed values and new idempotency keys as fit into the next disk batch, as
+    /// rows.
     pub(in crate::values) fn take_rows(
         &mut self,
         clocks: Clocks,
@@ -137,7 +142,8 @@ impl Store {
         later.take(PAGE_ROWS).take_while(|it| it.0 < next).count()
     }
 
-    /// Adds the changes of a partition to a batch, or `only` those of one topic.
+    /// Adds a partition's changes (`rest`) to a disk batch, or `only` those of one topic. Puts the
+    /// remaining changes back into `changed`.
     fn add_rows(
         &mut self,
         batch: &mut Builder,
@@ -155,8 +161,8 @@ impl Store {
         {
             let copy = self.copies.get(&partition);
             let topic = copy.and_then(|it| it.topics.get(&name));
-            // If the topic was removed completely, also write the partition's row, which has the
-            // highest stamp of the removed topics.
+            // If not even a tombstone of the topic is left, also write the partition's own row.
+            // That row preserves the highest stamp of such removed topics.
             needs_seen |= topic.is_none() && copy.is_some();
             let right = match written {
                 Written::UpTo(stamp) => Some(stamp),
@@ -164,8 +170,9 @@ impl Store {
             };
             let rows = topic.map(|it| topic_rows(it, right, batch.clocks, batch.now));
             let mut rows = rows.unwrap_or_default();
-            // Leave rows that do not fit for the next batch, unless they replace all stored rows of
-            // the topic. Such rows must be written together.
+            // If the topic's rows do not all fit, postpone the rest to the next disk batch. Do not
+            // split rows that replace all of the topic's rows on the disk, because a crash in
+            // between would lose messages.
             if may_split
                 && written != Written::Outdated
                 && let Some(last) = truncate(&mut rows, batch.room)
@@ -215,7 +222,7 @@ impl Builder {
     }
 }
 
-/// The size that a batch counts for the rows of a topic.
+/// The bytes that a topic's rows count towards a disk batch's size limit.
 pub(super) fn row_bytes(topic: &TopicEntries) -> usize {
     let rows = topic.entries.iter().map(|it| ROW_BYTES + it.message.len());
     rows.sum::<usize>().max(ROW_BYTES)
@@ -225,8 +232,9 @@ fn bytes_of(row: &EntryRow) -> usize {
     ROW_BYTES + row.message.as_ref().map_or(0, |it| it.len())
 }
 
-/// Leaves out the rows after this many bytes. The first rows are an earlier state of the topic, so
-/// the disk stays a valid copy. Returns the stamp of the last remaining row, if any were left out.
+/// Shortens a topic's rows for a disk batch to the oldest ones, of about `bytes` in size. These
+/// form an earlier state of the topic, so the disk stays a valid copy. Returns the stamp of the
+/// last remaining row, or `None` if no row was removed.
 fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<Stamp> {
     let last = rows.entries.windows(2).position(|pair| {
         let (((stamp, ..), row), ((next, ..), _)) = (&pair[0], &pair[1]);

@@ -1,7 +1,8 @@
-//! The changes that the disk lacks, and the order in which they are written.
+//! The changes of last values that the disk lacks, and the order in which they are written.
 //!
-//! Partitions with acked messages go first. All other changes are written in rounds, in the order
-//! of their topics' names. A disk sorts its rows by name, so that order touches the fewest pages.
+//! Partitions go first if a publisher waits for an ack. All other changes are written in repeated
+//! passes through the sorted topic names. The database sorts its rows by name, so that order
+//! touches the fewest database pages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,40 +13,43 @@ use crate::invariants::invariant;
 use crate::values::topic::{Outline, Topic};
 use crate::wire::{PartitionId, PartitionSet, Stamp};
 
-/// A place in the order of writing: the number of a pass through all names, and a topic's name.
+/// A place in the order in which changed topics are written to the disk. They are written in
+/// repeated passes through their sorted names, so this is the number of a pass and a topic's name.
 type Position = (u64, Bytes);
 
-/// The changes of values that are in no batch yet.
+/// The changes of last values that are in no disk batch yet.
 ///
-/// Invariant: each of the `partitions` is in exactly one of `acked`, `heads` and `unplaced`.
+/// Invariant: each changed partition waits in exactly one of `acked` (written first), `heads`
+/// (written in the order of topic names) and `unplaced` (not yet sorted into `heads`).
 #[derive(Debug, Default)]
 pub(in crate::values) struct Changed {
     partitions: BTreeMap<PartitionId, Unwritten>,
     acked: VecDeque<PartitionId>,
-    /// The partitions in the order of writing, each at the position of its next changed topic after
-    /// `cursor`.
+    /// The changed partitions in the order in which they are written to the disk. Each is sorted by
+    /// its next changed topic after `cursor`, the topic that was written last.
     heads: BTreeSet<(Position, PartitionId)>,
     unplaced: BTreeSet<PartitionId>,
     cursor: Position,
-    /// Whether the last batch has left changes out.
+    /// Whether some changes did not fit into the last disk batch.
     pub(super) has_left: bool,
-    /// Whether copies have arrived or left since the last batch.
+    /// Whether this node has merged or forgotten a partition's copy since the last disk batch.
     pub(super) is_moving: bool,
-    /// Whether the next batch must have all changes.
+    /// Whether the next disk batch must have all changes, regardless of its size limit.
     pub(super) is_unlimited: bool,
 }
 
-/// The changes of one partition.
+/// The changes of one partition that have yet to be written to the disk.
 #[derive(Debug, Default)]
 pub(super) struct Unwritten {
     pub(super) topics: BTreeMap<Bytes, Written>,
-    /// The unwritten bytes that a merge has brought. Many such bytes allow the partition's changes
-    /// to be split over batches. New messages do not count, because acks would wait for ever if
-    /// messages arrived faster than they are written.
+    /// The bytes from merged copies that have yet to be written to the disk. If they exceed a
+    /// batch, the partition's changes may be split over batches even though an ack waits for them.
+    /// Newly published messages do not count, or a fast publisher could delay that ack for ever.
     pub(super) bulk: usize,
     is_acked: bool,
-    /// Set if the sender of a merged copy waits for the disk: the writer's pass through all topic
-    /// names in which that copy was merged.
+    /// Set while a peer waits for its merged copy to reach this node's disk. Changed topics are
+    /// written in numbered passes through their names, and this is the pass during which the copy
+    /// was merged.
     merged_in: Option<u64>,
     head: Option<Position>,
 }
@@ -70,20 +74,23 @@ impl Changed {
         self.partitions.is_empty()
     }
 
-    /// The partitions with changes that someone waits for.
+    /// The partitions whose changes must reach the disk before a publisher, or a peer that has sent
+    /// a copy, gets its ack.
     pub(super) fn awaited(&self) -> PartitionSet {
         let all = self.partitions.iter();
         let awaited = all.filter(|(_, it)| it.is_awaited());
         awaited.map(|it| *it.0).collect()
     }
 
-    /// How many topics of a merged copy wait for the disk.
+    /// How many topics of a partition have yet to be written to the disk after a copy was merged
+    /// into it. Zero if no merged data waits.
     pub(super) fn backlog_in(&self, partition: PartitionId) -> usize {
         let it = self.partitions.get(&partition);
         it.filter(|it| it.bulk > 0).map_or(0, |it| it.topics.len())
     }
 
-    /// Marks a topic for the disk, if it differs from its state `before` a change.
+    /// Notes that a topic must be written to the disk, if it differs from its earlier state
+    /// `before`.
     pub(super) fn note(
         &mut self,
         partition: PartitionId,
@@ -95,9 +102,9 @@ impl Changed {
         if after == before {
             return;
         }
-        // Do not rewrite a topic that has only lost old entries, so that a lower `keep` frees a
-        // full disk. Its `forgotten` stamp can wait for the next row, because the remaining entries
-        // are later.
+        // If a topic has only lost old messages, do not rewrite its other rows, so that lowering
+        // `keep` works on a full disk. The stamp of the dropped messages (`forgotten`) can wait for
+        // the topic's next row, because the remaining messages have later stamps.
         let is_trimmed = after.last == before.last && after.entries < before.entries;
         let is_appended =
             after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
@@ -125,7 +132,8 @@ impl Changed {
         self.changes_of(partition);
     }
 
-    /// Writes the changes of a partition first, because an ack waits for them.
+    /// Gives a partition's changes priority in the next disk batches, because an ack waits for them
+    /// to be written.
     pub(super) fn hurry(&mut self, partition: PartitionId) {
         if self
             .partitions
@@ -138,8 +146,9 @@ impl Changed {
         }
     }
 
-    /// Notes that a copy of this size was merged. Its sender also waits for the partition's earlier
-    /// changes, because these may contain the same values.
+    /// Notes that a peer's copy of `bytes` was merged into a partition, and that the peer waits for
+    /// it to reach the disk. The wait includes the partition's earlier changes, because these may
+    /// contain the same values.
     pub(super) fn note_merged(&mut self, partition: PartitionId, bytes: usize) {
         if let Some(it) = self.partitions.get_mut(&partition) {
             it.merged_in.get_or_insert(self.cursor.0);
@@ -148,7 +157,8 @@ impl Changed {
         }
     }
 
-    /// The changes of a partition, to add to them.
+    /// A partition's changes that wait for the disk, for the caller to add to. The partition's
+    /// place in the order of writing is computed again later.
     fn changes_of(&mut self, partition: PartitionId) -> &mut Unwritten {
         let it = self.partitions.entry(partition).or_insert_with(|| {
             self.unplaced.insert(partition);
@@ -161,14 +171,15 @@ impl Changed {
         it
     }
 
-    /// Removes the partition for which an ack has waited longest.
+    /// Takes the changes of the partition in which an ack has waited longest for the disk.
     pub(super) fn take_acked(&mut self) -> Option<(PartitionId, Unwritten)> {
         self.partitions.remove_entry(&self.acked.pop_front()?)
     }
 
-    /// Takes the partition with the next changed topic in the order of names, and returns that
-    /// name, too. The name is `None` if all the partition's changes must be written now, because
-    /// the sender of a copy has waited for a whole pass through the names.
+    /// Takes the changes of the partition whose topic is the next to be written to the disk, in the
+    /// order of names. Also returns that topic's name, or `None` if all the partition's topics must
+    /// be written now. They must once a peer has waited a whole pass through the names for its copy
+    /// to be written.
     pub(super) fn take_next(&mut self) -> Option<(PartitionId, Unwritten, Option<Bytes>)> {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);
@@ -184,7 +195,7 @@ impl Changed {
         Some((partition, it, (!is_overdue).then_some(name)))
     }
 
-    /// Queues the rest of a partition's changes again, after a part was written.
+    /// Queues the rest of a partition's changes again, after some were added to a disk batch.
     pub(super) fn put_back(&mut self, partition: PartitionId, rest: Unwritten) {
         let is_acked = rest.is_acked;
         self.partitions.insert(partition, rest);

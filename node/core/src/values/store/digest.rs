@@ -8,8 +8,8 @@ use crate::wire::PartitionId;
 use crate::wire::values::Digest;
 
 impl Store {
-    /// The digest of a copy, and the number of its entries and idempotency keys. The bytes of
-    /// messages are not hashed, because an id and a stamp identify a message.
+    /// The digest of this node's copy of a partition, and how many messages and idempotency keys it
+    /// covers. The bytes of messages are not hashed, because an id and a stamp identify a message.
     pub(in crate::values) fn digest(&self, partition: PartitionId, now: Time) -> (Digest, usize) {
         let (mut bytes, mut items, mut silent_ms) = (Vec::new(), 0, 0);
         put(&mut bytes, [self.topics_in(partition) as u64]);
@@ -46,8 +46,9 @@ impl Store {
         (Digest { hash, silent_ms }, items + keys.len())
     }
 
-    /// Whether this node's copy matches a peer's digest. It does not if the peer's values are
-    /// clearly younger, because a merge must then correct their ages.
+    /// Whether this node's copy of a partition matches a peer's digest. Equal values do not match
+    /// if the peer reports a clearly lower age for them. A merge must then correct their ages here,
+    /// or they would expire too early.
     pub(in crate::values) fn has_digest(
         &self,
         partition: PartitionId,

@@ -13,7 +13,7 @@ use crate::values::timers::RULE_GRACE;
 use crate::values::topic::Topic;
 use crate::wire::{PartitionId, PartitionSet};
 
-/// Whether the topics with a rule never expire.
+/// Whether values under this rule never expire: it has `keep`, but no `keep-for`.
 pub(super) fn is_lasting(rule: Option<&TopicRule>) -> bool {
     rule.is_some_and(|it| it.keep > 0 && it.keep_for.is_none())
 }
@@ -39,9 +39,9 @@ impl Store {
         }
     }
 
-    /// Removes expired values, old deletions and old idempotency keys, as far as the budget allows.
-    /// Returns the partitions that have lost a value with `notify-expiry` since the last call, also
-    /// by eviction.
+    /// Removes expired values, old tombstones and old idempotency keys, as far as the work budget
+    /// allows. Returns the partitions in which a value with `notify-expiry` has expired or was
+    /// evicted since the last call.
     pub(in crate::values) fn sweep(&mut self, budget: &mut Budget, now: Time) -> PartitionSet {
         self.expire_history(budget, now);
         self.apply_rules(budget, now);

@@ -1,9 +1,10 @@
-//! Keeps the copies within their limits of memory and time.
+//! Evicts last values beyond the memory limit, and forgets old tombstones and idempotency keys.
 //!
-//! Another copy can bring back what a node forgets. But the topic remembers the stamp, so that no
-//! older message takes its place.
+//! A merge with another copy can bring back what a node forgets. But a topic remembers the stamp of
+//! its forgotten message, so that no older message takes its place.
 //!
-//! Only new messages evict. Merges and a lower limit erase nothing, because their values are acked.
+//! Only new messages cause evictions. Merging a copy or lowering the limit evicts nothing, because
+//! that would lose acked values.
 
 use zmesh_zmtp::frames::WIDEST;
 
@@ -20,12 +21,12 @@ use crate::values::topic::Topic;
 use crate::wire::PartitionId;
 use crate::wire::values::Record;
 
-/// Remembered deletions get extra memory: `kept-size` divided by this, but at least
-/// [`LEAST_BYTES`].
+/// The tombstones of deleted, evicted and expired topics get memory in addition to `kept-size`:
+/// that size divided by this number, but at least [`LEAST_BYTES`].
 const HISTORY_SHARE: usize = 4;
 const LEAST_BYTES: usize = 1 << 20;
 
-/// A partition remembers the numbers of at most this many origins.
+/// A partition remembers the highest stored sequence number of at most this many origins.
 const MOST_ORIGINS: usize = 1024;
 
 pub(super) fn has_keep(rules: &mut Orders, name: &[u8]) -> bool {
@@ -33,7 +34,8 @@ pub(super) fn has_keep(rules: &mut Orders, name: &[u8]) -> bool {
 }
 
 impl Store {
-    /// Sets which topics belong to each restricted client, so that none can evict all other values.
+    /// Sets which topics belong to each restricted client. If a client's topics take over half of
+    /// `kept-size`, they are evicted first, so that it cannot displace all other values.
     pub(crate) fn set_shares(&mut self, shares: Shares) {
         let topics = self.copies.values().flat_map(|it| it.topics.values());
         self.index.set_shares(shares, topics);
@@ -55,13 +57,15 @@ impl Store {
         self.copies.get(&partition).map_or(0, |it| it.topics.bytes)
     }
 
-    /// Lets all stored values stay, even if they exceed `kept-size`.
+    /// Temporarily raises the memory limit to the size of the stored values, so that none is
+    /// evicted although they exceed `kept-size`.
     pub(super) fn accept_size(&mut self) {
         self.taken_over = self.taken_over.max(self.index.bytes());
         self.limit_history();
     }
 
-    /// Evicts the topics of a new record that would not fit even after evicting all others.
+    /// Evicts each topic of a newly stored record that is too large for the memory limit even if
+    /// all other topics were evicted.
     pub(super) fn evict_oversized(&mut self, record: &Record, now: Time) {
         let budget = self.limit.unwrap_or(usize::MAX).max(self.taken_over);
         if self.index.bytes() <= budget {
@@ -69,7 +73,8 @@ impl Store {
         }
         let room = budget.saturating_sub(self.index.protected.bytes);
         let body = unmarked_body(record);
-        // Ignore a framing error, because no message after it was stored.
+        // Ignore a framing error in the record. No message after the error was stored, so none of
+        // those needs evicting.
         let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
             let name = name_of(&span, &body);
             let is_oversized = |it: &Topic| it.messages() > 0 && it.cost() > room;
@@ -99,8 +104,9 @@ impl Store {
         (self.limit.unwrap_or(usize::MAX) / HISTORY_SHARE).max(LEAST_BYTES)
     }
 
-    /// Forgets the oldest deletions beyond their memory limit. They may also use the room that
-    /// values leave, so deleting many values at once forgets no deletion.
+    /// Forgets the oldest tombstones of topics while they exceed their memory limit. Tombstones may
+    /// also use the free part of `kept-size`, so none is forgotten when many values are deleted at
+    /// once.
     fn limit_history(&mut self) {
         let budget = self.limit.unwrap_or(0).max(self.taken_over);
         let room = budget.saturating_sub(self.index.bytes());
@@ -125,15 +131,16 @@ impl Store {
         }
     }
 
-    /// Removes the last trace of a topic without messages.
+    /// Removes the tombstone of a deleted, evicted or expired topic, so that even its name is
+    /// forgotten.
     fn remove_ended(&mut self, name: &[u8]) {
         let partition = PartitionId::of_topic(name);
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
         let topic = copy.topics.get(name).expect("it is listed");
-        // Note when the topic was last written, so that an older disk is not merged and brings no
-        // older value back. After an expiry or eviction with `keep-for`, skip the note, because
-        // that value expires anyway.
+        // Note when the topic was last written. A disk from before that time must not be merged,
+        // because it could bring an older value back. An expired or evicted topic with `keep-for`
+        // needs no note, because the older value would expire anyway.
         let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
         let start = self.stamps.start().as_time();
         let written = match topic.entries().is_empty() {
@@ -149,22 +156,26 @@ impl Store {
         copy.forgotten = copy.forgotten.max(stamp);
     }
 
-    /// Suspends the expiry of idempotency keys, because nodes that are apart may store resends.
+    /// Suspends the expiry of idempotency keys while nodes are apart. Another node may store a
+    /// resend of a message, and the later merge needs the key to recognise it.
     pub(crate) fn note_split(&mut self, now: Time) {
         self.keys.hold(clock(now));
     }
 
-    /// Whether old idempotency keys stay, because nodes are or were recently apart.
+    /// Whether the expiry of idempotency keys is suspended, because nodes are or were recently cut
+    /// off from each other.
     pub(crate) fn holds_keys(&self) -> bool {
         self.keys.are_held()
     }
 
-    /// Forgets old deletions. Unless nodes are or were recently apart, also forgets old idempotency
-    /// keys, and the overwritten entries that topics retain for a merge.
+    /// Forgets old tombstones of topics. Unless nodes are or were recently apart, also forgets old
+    /// idempotency keys, and the overwritten messages that topics retain in case a merge must
+    /// restore them.
     pub(super) fn expire_history(&mut self, budget: &mut Budget, now: Time) {
         while let Some((since, name)) = self.index.ended.oldest() {
-            // Forget deletions sooner if they exceed their share of memory. They still stay for
-            // `KEY_LIFETIME`, because a node that is cut off or restarts needs them.
+            // Forget tombstones sooner if they exceed their share of memory. They still stay for
+            // `KEY_LIFETIME`, so that a node that was cut off or has restarted learns of the
+            // deletions.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
             let end = since
                 + if is_excess {

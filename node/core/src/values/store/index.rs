@@ -12,30 +12,36 @@ use crate::values::timers::EVICTION_ORDER_PRECISION;
 use crate::values::topic::{MOST_HIDDEN, Topic};
 use crate::wire::{PartitionId, Stamp};
 
-/// The memory limit for overwritten entries that topics retain for a later merge.
+/// The memory limit for the overwritten messages that all topics together retain, so that a merge
+/// of copies can restore them.
 const HIDDEN_BYTES: usize = 4 << 20;
 
-/// All topics. Each change of a topic goes through [`Index::change`].
+/// Indexes the topics of all partitions by name and by last write, and counts their memory. Each
+/// change of a topic must go through [`Index::change`].
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// Each name with its partition.
+    /// The partition of each stored topic, by the topic's name.
     pub(super) names: BTreeMap<Bytes, PartitionId>,
-    /// The topics with messages that may be evicted.
+    /// The topics that have messages and may be evicted when memory is short.
     pub(super) live: List,
-    /// The topics with messages that are never evicted, because they have one of the `prefixes`.
+    /// The topics that have messages and are never evicted, because their names start with one of
+    /// `prefixes`.
     pub(super) protected: List,
     prefixes: Vec<Vec<u8>>,
-    /// Topics whose messages are deleted or forgotten.
+    /// The topics that have no messages left, for example after a deletion, an eviction or an
+    /// expiry.
     pub(super) ended: List,
-    /// The topics that retain overwritten entries for a later merge.
+    /// The names of the topics that retain overwritten messages, which a merge of copies may
+    /// restore.
     pub(super) hiding: BTreeSet<Bytes>,
     pub(super) hidden_bytes: usize,
     pub(super) messages: usize,
-    /// Assigns topics to the restricted clients that may publish on them.
+    /// Tells which restricted client may publish on a topic. The topic's memory counts towards that
+    /// client's share.
     shares: Shares,
     /// The evictable topics of each restricted client.
     shared: Vec<List>,
-    /// The changes that the disk lacks; `None` if the node has no disk.
+    /// The changes of topics that are not yet written to the disk; `None` if the node has no disk.
     pub(super) changed: Option<Changed>,
 }
 
@@ -47,7 +53,8 @@ pub(super) struct List {
 }
 
 impl Index {
-    /// Changes a topic. It is created if it is missing, and removed if nothing is left of it.
+    /// Applies `change` to the topic `name`, and updates the index. A missing topic is created
+    /// first, and a topic of which nothing is left is removed afterwards.
     pub(super) fn change<T>(
         &mut self,
         partition: PartitionId,
@@ -111,8 +118,9 @@ impl Index {
         result
     }
 
-    /// Updates the count of hidden entries after a change of a topic. `cost` is their former
-    /// memory.
+    /// Updates `hidden_bytes` and `hiding`, which track the overwritten messages that topics
+    /// retain, after `topic` has changed. `cost` is the memory of its overwritten messages before
+    /// the change.
     fn note_hidden(&mut self, topic: &Topic, cost: usize) {
         self.hidden_bytes = self.hidden_bytes + topic.hidden_cost() - cost;
         match (cost > 0, topic.hidden() > 0) {
@@ -122,13 +130,14 @@ impl Index {
         }
     }
 
-    /// How many overwritten entries a topic may retain for a later merge. It is 0 unless
-    /// `is_needed`, and 0 once such entries fill [`HIDDEN_BYTES`].
+    /// How many overwritten messages a topic may retain, so that a merge can restore them. Returns
+    /// 0 if `is_needed` is false, or if such messages of all topics have reached [`HIDDEN_BYTES`].
     pub(super) fn room_to_hide(&self, is_needed: bool) -> usize {
         usize::from(is_needed && self.hidden_bytes < HIDDEN_BYTES) * MOST_HIDDEN
     }
 
-    /// Schedules a write of a partition's row, because its origins' sequence numbers have changed.
+    /// Notes that the highest stored sequence number of an origin has changed in `partition`, so
+    /// that these numbers are written to the disk again.
     pub(super) fn note_numbers(&mut self, partition: PartitionId) {
         if let Some(changed) = &mut self.changed {
             changed.note_numbers(partition);
@@ -148,7 +157,8 @@ impl Index {
         }
     }
 
-    /// Replaces the prefixes of the topics that are never evicted.
+    /// Sets the prefixes of the topics that are never evicted, and rebuilds the lists for eviction.
+    /// `topics` must be all stored topics.
     pub(super) fn set_protected<'a>(
         &mut self,
         prefixes: Vec<Vec<u8>>,
@@ -174,19 +184,20 @@ impl Index {
         self.prefixes.iter().any(|it| name.starts_with(it))
     }
 
-    /// The memory of all topics with messages.
+    /// The bytes of memory used by all topics that still have messages.
     pub(super) fn bytes(&self) -> usize {
         self.live.bytes + self.protected.bytes
     }
 
-    /// The topic to evict next: the one that has been silent longest. If a restricted client has
-    /// more than half of the limit, only that client's topics are considered.
+    /// The name of the topic to evict next: the least recently written one. If the topics of one
+    /// restricted client use more than half of the memory `limit`, the topic is chosen among those.
     pub(super) fn next_evicted(&self, limit: usize) -> Option<Bytes> {
         let greedy = self.shared.iter().find(|it| it.bytes > limit / 2);
         greedy.unwrap_or(&self.live).oldest().map(|(_, name)| name)
     }
 
-    /// Removes a topic completely, even its name. Returns its highest stamp.
+    /// Removes a topic without leaving a tombstone. Returns the highest stamp that the topic has
+    /// had.
     pub(super) fn remove(
         &mut self,
         partition: PartitionId,
@@ -218,7 +229,8 @@ impl List {
         }
     }
 
-    /// The time and the name of the least recently written topic.
+    /// The least recently written topic of this list: the approximate time of that write, and the
+    /// topic's name.
     pub(super) fn oldest(&self) -> Option<(Time, Bytes)> {
         self.by_silence.first().cloned()
     }

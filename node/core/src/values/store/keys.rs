@@ -1,4 +1,5 @@
-//! The idempotency keys of acked messages, so that a resent one changes no value.
+//! Remembers the idempotency keys of published values, so that a message which its publisher
+//! resends is not stored as a new value.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,15 +12,16 @@ use crate::values::budget::Budget;
 use crate::wire::values::Id;
 use crate::wire::{PartitionId, Stamp};
 
-/// An attempt to publish an acked message.
+/// One attempt to publish a message with an idempotency key: the original or a resend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) stamp: Stamp,
     pub(super) id: Id,
-    /// The stamp of the entry that this attempt has overwritten, if that entry was not retained for
-    /// a merge. Otherwise 0.
+    /// The stamp of the topic's message that this attempt to publish has overwritten. It is 0 if
+    /// nothing was overwritten, or if the topic has retained the overwritten message.
     pub(super) displaced: Stamp,
-    /// When the attempt was stored.
+    /// When the message of this attempt to publish was stored. The lifetime of its idempotency key
+    /// counts from then.
     pub(super) at: Time,
 }
 
@@ -28,25 +30,29 @@ pub(super) struct Attempt {
 pub(super) struct Keys {
     attempts: HashMap<PartitionId, HashMap<u128, Attempt, FixedState>, FixedState>,
     order: KeyOrder<(PartitionId, u128)>,
-    /// Until when no key expires, because a copy with other attempts may still arrive.
+    /// No idempotency key expires before this time. The keys are needed to recognize resent
+    /// messages in the copies of nodes that were cut off.
     held_until: Option<Time>,
-    /// The idempotency keys that are not written yet; `None` if this node has no disk.
+    /// The idempotency keys that are not yet written to the disk; `None` if this node has no disk.
     pub(super) new: Option<BTreeSet<(PartitionId, u128)>>,
 }
 
-/// The result of comparing an attempt with the known attempt for the same idempotency key.
+/// The result of [`Keys::note`], which compares two attempts to publish with the same idempotency
+/// key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Noted {
-    /// Whether the attempt is now the one that is stored for its key.
+    /// Whether the attempt that was passed to [`Keys::note`] has been stored as the first attempt
+    /// to publish with its idempotency key.
     pub(super) is_new: bool,
-    /// The later one of two attempts for one message.
+    /// If the same message was published twice: the attempt with the later stamp, which counts as
+    /// the resend.
     pub(super) resend: Option<Attempt>,
 }
 
 impl Keys {
-    /// Returns the first attempt to publish with this idempotency key, and stores `attempt` as the
-    /// first if the key is new. A known attempt wins regardless of stamps, because subscribers may
-    /// have got it.
+    /// Returns the first attempt to publish with this idempotency key. If the key is new or
+    /// expired, `attempt` is stored as the first. A stored attempt stays the first even if its
+    /// stamp is higher, because subscribers may already have its message.
     pub(super) fn admit(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Attempt {
         let known = self.get(partition, key).copied();
         let known = known.filter(|it| attempt.at < it.at + KEY_LIFETIME);
@@ -56,15 +62,16 @@ impl Keys {
         known.unwrap_or(attempt)
     }
 
-    /// Merges an attempt to publish with this idempotency key. Of two attempts, the one with the
-    /// earlier stamp counts as the original, and the other as a resend.
+    /// Stores an attempt to publish under its idempotency key. If the key already has an attempt,
+    /// the one with the earlier stamp is stored, and the other is returned as the resend.
     pub(super) fn note(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Noted {
         let attempts = self.attempts.entry(partition).or_default();
         let rank = |it: &Attempt| (it.stamp, it.id);
         let (is_new, resend) = match attempts.get(&key) {
             None => (true, None),
-            // Attempts this far apart are different messages, because a publisher may reuse an
-            // expired key. Remember the newer one.
+            // If the two attempts are a key's lifetime apart, store the newer one and report no
+            // resend. They are different messages, because a publisher may reuse an expired
+            // idempotency key.
             Some(known) if known.at.abs_diff(attempt.at) >= KEY_LIFETIME => {
                 (attempt.at > known.at, None)
             }
@@ -85,24 +92,24 @@ impl Keys {
         Noted { is_new, resend }
     }
 
-    /// The first attempt of a message.
+    /// The first attempt to publish a message with this idempotency key, if the key is known.
     pub(super) fn get(&self, partition: PartitionId, key: u128) -> Option<&Attempt> {
         self.attempts.get(&partition)?.get(&key)
     }
 
-    /// The keys of a partition.
+    /// The idempotency keys of a partition, each with the first attempt to publish its message.
     pub(super) fn of(&self, partition: PartitionId) -> impl Iterator<Item = (u128, Attempt)> {
         let all = self.attempts.get(&partition).into_iter().flatten();
         all.map(|(key, attempt)| (*key, *attempt))
     }
 
-    /// Forgets the keys of a partition.
+    /// Forgets the idempotency keys of a partition.
     pub(super) fn forget(&mut self, partition: PartitionId) {
         self.attempts.remove(&partition);
     }
 
-    /// Suspends the expiry of idempotency keys. They are needed after a network partition, to find
-    /// the messages that were published on both sides.
+    /// Suspends the expiry of all idempotency keys for [`KEY_LIFETIME`] from the time `clock`.
+    /// After a network partition, the keys reveal which messages were published on both sides.
     pub(super) fn hold(&mut self, clock: Time) {
         self.held_until = Some(clock + KEY_LIFETIME);
     }
@@ -111,12 +118,15 @@ impl Keys {
         self.held_until.is_some()
     }
 
-    /// Whether a later merge may find resends among the entries of a partition.
+    /// Whether a merge with another node's copy may reveal that some messages of `partition` are
+    /// resends. That is so if the partition has idempotency keys, and nodes are or were recently
+    /// cut off.
     pub(super) fn may_have_resends(&self, partition: PartitionId) -> bool {
         self.are_held() && self.attempts.contains_key(&partition)
     }
 
-    /// Forgets old keys, as far as the budget allows.
+    /// Forgets expired idempotency keys, unless their expiry is suspended. Stops when the work
+    /// `budget` is used up.
     pub(super) fn expire(&mut self, budget: &mut Budget, now: Time) {
         let clock = super::clock(now);
         self.held_until.take_if(|at| *at <= clock);
@@ -125,7 +135,8 @@ impl Keys {
         }
     }
 
-    /// Forgets the oldest key. Returns `false` if no key was stored by the time `until`.
+    /// Forgets the oldest idempotency key, if it was stored at or before `until`. Returns `false`
+    /// if there is no such key.
     fn forget_oldest(&mut self, until: Time) -> bool {
         let Some((at, (partition, key))) = self.order.pop(until) else {
             return false;

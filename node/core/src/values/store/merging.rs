@@ -1,7 +1,9 @@
-//! Merges two copies of a partition. Only stamps decide, and a merge only lowers them.
+//! Merges two copies of a partition's last values. Only stamps decide which messages stay, and a
+//! merge never raises a stamp.
 //!
-//! The attempts of an acked message become one entry, with the id and the stamp of the first. This
-//! restores the value that a resend has overwritten. [`Topic::set`] sorts and cuts the entries.
+//! If a publisher has resent a message, the original and the resend become one entry, with the id
+//! and the stamp of the original. So a value that the resend has overwritten is current again.
+//! [`Topic::set`] then sorts the entries and drops the surplus.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +21,8 @@ use crate::wire::pubsub::Restored;
 use crate::wire::values::{Contents, FinishedIds, Id, Key, TopicEntries};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The resent messages that a merge has found, by id. Each has the stamp of the entry that it
-/// overwrote, and the first attempt to publish it.
+/// The messages that a merge has recognized as a publisher's resends. Maps the id of each resend to
+/// the stamp of the value that it overwrote, and to the original attempt.
 type Resends = BTreeMap<Id, (Stamp, Attempt)>;
 
 pub(super) fn age_ms(since: Time, now: Time) -> u64 {
@@ -32,7 +34,8 @@ fn since(age_ms: u64, now: Time) -> Time {
 }
 
 impl Store {
-    /// The copy of a partition, for another node.
+    /// Returns this node's copy of a partition, with all topics and idempotency keys, in the form
+    /// that is sent to another node.
     pub(crate) fn export(&self, partition: PartitionId, now: Time) -> Contents {
         let Some(copy) = self.copies.get(&partition) else {
             return Contents::default();
@@ -81,7 +84,8 @@ impl Store {
         ended.filter_map(|it| export(it, now).last()).collect()
     }
 
-    /// Merges only the topics that this node already has. Returns whether any had something new.
+    /// Merges those of the received `topics` that this node already stores, and ignores the rest.
+    /// Returns whether this node's copy has changed.
     pub(crate) fn merge_known(
         &mut self,
         partition: PartitionId,
@@ -97,7 +101,8 @@ impl Store {
         !known.topics.is_empty() && self.merge(partition, known, now)
     }
 
-    /// Merges another copy of a partition into this node's. Returns whether it had anything new.
+    /// Merges `other` into this node's copy of the partition. Returns whether this node's copy has
+    /// changed.
     pub(crate) fn merge(&mut self, partition: PartitionId, other: Contents, now: Time) -> bool {
         let bytes = other.topics.iter().map(row_bytes).sum();
         let is_new = self.merge_copy(partition, other, now);
@@ -111,7 +116,9 @@ impl Store {
         is_new
     }
 
-    /// Merges a copy without adjusting the memory limits. Returns whether it had anything new.
+    /// Merges `other` into this node's copy of the partition, and returns whether that copy has
+    /// changed. Unlike [`Store::merge`], it does not raise the memory limit to fit the merged
+    /// values.
     pub(super) fn merge_copy(
         &mut self,
         partition: PartitionId,
@@ -120,16 +127,17 @@ impl Store {
     ) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
         let listed = other.topics.chunk_by(|one, other| one.name == other.name);
-        // A topic that is listed twice has hidden entries, so the sender's mesh was recently split.
-        // Retain idempotency keys and overwritten entries here, too.
+        // If `other` lists a topic twice, it has overwritten messages from a network partition.
+        // Then retain such messages and idempotency keys here, too, so a merge can undo resends.
         if listed.clone().any(|it| it.len() > 1) {
             self.note_split(now);
         }
         let (resends, mut is_new) = self.merge_keys(partition, &other.keys, now);
         let copy = self.copies.get_or_default(partition);
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
-        // Also merge each local topic with an entry that the other copy's idempotency keys reveal
-        // as a resend, even if that copy lacks the topic.
+        // Find the local topics with a message that has turned out to be a publisher's resend. They
+        // are merged below even if `other` lacks them, so that the resend gets the stamp of its
+        // original.
         let is_hit = |it: &&Topic| it.all().any(|it| resends.contains_key(&it.id()));
         let hit = copy
             .topics
@@ -140,8 +148,8 @@ impl Store {
         for parts in listed.chain(hit.chunks(1)) {
             let theirs = &parts[parts.len() - 1];
             if let Some(last) = theirs.entries.last() {
-                // Estimate the stamp clock from the value's stamp plus its age. After a restart,
-                // the node has no other trace of the mesh's clock.
+                // Estimate the current time of the shared clock that stamps values: the value's
+                // stamp plus its age. After a restart, the node has no other trace of that clock.
                 let age = nanos(Time::from_millis(theirs.silent_ms));
                 self.stamps.estimate(last.stamp.saturating_add(age), now);
             }
@@ -202,13 +210,14 @@ impl Store {
         (resends.into_iter().filter_map(first).collect(), is_new)
     }
 
-    /// The next report for the router that a merge has restored a value, which a resent older
-    /// message had overwritten.
+    /// Takes the next output that tells the router about a restored value: one that a publisher's
+    /// resend had overwritten, and that a merge has made current again.
     pub(crate) fn take_restored(&mut self) -> Option<Output> {
         Some(Output::Inner(Inner::Restored(self.restored.pop()?)))
     }
 
-    /// The highest stamp of a partition.
+    /// The highest stamp that this node has seen or assigned in a partition, or 0 if it has no
+    /// copy.
     pub(crate) fn latest_stamp(&self, partition: PartitionId) -> Stamp {
         self.copies
             .get(&partition)
@@ -234,7 +243,9 @@ fn export(topic: &Topic, now: Time) -> impl Iterator<Item = TopicEntries> {
     parts(all, topic.hidden())
 }
 
-/// Splits a topic for a copy into its first `hidden` entries, if any, and its visible entries.
+/// Splits a topic into the items under which a copy of its partition lists it. The first `hidden`
+/// entries are overwritten messages, and form an item of their own, if there are any. The last item
+/// has the other entries.
 pub(super) fn parts(mut topic: TopicEntries, hidden: usize) -> impl Iterator<Item = TopicEntries> {
     let hidden = (hidden > 0).then(|| TopicEntries {
         name: topic.name.clone(),
@@ -247,8 +258,9 @@ pub(super) fn parts(mut topic: TopicEntries, hidden: usize) -> impl Iterator<Ite
     hidden.into_iter().chain([topic])
 }
 
-/// Merges the [`parts`] of another copy's topic. Returns whether the visible entries or age
-/// changed.
+/// Merges another copy of a topic into `topic`. `parts` has that copy's overwritten messages, if
+/// any, and then its current ones. Returns whether the current messages of `topic` or their age
+/// have changed.
 fn merge_topic(
     topic: &mut Topic,
     parts: &[TopicEntries],
@@ -264,15 +276,16 @@ fn merge_topic(
     lower_resends(&mut united, resends);
     let is_later = other.forgotten > topic.forgotten;
     topic.forgotten = topic.forgotten.max(other.forgotten);
-    // If either copy has expired, drop the entries up to the `forgotten` stamp. Otherwise, a later
-    // message would bring expired or deleted messages back.
+    // If the topic has expired in either copy, drop the messages that a copy has already discarded,
+    // which have stamps up to `forgotten`. If they stayed, a newer message would renew the topic
+    // and make them visible again.
     let is_expired = has_expired(topic, keep_for, now)
         || keep_for.is_some_and(|most| Time::from_millis(other.silent_ms) >= most);
     if is_expired && united.iter().any(|it| it.stamp > topic.forgotten) {
         united.retain(|it| it.stamp > topic.forgotten);
     }
-    // Retain as many entries as either copy has, because a rule with a higher `keep` may not have
-    // arrived yet.
+    // Raise `keep` to the number of messages in the longer copy, because a topic rule with a higher
+    // `keep` may not have reached this node yet.
     length.keep = length.keep.max(before.len()).max(other.entries.len());
     let hidden = parts.iter().rev().nth(1).map_or(0, |it| it.entries.len());
     length.hidden = length
@@ -289,8 +302,9 @@ fn merge_topic(
     if is_replaced && !(other.entries.is_empty() && other.forgotten == Stamp::ZERO) {
         topic.touched = touched;
     }
-    // If both copies have the same value, adopt a clearly lower age, because an early expiry cannot
-    // be undone. Ages can differ, because each disk estimates its own downtime.
+    // If the other copy has the same value with a clearly lower age, adopt that age, because a
+    // value that expires too early is lost. Ages can differ, because each restarted node estimates
+    // how long it was down.
     let is_same = last == other.entries.last().map(|it| (it.origin, it.number));
     if topic.messages() > 0 && is_same && touched > topic.touched + AGE_ERROR {
         topic.correct_age(touched);
@@ -302,7 +316,8 @@ fn merge_topic(
 /// A resent message that was a topic's current value in one of the copies before a merge.
 struct Shown {
     stamp: Stamp,
-    /// The id of the resend, and the id of its first attempt.
+    /// The two ids of a message that its publisher has sent twice: that of the resend, and that of
+    /// the original.
     ids: [Id; 2],
 }
 
@@ -316,7 +331,8 @@ fn shown_resends(own: &Topic, other: &TopicEntries, resends: &Resends) -> [Optio
     })
 }
 
-/// The report for subscribers, if a value with a lower stamp has taken the place of the resend.
+/// Checks whether a merge has replaced `resend`, the topic's former value, with a different message
+/// that has a lower stamp. If so, returns the notice of that for the subscribers' nodes.
 fn restored(topic: &Topic, resend: Shown) -> Option<Restored> {
     let last = topic.entries().back()?;
     (last.stamp < resend.stamp && !resend.ids.contains(&last.id())).then(|| Restored {
@@ -326,9 +342,11 @@ fn restored(topic: &Topic, resend: Shown) -> Option<Restored> {
     })
 }
 
-/// Gives resent messages the id and the stamp of their first attempt. The exception is a resend
-/// that has overwritten a newer entry which neither copy still has. It is stamped just above that
-/// entry, or the topic would go back to an even older value.
+/// Gives each resent message the id and the stamp of its original, so that it no longer hides
+/// values that were written between the two.
+///
+/// If neither copy still has the value that a resend has overwritten, the resend is instead stamped
+/// just above that value. With a lower stamp, the topic could go back to an even older value.
 fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     let is_resend = |it: &Entry| resends.contains_key(&it.id());
     if !entries.iter().any(is_resend) {

@@ -1,4 +1,4 @@
-//! Finds the topics with a prefix, without visiting others.
+//! Finds the stored topics that match a prefix, without scanning all topics.
 
 use std::ops::Bound;
 
@@ -8,15 +8,18 @@ use super::Store;
 use crate::names::stem;
 use crate::wire::{PartitionId, PartitionSet};
 
-/// Listing this many names takes as long as reading one topic, or searching one partition.
+/// Scanning this many topic names in the index counts as one unit of work. It takes as long as
+/// reading the values of one topic, or searching one partition.
 const NAMES_PER_TOPIC: usize = 32;
 
-/// A search lists at most this many names. A prefix with more topics is in most partitions anyway.
+/// The search for the partitions that have topics with a prefix scans at most this many topic
+/// names. Beyond that, it assumes that all partitions match, as most of them will.
 const MOST_LISTED: usize = 32_768;
 
 impl Store {
-    /// The sorted names from `after` on of the topics whose messages can match a prefix, each with
-    /// its partition. Some of these topics have no messages any more.
+    /// Iterates over the topics whose messages can match `prefix`, in the order of their names,
+    /// starting at `after`. Yields each name with its partition, even if the topic has no messages
+    /// left.
     pub(in crate::values) fn names<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -42,13 +45,15 @@ impl Store {
             .collect()
     }
 
-    /// The partitions in `among` that may have a topic with a prefix, and the work done, in topics.
+    /// Returns the partitions in `among` that may have topics matching `prefix`. Also returns the
+    /// cost of this search, as the number of topics that could be read in the same time.
     pub(in crate::values) fn partitions_with(
         &self,
         prefix: &[u8],
         among: &PartitionSet,
     ) -> (PartitionSet, usize) {
-        // Give the range an upper bound, so that no name in it must be compared with the prefix.
+        // Compute where the names with the prefix end in the sorted index, so that the scan need
+        // not compare each name with the prefix.
         let (start, end) = (stem(prefix), end_of(stem(prefix)));
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut names = self
@@ -72,7 +77,8 @@ impl Store {
     }
 }
 
-/// The lowest name above all that have a prefix.
+/// The lowest byte string that sorts after all names starting with `prefix`, or `None` if there is
+/// none.
 fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|it| *it < u8::MAX)?;
     Some([&prefix[..last], &[prefix[last] + 1]].concat())

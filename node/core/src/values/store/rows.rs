@@ -13,7 +13,9 @@ use crate::wire::values::{Contents, FinishedIds, Key, StoredEntry, TopicEntries}
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 impl Store {
-    /// For each partition, the age of the youngest deletion that was forgotten since the last call.
+    /// Returns the partitions in which tombstones of topics were dropped since the last call, each
+    /// with the time since the last write to such a topic. A disk from before that write could
+    /// bring an outdated value back.
     pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<PartitionId, Time> {
         let touched = std::mem::take(&mut self.forgotten_at).into_iter();
         touched
@@ -46,7 +48,8 @@ impl Store {
         keys.collect()
     }
 
-    /// Merges a partition from this node's disk.
+    /// Merges a partition's values and idempotency keys, as read from this node's disk, into the
+    /// copy in memory.
     pub(in crate::values) fn restore(
         &mut self,
         partition: PartitionId,
@@ -54,8 +57,9 @@ impl Store {
         clocks: Clocks,
         now: Time,
     ) {
-        // The disk's rows need no rewrite. So they are loaded first, and a copy that has arrived
-        // earlier is merged into them. Only the difference is then written.
+        // If the partition is already in memory, set that copy aside, load the disk's rows, and
+        // merge the copy back in. In this order, only what the disk lacks counts as changed and is
+        // written to it.
         let has_arrived = self.copies.contains_key(&partition);
         let arrived = has_arrived.then(|| self.export(partition, now));
         let latest = self.latest_stamp(partition);
@@ -70,8 +74,8 @@ impl Store {
             age_ms: clocks.elapsed.saturating_sub(it.at),
             follows: it.follows,
         };
-        // Suspend the expiry of the loaded idempotency keys, because absent nodes may have resends
-        // of the same messages.
+        // Suspend the expiry of idempotency keys, as after a network partition. Absent nodes may
+        // store resends of the same messages, which only the loaded keys can reveal.
         if !keys.is_empty() {
             self.note_split(now);
         }
@@ -108,8 +112,8 @@ impl Store {
     }
 }
 
-/// Converts the store's time `at` to one of the disk's clocks. `stored` is that clock's current
-/// time.
+/// Converts the past time `at` from the store's clock to a clock that rows on the disk use.
+/// `stored` is the current reading of the latter clock, in milliseconds.
 fn before(stored: u64, at: Time, now: Time) -> u64 {
     stored.saturating_sub(millis(clock(now).saturating_sub(at)))
 }
@@ -129,7 +133,8 @@ impl PartitionCopy {
     }
 }
 
-/// The rows of the entries after the stamp `written`, or of all.
+/// Builds the disk rows for a topic's entries. If `written` is set, the disk already has the
+/// entries up to that stamp, and they are left out.
 pub(super) fn topic_rows(
     topic: &Topic,
     written: Option<Stamp>,

@@ -10,7 +10,8 @@ use crate::values::timers::RULE_GRACE;
 use crate::wire::PartitionSet;
 
 impl Store {
-    /// Replaces the rules, and begins to forget the topics that have lost theirs.
+    /// Sets the topic rules and the memory `limit` in bytes. Begins to erase the values of topics
+    /// that no longer have a rule with `keep`.
     pub(crate) fn set_rules(&mut self, rules: &[TopicRule], limit: usize, now: Time) {
         let mut new = Orders::default();
         new.set_rules(rules);
@@ -28,8 +29,8 @@ impl Store {
         let mut before = std::mem::replace(&mut self.rules, new);
         let both = before.rules().iter().chain(self.rules.rules());
         let mut dropped = PartitionSet::default();
-        // Compare the old and new rules only at their prefixes. That covers all topics, because
-        // each has the same rules as its longest matching prefix.
+        // Find the topics whose `keep` was removed or lowered. It suffices to compare `keep` at
+        // each prefix of an old or a new rule, because a topic follows its longest matching prefix.
         for prefix in Vec::from_iter(both.map(|it| it.prefix.as_bytes().to_vec())) {
             let is_dropped = has_keep(&mut before, &prefix) && !has_keep(&mut self.rules, &prefix);
             if is_dropped || keep_of(&mut self.rules, &prefix) < keep_of(&mut before, &prefix) {
@@ -37,8 +38,9 @@ impl Store {
                 if is_dropped {
                     dropped.unite(&found);
                 } else if !found.is_empty() {
-                    // Erasing waits, because the lower `keep` may be a mistake. Readers get no more
-                    // than `keep` in any case.
+                    // `keep` was lowered. Erase the surplus messages only after a grace period,
+                    // because the change may be a mistake. Readers already get at most `keep`
+                    // messages.
                     (self.trim_at, self.untrimmed) = (Some(now + RULE_GRACE), Vec::new());
                 }
             }
@@ -50,7 +52,8 @@ impl Store {
         }
     }
 
-    /// Continues to forget what the rules no longer keep, as far as the budget allows.
+    /// Continues to erase the messages of topics whose `keep` was removed or lowered, until the
+    /// work `budget` is used up.
     pub(super) fn apply_rules(&mut self, budget: &mut Budget, now: Time) {
         self.plan_trim(now);
         while budget.allows(now)
@@ -60,14 +63,16 @@ impl Store {
         }
     }
 
-    /// Whether a topic is about to be forgotten, because the last change has ended its rule.
+    /// Whether the last change of the topic rules has removed this topic's `keep`, so that its
+    /// values are about to be erased.
     pub(super) fn has_lost_rule(&mut self, name: &[u8]) -> bool {
         let former = self.former.as_mut();
         former.is_some_and(|it| has_keep(&mut it.0, name)) && !has_keep(&mut self.rules, name)
     }
 
-    /// Forgets the topics that have lost their rule in one more partition. Returns the work, or
-    /// `None` if no partition is left.
+    /// In the next partition that a change of rules affects, erases the values of topics whose
+    /// `keep` was removed. Returns the work done, as a number of topics, or `None` if no such
+    /// partition is left.
     fn drop_next(&mut self, now: Time) -> Option<usize> {
         self.former.take_if(|it| it.1.is_empty());
         let partition = self.former.as_mut()?.1.pop()?;
@@ -81,7 +86,8 @@ impl Store {
         Some(work)
     }
 
-    /// Begins to forget the messages beyond a lowered `keep`, if that is due by this time.
+    /// Begins to erase the surplus messages of topics whose `keep` was lowered, if the grace period
+    /// after that change ends at or before `by`.
     pub(crate) fn trim(&mut self, by: Time) {
         self.plan_trim(by);
         let mut budget = Budget::default();
@@ -92,7 +98,8 @@ impl Store {
         }
     }
 
-    /// Forgets the messages beyond a lowered `keep` early, while the store exceeds its limit.
+    /// While the store exceeds its memory limit, erases the surplus messages of topics whose `keep`
+    /// was lowered, without waiting for the usual grace period.
     pub(super) fn trim_for_room(&mut self) {
         while self.limit.is_some_and(|it| self.index.bytes() > it) {
             self.plan_trim(Time::MAX);

@@ -15,7 +15,7 @@ use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 const NOW: Time = Time::from_secs(100);
 const DAY: Time = Time::from_secs(24 * 3600);
 
-/// Topics of one partition.
+/// Three topic names that belong to the same partition.
 const TOPICS: [&str; 3] = ["t a", "t b", "t c"];
 
 fn partition() -> PartitionId {
@@ -35,7 +35,8 @@ fn keeping(keep: u32) -> Store {
     values
 }
 
-/// A record of one message, which is acked if it has a key.
+/// Builds a record of one message, whose `id` is its origin and sequence number. With an
+/// idempotency `key`, the message asks for an ack.
 fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record {
     let mark = key.map(|key| format!("$zmesh.once {key:032x} "));
     let body = Bytes::from(message(&[&(mark.unwrap_or_default() + topic), value]));
@@ -54,7 +55,8 @@ fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record 
     }
 }
 
-/// Stores a message with this id, which its owner stamps at this second.
+/// Stores a message whose `id` is its origin and sequence number. Its stamp is the time `second`,
+/// raised above the partition's latest stamp if needed.
 fn write(values: &mut Store, id: (u64, u64), topic: &str, value: &str, second: u64) {
     let record = record(id, None, topic, value);
     let latest = values.latest_stamp(record.partition());
@@ -79,7 +81,8 @@ fn expire_history(values: &mut Store, now: Time) {
     (0..10).for_each(|_| values.expire_history(&mut Default::default(), now));
 }
 
-/// The number of topics that the disk lacks.
+/// Takes all changes that are not yet written to the disk, and returns the number of changed
+/// topics.
 fn unwritten(values: &mut Store) -> usize {
     values.lift_batch_limit();
     let (rows, _) = values.take_rows(crate::disk::Clocks::new(DAY), NOW);
@@ -170,7 +173,8 @@ fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
     assert_eq!(read(&mut merged(1, copies)), ["second"]);
 }
 
-/// An empty store that expects a merge, as during a network partition.
+/// An empty store that behaves as during a network partition: it retains overwritten messages for a
+/// later merge.
 fn apart(keep: u32) -> Store {
     let mut values = keeping(keep);
     values.note_split(NOW);
@@ -327,7 +331,8 @@ fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
     let mut owner = keeping(1);
     write(&mut owner, (1, 1), TOPICS[0], "x", 1);
     let copy = owner.export(partition(), NOW + Time::from_secs(50));
-    // The node started ten seconds ago.
+    // Merge the value, which is 50 s old, into a node that has run for only 10 s. It must still
+    // expire at the age of 60 s.
     let mut values = Store::default();
     values.set_rules(&[rule], 1 << 20, Time::ZERO);
     values.merge(partition(), copy, Time::from_secs(10));
@@ -425,7 +430,8 @@ fn evicted_topics_make_only_older_disks_stale_and_do_not_pile_up_for_a_stuck_one
         write(&mut values, (1, number), &format!("t {number}"), "x", 1);
         values.enforce_limits(NOW);
     }
-    // The age counts from the topics' writes, not from their eviction.
+    // The reported age of the forgotten topics must count from their writes, 98 s ago, and not from
+    // their eviction just now.
     assert_eq!(values.take_forgotten(NOW)[&partition()].as_secs(), 98);
     let changed = unwritten(&mut values);
     assert_eq!(changed, values.topics_in(partition()));

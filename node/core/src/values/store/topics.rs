@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::values::topic::Topic;
 
-/// The topics of a partition. Most partitions have only one, so the first topic is stored outside
-/// the tree, whose smallest node has room for eleven.
+/// The topics of a partition, by name. Most partitions have only one topic, so the first is stored
+/// outside the `BTreeMap`, which would allocate room for eleven.
 ///
-/// Invariant: `first` has the lowest name, and is only missing if there is no topic.
+/// Invariant: `first` has the lowest name, and is `None` only if there is no topic.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     first: Option<Topic>,
@@ -34,7 +34,7 @@ impl Topics {
         first.or_else(|| self.others.get_mut(name))
     }
 
-    /// Adds a topic that is missing.
+    /// Adds an empty topic and returns it. No topic with this name may exist yet.
     pub(super) fn add(&mut self, name: &[u8]) -> &mut Topic {
         let topic = Topic::new(Bytes::copy_from_slice(name));
         if self.first.as_ref().is_some_and(|it| it.name < topic.name) {
@@ -62,7 +62,7 @@ impl Topics {
         self.first.iter().chain(self.others.values())
     }
 
-    /// The names that have a prefix, in order.
+    /// The names of the topics that start with `prefix`, in ascending order.
     pub(super) fn names<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Bytes> {
         let first = self
             .first

@@ -1,4 +1,5 @@
-//! Tests that bodies survive encoding, and that a second frame of the wrong size is refused.
+//! Tests that the payloads of link messages survive encoding and decoding, and that a payload frame
+//! of the wrong size is refused.
 
 use bincode::serde::Compat;
 use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
@@ -22,7 +23,8 @@ fn read(bytes: Vec<u8>) -> Result<Carried, WireError> {
     decode(&chunk, &span)
 }
 
-/// The decoded message, and the number of client messages that its encoder counted.
+/// Encodes a link message and decodes it again. Returns the result, and the number of clients'
+/// messages that the encoder has counted in it.
 fn through(carried: &Carried) -> (Carried, usize) {
     let mut bytes = Vec::new();
     let count = encode_carried(carried, |part| {
@@ -90,8 +92,8 @@ fn a_second_frame_that_does_not_fit_is_an_error() {
     }
 }
 
-/// The decoder's memory limit depends on the frame's length, and must suffice for a list of the
-/// shortest entries.
+/// The decoder's memory limit depends on the frame's length. It must suffice in the worst case: a
+/// long list of entries that each take very few bytes on the wire.
 #[test]
 fn long_lists_are_read_whole() {
     for length in [200, 15_000, 40_000] {

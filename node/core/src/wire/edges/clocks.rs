@@ -6,25 +6,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::mesh::Time;
 
-/// A reading of any clock, or the difference of two.
+/// A time on any clock, or the difference between two times, in nanoseconds.
 pub(crate) type Nanos = Saturating<i128>;
 
 /// A measurement of the hub's clock by one process of an edge. It is valid until that clock jumps.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Era {
     pub(crate) node: u64,
-    /// The offset that converts the uptime of the edge's process to the hub's time.
+    /// The hub's time at which the measuring process of the edge had the uptime 0. Adding an uptime
+    /// of that process gives the hub's time.
     pub(crate) start: Nanos,
-    /// The hub's time from which this measurement applies.
+    /// The hub's time from which this measurement of the hub's clock is valid.
     pub(crate) since: Nanos,
 }
 
 /// What an edge's node knows about its own uptime, its peers' uptimes and the hub's clock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Readings {
-    /// The sender's monotonic clock at the moment when the link takes the notice.
+    /// The sender's uptime, read at the moment when this message is handed to the link.
     pub(crate) uptime: Nanos,
-    /// Other processes, and how far their uptimes are ahead of the sender's.
+    /// The instances of other processes of the edge, each with how far its uptime is ahead of the
+    /// sender's.
     pub(crate) leads: Vec<(u64, Nanos)>,
     /// The latest measurement of the hub's clock, and the uptime of the measuring process at that
     /// moment.

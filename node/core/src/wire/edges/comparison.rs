@@ -5,21 +5,25 @@ use serde::{Deserialize, Serialize};
 
 use super::list;
 
-/// The most values in one comparison. The hub sends further values even if the edge has them.
+/// The most last values that an edge and its hub compare by hash at one time. The hub sends the
+/// values beyond this limit even if the edge already has them.
 pub(crate) const MAX_VALUES: usize = 1 << 20;
 
-/// The hash of a topic's name. If two topics collide, the hub sends one of them without comparing.
+/// The hash of a topic's name, which identifies the topic when an edge and its hub compare their
+/// values. If two names collide, the hub sends the value of one of them even if the edge has it.
 pub(crate) type Key = [u8; 4];
 
-/// The hash of a message, or the XOR of several.
+/// The hash of a topic's last message, or the XOR of several such hashes. An edge and its hub
+/// compare their values by it.
 pub(crate) type Digest = [u8; 8];
 
 /// A message in the exchange that finds out which of the hub's values an edge already has. The edge
 /// sends its hashes before a `Subscribe`, and they apply until the hub confirms that subscription.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Compare {
-    /// Edge → hub: checksums of the edge's `count` values with these prefixes. The topics are
-    /// hashed into buckets, and each sum is the XOR of the digests in one bucket.
+    /// Edge → hub: checksums over the `count` values that the edge has under `prefixes`. The topics
+    /// are divided into buckets by the hash of their names. Each of `sums` is the XOR of the hashes
+    /// of one bucket's values.
     Sums {
         salt: Salt,
         #[serde(deserialize_with = "list")]
@@ -28,25 +32,29 @@ pub(crate) enum Compare {
         #[serde(deserialize_with = "list")]
         sums: Vec<Digest>,
     },
-    /// Hub → edge: the buckets in which the hub's values have a different checksum.
+    /// Hub → edge: answers `Sums`, which has a checksum for each bucket of topics. Lists the
+    /// indexes of the buckets for which the hub has a different checksum.
     Differing(#[serde(deserialize_with = "list")] Vec<u16>),
-    /// Edge → hub: the hashes of the edge's values in the differing buckets, or of all values if it
-    /// has sent no sums.
+    /// Edge → hub: values that the edge already has, each as the hashes of its topic and its
+    /// message. If the two have compared checksums before, only the topics under the differing
+    /// checksums are listed.
     Known(Salt, #[serde(deserialize_with = "list")] Vec<(Key, Digest)>),
-    /// Hub → edge: the edge's value of this topic was current and is not resent. A later message of
-    /// the topic follows.
+    /// Hub → edge: the hub has skipped its stored value of this topic, because the edge has the
+    /// same one. Sent before the hub forwards a newer message of the topic.
     Unchanged(Key),
-    /// Hub → edge, before `Subscribed`: all values that the edge has are current, except for these
-    /// topics.
+    /// Hub → edge: ends the comparison of values, before `Subscribed`. The edge's values are equal
+    /// to the hub's, except for the topics with these hashes.
     Changed(#[serde(deserialize_with = "list")] Vec<Key>),
 }
 
-/// The key of the hashes. Each comparison has a new salt, so that no collision repeats.
+/// The salt of the hashes by which an edge and its hub compare their values. Each comparison has a
+/// new salt, so that no collision repeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Salt(pub(crate) u64);
 
 impl Salt {
-    /// The [`Key`] of a name, or the [`Digest`] of a message.
+    /// Hashes `bytes` with this salt. A topic's name gives a [`Key`], and a message gives a
+    /// [`Digest`].
     pub(crate) fn hash<const BYTES: usize>(self, bytes: &[u8]) -> [u8; BYTES] {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&self.0.to_le_bytes());

@@ -4,26 +4,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::mesh::Time;
 
-/// An edge's statement on whether it may hold the only copy of acked data.
+/// An edge's statement to its hub on whether the edge may have the only copy of data that it has
+/// acked to its clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Custody {
-    /// The edge may have acked data that the hub lacks, now or later.
+    /// Whether the edge may have data that it has acked to its clients and that the hub lacks, or
+    /// may still accept such data.
     pub(crate) is_open: bool,
-    /// The id of the sending process, if the edge has started without any data of an earlier
-    /// contact. From that, the hub can tell that a known edge has lost its data.
+    /// The instance of the sending process, if the edge has started without remembering any hub. If
+    /// the hub already knows the edge, a new instance here shows that the edge has lost its data.
     pub(crate) founder: Option<u64>,
-    /// The edge cannot store further acked messages.
+    /// Whether the edge's outbox for published messages is full, so that it cannot store more of
+    /// them for the hub.
     pub(crate) is_outbox_full: bool,
 }
 
-/// An edge's last statement about its data, as the members of the hub share it.
+/// An edge's last statement on whether it may have data that the hub lacks, in the form that the
+/// hub's nodes send each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KnownCustody {
     /// The names of the edge and of its `[[client]]` rule.
     pub(crate) edge: (String, String),
     pub(crate) version: u64,
     pub(crate) custody: Custody,
-    /// For how much longer findings report that the edge has lost data.
+    /// For how much longer the hub's health findings report that this edge has lost its data.
     pub(crate) named_for: Time,
 }
 

@@ -2,13 +2,15 @@
 
 use super::write_stamp::{GUARDED, stamp_in, stamped_key};
 
-/// A condition for a value from the hub, as in compare-and-swap: the edge's current value must have
-/// one of these two digests. It travels as the idempotency key of a record's first message.
+/// The condition under which an edge stores a value from its hub, as in compare-and-swap: the
+/// edge's current value must have one of these two hashes. The guard travels to the topic's owner
+/// in place of the idempotency key of a record's first message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Guard([u32; 2]);
 
 impl Guard {
-    /// Creates a guard that expects either of two values. `None` stands for a deleted topic.
+    /// Creates a compare-and-swap condition that holds if the topic's current value is one of
+    /// `values`. `None` stands for a deleted topic.
     pub(crate) fn new(values: [Option<&[u8]>; 2]) -> Self {
         Self(values.map(digest))
     }

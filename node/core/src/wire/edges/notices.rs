@@ -12,93 +12,105 @@ use super::{Backlog, Carrier, HubRule, KnownEdge, Step, Terms, list};
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
-/// A node of a hub has heard from an uplink, or closed it.
+/// Tells the other nodes of a hub that the sender has heard from an edge, or has closed the edge's
+/// uplink.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Contact {
-    /// The name of the edge, or one of its aliases.
+    /// The name of the edge. With `is_alias`, a name that the edge would have if another of its
+    /// nodes held the uplink.
     pub(crate) name: String,
     pub(crate) client: String,
     pub(crate) is_alias: bool,
-    /// The instance of the hub's node, and the uplink's client number there.
+    /// Identifies the uplink: the instance of the hub's node that has it, and the id of the
+    /// connection at that node.
     pub(crate) uplink: (u64, u32),
-    /// The random id that the edge's nodes share, if known.
+    /// The random id of the edge, which tells it from other edges with the same name. `None` if the
+    /// hub's node does not know it.
     pub(crate) edge: Option<u64>,
     /// The id of another edge with the same name, if the hub's node knows of one.
     pub(crate) namesake: Option<u64>,
-    /// For how long the uplink counts as open without a further contact; zero if it is closed.
+    /// For how long the hub's nodes count the uplink as open if they get no newer `Contact` for it.
+    /// Zero if the uplink is closed.
     pub(crate) lasts: Time,
 }
 
-/// The knowledge that an edge needs to work offline. It is also stored on the edge's disks.
+/// What an edge must remember to work while its uplink is down, such as the hub's topic rules and
+/// clock. It is also stored on the edge's disks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Profile {
     pub(crate) topics: Vec<HubRule>,
     /// The prefixes whose last values the edge has read from the hub.
     pub(crate) mirrored: Prefixes,
     pub(crate) written: Prefixes,
-    /// Some topics that the edge has written, but not yet read from the hub. If the list grows too
-    /// long, names are left out instead of being shortened to prefixes.
+    /// The topics that the edge has written, but whose values it has not yet read back from the
+    /// hub. These are whole names, never shortened to prefixes. Names beyond the list's size limit
+    /// are left out.
     pub(crate) unconfirmed: Prefixes,
     /// How far the hub's clock was ahead of the edge's at the last measurement, in nanoseconds.
     pub(crate) offset: Option<i64>,
     /// Whether the values that the edge had before its first contact with the hub have been queued
     /// for the hub.
     pub(crate) has_contributed: bool,
-    /// The edge's clock when the prefixes read from the hub last changed. It rises with each
-    /// change.
+    /// The time by the edge's clock at which `mirrored`, the prefixes whose values it has read from
+    /// the hub, last changed. It rises with each change, and so tells which of two profiles is
+    /// newer.
     pub(crate) mirrored_at: u64,
     /// Measurements of the hub's clock, oldest first. They convert the times of the edge's writes
     /// to the hub's time.
     pub(crate) eras: Vec<Era>,
 }
 
-/// A message about uplinks between two members of a hub, or of an edge.
+/// A message about uplinks between two nodes of the same mesh, which is a hub or an edge.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Notice {
-    /// A part of the sender's state, which replaces the previous fact of the same kind.
+    /// Tells another node of the edge one part of the sender's state, such as its subscriptions. It
+    /// replaces the sender's previous [`Fact`] of the same variant.
     Fact(Fact),
-    /// Asks the receiver to send all its facts again.
+    /// Asks another node of the edge to send its whole shared state again, as [`Fact`] messages.
     Repeat,
     ToHub(u64, Step),
     FromHub(u64, Step),
     Clock(Box<Readings>),
-    /// Subscribers of these topics have missed messages.
+    /// Messages with these topic prefixes may have been lost on an uplink. The receiver reports the
+    /// gap to its subscribers.
     Gap(Prefixes),
     Edges(Vec<KnownEdge>),
     Forget(String),
-    /// Asks the edge's node that queues values for the hub to answer `Flushed` with this number,
-    /// once the hub has all writes so far.
+    /// Goes to the edge's node that queues written values for the hub. Asks it to answer `Flushed`
+    /// with this request number, once the hub has all values written so far.
     Flush(u64),
-    /// Answers the `Flush` with this number. The flag says whether the hub has deferred some
-    /// writes.
+    /// Answers the `Flush` with this request number: the edge's earlier writes of values have
+    /// reached the hub. The flag is set if the hub has postponed some of them instead of storing
+    /// them.
     Flushed(u64, bool),
     Carriers(Vec<Carrier>),
     Contacts(Vec<Contact>),
-    /// The receiver's uplink sessions up to this number lead to a hub node that is draining.
+    /// Tells a node of the edge that its uplink sessions up to this session number are connected to
+    /// a hub node that is draining.
     Former(u64),
-    /// Statistics on the data that waits for the uplink at the sender. The node with the uplink
-    /// includes the data that waits at the hub.
+    /// Tells the edge's other nodes how much data waits at the sender to cross the uplink. The node
+    /// that has the uplink also includes the data that waits at the hub.
     Waits(Vec<Wait>),
     EdgeWaits(Vec<EdgeWaits>),
     Published(Vec<Published>),
-    /// The shortest prefixes to which the sender's own programs subscribe. Subscriptions of edges
-    /// are left out.
+    /// Tells the hub's other nodes the prefixes to which the sender's clients subscribe, not
+    /// counting edges. If there are too many prefixes, only the shortest are listed.
     Subscribers(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Custodies(Vec<KnownCustody>),
-    /// The edge has learned of new groups at the hub with a delay. So those groups may have missed
-    /// messages that the receiver has recently published.
+    /// Tells the edge's other nodes that news of new consumer groups at the hub has arrived late.
+    /// So those groups may have missed messages that were recently published at the receiver.
     LateGroups,
 }
 
-/// A range of stored messages from one process of an edge that the hub has published: the numbers
-/// above `after`, up to `last`.
+/// A range of messages from an edge's outbox that the hub has already published. They come from the
+/// edge's process `origin`, and have the sequence numbers above `after`, up to `last`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Published {
     pub(crate) rule: String,
     pub(crate) origin: u64,
     pub(crate) after: u64,
     pub(crate) last: u64,
-    /// For how much longer the hub remembers this range.
+    /// For how much longer the hub remembers that it has published these messages of an edge.
     pub(crate) left: Time,
 }
 
@@ -106,23 +118,26 @@ pub(crate) struct Published {
 /// instance of the hub's node, statistics)`.
 pub(crate) type EdgeWaits = ((String, String), u64, Vec<Wait>);
 
-/// A part of the state of an edge's node.
+/// One part of the state that each node of an edge shares with the edge's other nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Fact {
     /// Set if the sender has the uplink: the edge's name, and the hub's rules and limits for it.
     Uplink(Option<Box<(String, Terms)>>),
-    /// The prefixes to which the sender's programs subscribe.
+    /// The topic prefixes to which the clients of the sending node subscribe.
     Wanted(Prefixes),
     Offered(Vec<Bytes>),
     Backlog(Backlog),
-    /// The prefixes whose messages the sender gets from the hub.
+    /// The topic prefixes for which the hub has confirmed the sending node's subscription to
+    /// published messages.
     Topics(Prefixes),
     Values(Prefixes),
     Profile(Option<Profile>),
-    /// The name that the sender would give the edge, and the sender's setting `local`.
+    /// Two settings of the sending node: the name under which it would connect to the hub, and
+    /// `local`, the prefixes of the names that never cross the uplink.
     Settings(String, Prefixes),
-    /// The hub's prefixes, groups and subscribers for which the edge must store messages. All nodes
-    /// share this list, but follow that of the node which queues the messages for the hub.
+    /// The prefixes, groups and subscribers at the hub for which the edge must store published
+    /// messages in its outbox. Every node of the edge announces this set, and adopts the set of the
+    /// node that owns the outbox.
     Demand(BTreeSet<Bytes>),
     OutboxFull(bool),
 }

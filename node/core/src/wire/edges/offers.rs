@@ -1,15 +1,17 @@
-//! The time of a value that an edge offers again, on its way to the owner at the hub.
+//! Encodes the time of a write into an idempotency key, for a value that an edge sends again in
+//! case the hub has lost it. The key carries that time to the topic's owner at the hub.
 //!
-//! The stamp in its key must remain `WriteStamp::IF_LOST`, because that is all an older owner
-//! knows. So the other bits have the time, to a millisecond, and a check that tells it from the
-//! hash in the key of an older node.
+//! The key's usual bits for a stamp must stay `WriteStamp::IF_LOST`, because owners of older
+//! releases recognize such a value only by that. So the time, to a millisecond, goes into the other
+//! bits. Older nodes put a hash there, so a checksum shows whether these bits are a time.
 
 use crate::wire::Stamp;
 
 const CHECK: u64 = (1 << 20) - 1;
 
 /// Builds the idempotency key for a value that an edge sends again in case the hub has lost it. The
-/// key has the time of the write and a checksum of the topic. Its bits for the stamp stay 0.
+/// key contains the `time` of the write and a checksum of the topic's `name`. Bits 32 to 95, where
+/// other writes of edges have their stamp, stay 0.
 pub(crate) fn dated_key(time: Stamp, name: &[u8]) -> u128 {
     let bits = time.get() & !CHECK | check_of(name);
     u128::from(bits >> 32) << 96 | u128::from(bits as u32)

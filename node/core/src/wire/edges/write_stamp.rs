@@ -1,4 +1,5 @@
-//! The stamp of an edge's write, in a frame and in the key that carries it to the hub's owner.
+//! The stamp of a value that was written at an edge. It crosses the uplink as a `u64`, and then
+//! travels inside the message's idempotency key to the topic's owner at the hub.
 
 use std::fmt;
 
@@ -6,43 +7,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::Stamp;
 
-/// The bit of an encoded stamp for [`WriteStamp::is_urgent`].
+/// The bit that holds [`WriteStamp::is_urgent`] when the stamp is encoded as a `u64`.
 const URGENT: u64 = 1 << 63;
 
-/// Takes the place of the encoded stamp in a key that is a [`Guard`](super::guard::Guard).
+/// If an idempotency key has this value in its bits for the stamp, the key is no edge's write, but
+/// encodes a compare-and-swap condition: a [`Guard`](super::guard::Guard).
 pub(super) const GUARDED: u64 = u64::MAX;
 
-/// When an edge has written a value, and whether the write can wait.
+/// The time at which a value was written at an edge, and whether the hub may postpone storing that
+/// value.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "u64", into = "u64")]
 pub(crate) struct WriteStamp {
     /// The time of the write by the hub's clock, or [`WriteStamp::IF_LOST`].
     pub(crate) time: Stamp,
-    /// The hub must not defer the write, because the edge drains or has no disk.
+    /// Whether the hub must not tell the edge to resend this write later. It is set if the edge is
+    /// draining or has no disk, and so could lose the write.
     pub(crate) is_urgent: bool,
 }
 
 impl WriteStamp {
-    /// The time of a write that counts only if the hub has lost every trace of its topic.
+    /// A special value of `time`: the hub stores the edge's write only if it has lost every trace
+    /// of the topic.
     pub(crate) const IF_LOST: Stamp = Stamp::ZERO;
 
-    /// An urgent write whose time the owner lowers to the present.
+    /// The stamp for a write that is to count as made just now, and that the hub must not postpone.
+    /// The topic's owner lowers this maximum time to the current time.
     pub(crate) const LATEST: Self = Self {
         time: Stamp::MAX,
         is_urgent: true,
     };
 
-    /// Reads the stamp from a deduplication key. The key of a guard reads as an urgent write.
+    /// Reads the stamp that is embedded in the idempotency key of an edge's write. If the key
+    /// encodes a compare-and-swap condition (`Guard`) instead, the result has `is_urgent` set.
     pub(crate) fn of_key(key: u128) -> Self {
         stamp_in(key).into()
     }
 
-    /// Puts the stamp into a deduplication key. The result never reads as a guard.
+    /// Returns the idempotency `key` with this stamp embedded in it. The stamp is capped below
+    /// [`GUARDED`], which is reserved for keys that encode a compare-and-swap condition.
     pub(crate) fn put_into(self, key: u128) -> u128 {
         stamped_key(key, u64::from(self).min(GUARDED - 1))
     }
 
-    /// Whether the write counts only if the hub has lost its topic.
+    /// Whether the hub is to store this write of an edge only if it has lost every trace of the
+    /// topic.
     pub(crate) fn is_if_lost(self) -> bool {
         self.time == Self::IF_LOST
     }
@@ -69,7 +78,7 @@ impl fmt::Debug for WriteStamp {
     }
 }
 
-/// Puts an encoded stamp into bits 32 to 95 of a key.
+/// Returns the idempotency `key` with its bits 32 to 95 replaced by `stamp`.
 pub(super) fn stamped_key(key: u128, stamp: u64) -> u128 {
     key & !(u128::from(u64::MAX) << 32) | u128::from(stamp) << 32
 }

@@ -1,47 +1,51 @@
-//! The questions of a client's node about one task, and their answers.
+//! The questions that a node asks other nodes to cancel a task or to find its id for a client, and
+//! the answers.
 
 use bincode::{Decode, Encode};
 
 use super::TaskId;
 
-/// A question about a queue.
+/// A question about a work queue, which a node asks to cancel a task or to find a task's id for a
+/// client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 pub enum Inquiry {
-    /// Asks the owner to cancel a task, if the task is still waiting.
+    /// Asks the queue's owner to cancel a task, if the task is still waiting for a worker.
     Cancel(TaskId),
-    /// Asks the owner which task a committed push has created. For a duplicate push, that is the
-    /// task of the first push.
+    /// Asks the queue's owner for the id of the task that a committed push has created. If the push
+    /// was a duplicate of an earlier push, the answer names the earlier task.
     Identify {
-        /// The deduplication key of the push.
+        /// The idempotency key of the push.
         key: u128,
-        /// The id that the push has unless it was deduplicated.
+        /// The task id that the pusher's node has assigned. It is the right id unless the push was
+        /// a duplicate.
         task: TaskId,
     },
-    /// Asks a node other than the owner whether it still has tasks that the owner may lack.
+    /// Asks a node other than the queue's owner whether it still has tasks of the queue that the
+    /// owner may lack.
     Leftovers,
 }
 
-/// The answer to an [`Inquiry`].
+/// A node's answer to an [`Inquiry`], such as a request to cancel a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// The node cannot tell yet, and has changed nothing.
+    /// The asked node cannot answer yet, and has changed nothing. The asking node must try again.
     Later,
-    /// The node does not have the task. To [`Inquiry::Leftovers`]: it has no tasks that the owner
-    /// may lack.
+    /// The asked node does not have the task. As an answer to [`Inquiry::Leftovers`], this means
+    /// that the node has no tasks that the queue's owner may lack.
     Unknown,
-    /// The id of the task that the push has created, or of the earlier task if the push was a
-    /// duplicate.
+    /// Answers [`Inquiry::Identify`] with the id of the task that a push has created. If the push
+    /// was a duplicate, this is the task of the original push.
     Task(TaskId),
     /// The task is now cancelled, and no worker has had it.
     Cancelled,
     /// The task is now cancelled, but a worker may have had it before.
     Removed,
-    /// The task is in flight, and stays so.
+    /// The task was not cancelled, because a worker has it.
     Running,
-    /// The task is a dead letter, and stays one.
+    /// The task was not cancelled, because it is a dead letter.
     Dead,
-    /// The task was finished before.
+    /// The task was not cancelled, because it was already finished.
     Finished,
 }

@@ -8,22 +8,24 @@ use bincode::{Decode, Encode};
 use super::{Carried, Note, Pushed, TaskId};
 use crate::wire::{Frame, Trailing};
 
-/// A part of a queue's copy: some of its finished ids, idempotency keys and tasks.
+/// A part of a queue's copy, as one node sends it to another. It has some of the queue's tasks, ids
+/// of finished tasks, and idempotency keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Piece {
-    /// Tasks that are done.
+    /// The ids of finished tasks, as ranges for each origin.
     pub finished: Vec<FinishedIds>,
     /// The idempotency keys of the messages and pushes that the queue has received.
     pub message_ids: Vec<MessageId>,
-    /// Tasks that are not done, in order.
+    /// The unfinished tasks in this piece, in the order of the queue.
     pub tasks: Vec<Entry>,
     /// Rare attributes of tasks, such as delays and reasons of failures.
     pub notes: Trailing<(TaskId, Note)>,
-    /// How many milliseconds ago tasks were first due. New and delayed ones have no age yet.
+    /// The age of each listed task: the milliseconds since it first became due for delivery. New
+    /// tasks and those that are still delayed are not listed.
     pub ages: Trailing<(TaskId, u64)>,
-    /// The indices of the tasks that are sent without a body, because the receiver has it. Since
-    /// version 15.
+    /// The indices in `tasks` of the tasks that are sent without their bodies, because the
+    /// receiving node already has these bodies. Added in version 15 of the link protocol.
     pub omitted: Trailing<u16>,
 }
 
@@ -37,14 +39,15 @@ impl Encode for Piece {
     }
 }
 
-/// Finished tasks of one origin.
+/// The ids of finished tasks that were pushed at one process (their origin), as ranges of task
+/// numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FinishedIds {
     /// The process that has taken the tasks from their pushers, and numbered them.
     pub origin: u64,
-    /// How long ago the last of these tasks was finished.
+    /// How many milliseconds ago a task of this origin was last finished.
     pub age_ms: u64,
-    /// The first and the last number of each range.
+    /// The numbers of the finished tasks, as inclusive ranges `(first, last)`.
     pub ranges: Vec<(u64, u64)>,
 }
 
@@ -53,38 +56,45 @@ pub struct FinishedIds {
 pub struct IdRange {
     /// The process that has taken the tasks from their pushers, and numbered them.
     pub origin: u64,
-    /// The first number.
+    /// The number of the first task in the range.
     pub first: u64,
-    /// The last number.
+    /// The number of the last task in the range, inclusive.
     pub last: u64,
 }
 
-/// The idempotency key of a message or push, and the tasks that it and its resends have created.
-/// These tasks count as one task.
+/// An idempotency key, with the ids of all tasks that were created under it. Each resend of a
+/// message or push can create another task id. The queue treats them as one task, and finishes all
+/// when one is done.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct MessageId {
     /// The idempotency key: a hash of the publisher and the id that it gave the message.
     pub key: u128,
     /// How long ago the first task with this key arrived.
     pub age_ms: u32,
-    /// Ignored. This release sends `false`.
+    /// Unused, but still part of the wire format. This release sends `false`, and ignores the
+    /// received value.
     pub is_closed: bool,
-    /// The tasks with this key. If the sender still has one of them, that task comes first.
+    /// The ids of the tasks that were created with this idempotency key. If one of these tasks is
+    /// still in the sending node's copy of the queue, its id comes first.
     pub tasks: Vec<TaskId>,
 }
 
-/// A task in a copy.
+/// A task as it is sent in a piece of a queue's copy, with the number of the preceding task from
+/// the same origin.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Entry {
-    /// The number of the origin's previous task in this queue. The numbers in between belong to
-    /// other queues, and are finished with this task, so that finished ids form few ranges.
+    /// The number of the previous task that the same origin has pushed to this queue.
+    ///
+    /// An origin numbers its tasks across all queues, so each queue sees gaps. When this task is
+    /// finished, the gap before it counts as finished, too, so that the finished ids form few
+    /// ranges.
     pub previous: u64,
     /// The task.
     pub task: Carried,
 }
 
-/// A task from its pusher's node.
+/// A newly pushed task, as the pusher's node sends it to the queue's owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct NewEntry {
@@ -112,7 +122,8 @@ impl IdRange {
 }
 
 impl FinishedIds {
-    /// The finished ids from number `first` up to the task `id`, which has just been finished.
+    /// Builds the ids that count as finished now that the task `id` is finished: the task numbers
+    /// of its origin from `first` through `id.number`.
     pub(crate) fn of_task(first: u64, id: TaskId) -> Self {
         Self {
             origin: id.origin,
@@ -164,30 +175,34 @@ impl Piece {
         self.tasks.iter().map(|it| it.task.id)
     }
 
-    /// Sets the redelivery flag of all tasks.
+    /// Sets the redelivery flag of all tasks in this piece. The flag says that a worker may have
+    /// had the task before.
     pub(crate) fn mark(&mut self) {
         self.tasks.iter_mut().for_each(|it| it.task.mark());
     }
 }
 
 impl Entry {
-    /// Wraps a task so that finishing it finishes only its own number, and no earlier numbers of
-    /// its origin. See [`Entry::previous`].
+    /// Builds an entry whose `previous` is the number directly before the task's own. Finishing the
+    /// task then records only its own id as finished, instead of a range of ids. See
+    /// [`Entry::previous`].
     pub(crate) fn alone(task: Carried) -> Self {
         let previous = task.id.number.saturating_sub(1);
         Self { previous, task }
     }
 
-    /// The first number that counts as finished when this task is finished.
+    /// The start of the range of task numbers that count as finished once this task is finished.
+    /// The range begins after the origin's previous task in this queue, and ends with this task.
     pub(crate) fn first(&self) -> u64 {
         self.previous.saturating_add(1).min(self.task.id.number)
     }
 }
 
-/// A command to pause or resume a queue. It travels as one number among the finished ids.
+/// A command to pause or resume a queue. It is encoded as the id of a finished task with the
+/// reserved origin 0, so that it is replicated and merged with the queue's copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PauseCommand {
-    /// A later command for the same queue has a higher step.
+    /// Orders the commands that pause and resume one queue: a later command has a higher number.
     pub(crate) step: u64,
     pub(crate) pauses: bool,
 }

@@ -1,4 +1,5 @@
-//! A worker's commands about tasks, relayed between the nodes that it is connected to.
+//! The messages in which nodes forward a worker's commands about tasks. A worker that is connected
+//! to several nodes may send a command to another node than the one that gave it the task.
 
 use std::sync::Arc;
 
@@ -9,15 +10,17 @@ use super::TaskId;
 use crate::mesh::{ClientId, WorkerId};
 use crate::settings::Scope;
 
-/// A worker's command, relayed from the node that received it to the node that it concerns.
+/// A worker's command that one node forwards to another. A worker that is connected to several
+/// nodes may send a command to another node than the one that gave it the task.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Relayed {
-    /// The outcomes of tasks.
+    /// Forwards a worker's reports on tasks that it got over another of its connections.
     Ended {
         /// The connection over which the worker reported the outcomes.
         at: WorkerId,
-        /// The receiver's connection that probably has the tasks. The receiver passes on reports
-        /// for tasks that it does not have. `None` if this message goes to all nodes.
+        /// The connection at the receiving node over which the worker probably got the tasks. If no
+        /// client there has a task, that node forwards the report to the other nodes. `None` if
+        /// this message already goes to all nodes.
         worker: Option<ClientId>,
         /// Each task with its reported outcome.
         tasks: Vec<(ReportedTask, Outcome)>,
@@ -27,7 +30,7 @@ pub enum Relayed {
     Sibling {
         /// The connection over which the worker reported the tasks.
         client: ClientId,
-        /// The connection to the sender of this answer.
+        /// The same worker's connection to the node that sends this message.
         sibling: ClientId,
     },
     /// A worker stops working for a queue.
@@ -38,14 +41,15 @@ pub enum Relayed {
         #[bincode(with_serde)]
         queue: Bytes,
     },
-    /// Like [`Relayed::Ended`], from a restricted client.
+    /// Forwards the reports of a restricted client on its tasks. Unlike [`Relayed::Ended`], it
+    /// includes the client's rights, which the receiving node must check.
     EndedWithin {
         /// The queues whose tasks the client may finish.
         scope: Arc<Scope>,
         /// The connection over which the worker reported the outcomes.
         at: WorkerId,
-        /// The receiver's connection that probably has the tasks. `None` if this message goes to
-        /// all nodes.
+        /// The connection at the receiving node over which the worker probably got the tasks.
+        /// `None` if this message goes to all nodes.
         worker: Option<ClientId>,
         /// Each task with its reported outcome.
         tasks: Vec<(ReportedTask, Outcome)>,
@@ -59,20 +63,23 @@ pub enum Outcome {
     Done,
     /// The worker has failed the task, for this reason.
     Failed(#[bincode(with_serde)] Bytes),
-    /// The worker has rejected the task, for this reason.
+    /// The worker says that the task can never be done, for this reason. The task is to become a
+    /// dead letter without further attempts.
     Rejected(#[bincode(with_serde)] Bytes),
     /// The worker is still working on the task.
     Working,
-    /// Like [`Outcome::Failed`], with a delay in milliseconds.
+    /// The worker has failed the task, and asks for a retry after this many milliseconds. The
+    /// second field is the reason for the failure.
     Deferred(u64, #[bincode(with_serde)] Bytes),
 }
 
-/// A task id from a worker, with its redelivery mark. Another worker may have the task by now, with
-/// another mark.
+/// A task as a worker names it in a report: its id, and the redelivery mark with which the worker
+/// got it. The mark tells this delivery apart from a later one to another worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ReportedTask {
     /// The task.
     pub id: TaskId,
-    /// The redelivery mark with which the worker has got the task.
+    /// The redelivery mark with which the worker got the task: 0 for a first delivery, and higher
+    /// for redeliveries.
     pub mark: u8,
 }

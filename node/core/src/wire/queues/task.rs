@@ -9,20 +9,24 @@ use super::ReportedTask;
 use crate::names::id;
 use crate::wire::{Body, Frame};
 
-/// The bit of [`Attempts`] for the redelivery flag. The lower bits count the failures.
+/// The bit of [`Attempts`] for the redelivery flag, which says that a worker may have had the task
+/// before. The lower bits count the task's failures.
 const AGAIN: u8 = 0x80;
 
-/// A task, unique in the mesh: the process that took it from its pusher, and its number there.
+/// The id of a task, unique in the mesh. It consists of the process that received the task from its
+/// pusher, and the sequence number that this process assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct TaskId {
     /// The instance of the pusher's node.
     pub origin: u64,
-    /// The task's number at that node, from 1 on.
+    /// The sequence number that the pusher's node has assigned to the task. That node counts from
+    /// 1, across all queues.
     pub number: u64,
 }
 
 impl TaskId {
-    /// The id that the worker gets, with its redelivery mark.
+    /// Formats the id as the text that a worker gets. The redelivery `mark` is appended after a
+    /// dot, unless it is 0.
     pub fn shown(self, mark: u8) -> String {
         id::show((self.origin, self.number, Attempts(mark).mark()))
     }
@@ -40,8 +44,9 @@ impl TaskId {
     }
 }
 
-/// How often a task has failed, and a redelivery flag, which says that a worker may have had the
-/// task without a counted failure. Both share one byte, because a backlog can have many tasks.
+/// A task's number of failures, and its redelivery flag. The flag says that a worker may have had
+/// the task before, even if no failure was counted. Both share one byte, to save memory in large
+/// backlogs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub struct Attempts(u8);
 
@@ -52,7 +57,8 @@ impl Attempts {
     /// The highest number of failures that can be counted.
     pub(crate) const MAX_FAILURES: u8 = !AGAIN;
 
-    /// The attempts of a task that has failed this often. The count must be below 128.
+    /// Builds the value for a task with this many `failures` and no redelivery flag. `failures`
+    /// must be below 128.
     pub const fn new(failures: u8) -> Self {
         Self(failures)
     }
@@ -61,18 +67,21 @@ impl Attempts {
         self.0 & !AGAIN
     }
 
-    /// Whether the task has failed or has the redelivery flag.
+    /// Whether a worker may have had the task before: the task has failed at least once, or has the
+    /// redelivery flag.
     pub(crate) fn is_any(self) -> bool {
         self != Self::NONE
     }
 
-    /// The redelivery mark, which follows the task's id: the number of failures, but at least 1 if
-    /// the task has the redelivery flag.
+    /// The redelivery mark: the number that is appended to the task's id to tell a worker of
+    /// earlier deliveries. It is the number of failures, but at least 1 if a worker may have had
+    /// the task before.
     pub(crate) fn mark(self) -> u8 {
         self.failures().max(self.is_any().into())
     }
 
-    /// The same failures with the redelivery flag.
+    /// Returns this value with the redelivery flag set, which says that a worker may have had the
+    /// task before.
     pub(crate) fn flagged(self) -> Self {
         Self(self.0 | AGAIN)
     }
@@ -86,7 +95,8 @@ impl Attempts {
         Self(failures | self.0 & AGAIN)
     }
 
-    /// Combines the attempts of a task that two nodes have counted.
+    /// Merges the attempts in two copies of a task. The result has the higher number of failures,
+    /// and has the redelivery flag if either copy has it.
     pub(crate) fn merge(self, other: Self) -> Self {
         Self(self.0 | other.0).with_failures(self.failures().max(other.failures()))
     }
@@ -105,42 +115,44 @@ pub enum Standing {
     Ready,
     /// A worker has the task.
     Given,
-    /// The task is a dead letter, because it failed too often.
+    /// The task is a dead letter, for example because it has failed too often.
     Dead,
-    /// In [`Message::Give`]: the task may have crashed a worker, so its next worker must have no
-    /// other task.
+    /// The task may have crashed a worker, so its next worker must have no other task at the same
+    /// time. Only used when the owner sends the task to a worker's node.
     Alone,
 }
 
-/// A task in messages from owners.
+/// A task with its state and body, as a queue's owner sends it to the replica, the next owner or a
+/// worker's node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Carried {
     /// The task's id.
     pub id: TaskId,
-    /// How often the task has failed, and whether a worker may have had it without a failure.
+    /// How often the task has failed, and a flag that says that a worker may have had it before.
     pub attempt: Attempts,
     /// The task's state.
     pub standing: Standing,
-    /// The task's frames with their headers.
+    /// The task's payload: its ZMTP frames, including the frame headers.
     pub body: Body,
 }
 
 impl Carried {
-    /// Sets the redelivery flag.
+    /// Sets the task's redelivery flag, which says that a worker may have had the task before.
     pub(crate) fn mark(&mut self) {
         self.attempt = self.attempt.flagged();
     }
 }
 
-/// A task in messages from its pusher's node.
+/// A new task, as the pusher's node sends it to the queue's owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Pushed {
-    /// The number of the task at its pusher's node.
+    /// The sequence number that the pusher's node has assigned to the task.
     pub number: u64,
-    /// Another owner may have received the task, and given it to a worker.
+    /// Whether the pusher's node has sent the task before. A former owner of the queue may then
+    /// have given it to a worker already.
     pub again: bool,
-    /// The task's frames with their headers.
+    /// The task's payload: its ZMTP frames, including the frame headers.
     pub body: Body,
 }

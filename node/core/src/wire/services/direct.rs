@@ -1,4 +1,5 @@
-//! Messages about requests that go to a worker's node without the owner of their service.
+//! The messages for shortcuts, on which requests go straight to a worker's node and bypass the
+//! owner of their service.
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
@@ -7,13 +8,15 @@ use super::{Caller, Patience, RequestId};
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame};
 
-/// The nodes to which a requester's node may send a service's requests without the owner.
+/// Lists the workers' nodes to which a requester's node may send a service's requests directly,
+/// bypassing the service's owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Shortcut {
     /// The name of the service.
     #[bincode(with_serde)]
     pub service: Bytes,
-    /// All nodes with workers, in the order of their turns. An empty list revokes the shortcut.
+    /// All nodes with workers of the service. The requester's node sends requests to them
+    /// round-robin, in this order. An empty list revokes the shortcut.
     pub hosts: Vec<Host>,
 }
 
@@ -22,12 +25,14 @@ pub struct Shortcut {
 pub struct Host {
     /// The process to which the workers are connected.
     pub node: Instance,
-    /// How many direct requests may be in flight at the node: its workers' credit if no other node
-    /// has workers, and otherwise one for each worker.
+    /// How many unanswered requests a requester's node may have on its shortcut to this host. If no
+    /// other node has workers of the service, this is the total credit of the host's workers. With
+    /// several hosts, it is the number of this host's workers.
     pub room: u32,
 }
 
-/// A request that skips the owner, for any worker of the receiver that can take it now.
+/// A request that goes straight to a node with workers, bypassing the service's owner. That node
+/// gives it to any worker that can take it at once, or sends it back.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Direct {
@@ -35,9 +40,11 @@ pub struct Direct {
     pub id: RequestId,
     /// The socket that has sent the request.
     pub caller: Caller,
-    /// Numbers a run of requests that must stay in order: once the receiver declines one, it
-    /// declines all later ones with this number. Set only if the receiver is the only node with
-    /// workers. A worker then needs only free credit, and need not be idle.
+    /// An id shared by consecutive requests that must stay in order. Once the receiving node has
+    /// declined one of them, it declines the later ones, too.
+    ///
+    /// It is set only if all workers of the service are at the receiving node. A request with this
+    /// id may go to any worker with free credit, while a request without it needs an idle worker.
     pub series: Option<u64>,
     /// The time left until the request's deadline.
     pub patience: Patience,
@@ -48,17 +55,20 @@ pub struct Direct {
     pub body: Body,
 }
 
-/// A marker that follows a node's requests along one path and returns. Later requests can then take
-/// another path without overtaking them.
+/// A marker that keeps requests in order when they switch to or from a shortcut. The requester's
+/// node sends it along the old route, behind the earlier requests, and holds back new requests
+/// until the marker returns.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Fence {
-    /// The node that has sent the fence, and waits for its return.
+    /// The requester's node, which has created this marker and holds back new requests until the
+    /// marker returns.
     pub requester: Instance,
-    /// The node to which the receiver forwards the fence. `None` stands for the requester's node.
+    /// The node to which the receiver must forward this marker. With `None`, the receiver returns
+    /// it to the requester's node.
     pub next: Option<Instance>,
     /// The name of the service.
     #[bincode(with_serde)]
     pub service: Bytes,
-    /// Distinguishes the fences of one requester's node.
+    /// An id that the requester's node assigns, to recognise this marker when it returns.
     pub number: u64,
 }

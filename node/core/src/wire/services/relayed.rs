@@ -1,4 +1,5 @@
-//! A worker's messages about requests, relayed between the nodes that it is connected to.
+//! The messages that nodes forward for a service's worker. A worker that is connected to several
+//! nodes may send a reply to another node than the one that gave it the request.
 
 use std::sync::Arc;
 
@@ -9,15 +10,18 @@ use super::RequestId;
 use crate::mesh::{ClientId, WorkerId};
 use crate::settings::Scope;
 
-/// A worker's message that arrived at one node, but concerns its connection to another.
+/// A message that one node forwards for a worker that is connected to several nodes. It concerns
+/// the worker's connection to the receiving node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Relayed {
-    /// The worker has answered these requests.
+    /// A worker has answered these requests over another connection than the one on which it got
+    /// them.
     Answered {
-        /// The connection over which the replies came.
+        /// The node and the connection at which the worker's replies arrived.
         at: WorkerId,
-        /// The receiver's connection that probably has the requests. The receiver passes on the ids
-        /// of requests that it does not have. `None` if this message goes to all nodes.
+        /// The connection at the receiving node over which the worker probably got the requests. If
+        /// no client there has a request, that node forwards the request's id to the other nodes.
+        /// `None` if this message already goes to all nodes.
         worker: Option<ClientId>,
         /// The ids of the answered requests.
         requests: Vec<RequestId>,
@@ -25,9 +29,10 @@ pub enum Relayed {
     /// Answers [`Relayed::Answered`]: the connection that got the requests and the one that
     /// answered them belong to the same socket.
     Sibling {
-        /// The connection over which the replies came.
+        /// The worker's connection to the node that receives this message. The worker has sent its
+        /// replies over this connection.
         client: ClientId,
-        /// The connection to the sender of this answer.
+        /// The same worker's connection to the node that sends this message.
         sibling: ClientId,
     },
     /// The worker no longer offers a service.
@@ -38,19 +43,21 @@ pub enum Relayed {
         #[bincode(with_serde)]
         service: Bytes,
     },
-    /// A Majordomo worker is alive.
+    /// Forwards the heartbeat of a Majordomo worker to another node to which that worker is
+    /// connected.
     Heartbeat {
         /// The worker's connection to the receiver of this message.
         worker: ClientId,
     },
-    /// Like [`Relayed::Answered`], from a restricted client.
+    /// A restricted client has answered these requests. Unlike [`Relayed::Answered`], this message
+    /// includes the client's rights, which the receiving node must check.
     AnsweredWithin {
         /// The services that the client may answer for.
         scope: Arc<Scope>,
-        /// The connection over which the replies came.
+        /// The node and the connection at which the worker's replies arrived.
         at: WorkerId,
-        /// The receiver's connection that probably has the requests. `None` if this message goes to
-        /// all nodes.
+        /// The connection at the receiving node over which the worker probably got the requests.
+        /// `None` if this message goes to all nodes.
         worker: Option<ClientId>,
         /// The ids of the answered requests.
         requests: Vec<RequestId>,

@@ -1,28 +1,35 @@
-//! The contents of a copy on their way to another node. Any part of them is a valid copy.
+//! The last values of a partition, in the form in which a node sends its copy to another node. Any
+//! subset of this data is a valid copy, and can be merged by itself.
 
 use bincode::{Decode, Encode};
 
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame, MessageSeq, Stamp};
 
-/// The last values of a partition, and the facts about earlier values that a merge needs.
+/// The last values of a partition, as nodes send them to each other. It includes what a merge must
+/// know about earlier messages, such as their sequence numbers and idempotency keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Contents {
-    /// The topics. A topic that hides overwritten entries for a later merge is listed twice, first
-    /// with the hidden entries.
+    /// The partition's topics with their stored messages. A topic may also retain overwritten
+    /// messages, in case a merge must restore them. It is then listed twice: first with the
+    /// overwritten messages, then with the current ones.
     pub topics: Vec<TopicEntries>,
-    /// The highest stored sequence number of each origin: see [`FinishedIds::highest`].
+    /// For each origin, the highest sequence number that this copy of the partition has stored. See
+    /// [`FinishedIds::highest`] for the encoding.
     pub finished: Vec<FinishedIds>,
     /// The idempotency keys of the acked messages that publishers may still resend.
     pub keys: Vec<Key>,
-    /// Deletions up to this stamp may be forgotten.
+    /// The highest stamp of any topic that was removed from this copy without a trace. So the copy
+    /// may no longer know of deletions up to this stamp.
     pub forgotten: Stamp,
-    /// The receiver treats this stamp like `forgotten`. This release sends 0.
+    /// A field from earlier releases, in which this release sends 0. A received stamp means the
+    /// same as `forgotten`: the copy may no longer know of deletions up to that stamp.
     pub converted: Stamp,
 }
 
-/// The entries of one topic.
+/// The stored messages and deletions of one topic with last values, as nodes send them to each
+/// other.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct TopicEntries {
@@ -30,13 +37,15 @@ pub struct TopicEntries {
     pub name: Vec<u8>,
     /// For how long the topic has had no new message.
     pub silent_ms: u64,
-    /// The stamp of the topic's last entry that was evicted or has expired, or 0.
+    /// The stamp of the topic's newest message that was evicted or has expired, or 0 if there is
+    /// none. A merge must not make an older message the topic's last value.
     pub forgotten: Stamp,
-    /// The topic's entries, oldest first.
+    /// The topic's stored messages and deletions, oldest first.
     pub entries: Vec<StoredEntry>,
 }
 
-/// A message of a topic, or its deletion.
+/// One stored message of a topic with last values. The message is either a value, or a deletion of
+/// the topic.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct StoredEntry {
@@ -50,40 +59,46 @@ pub struct StoredEntry {
     pub message: Body,
 }
 
-/// A range of an origin's sequence numbers.
+/// Tells the highest sequence number that a partition's copy has stored from one origin. The wire
+/// format has a range, but only its end is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FinishedIds {
     /// The node that has assigned the sequence numbers.
     pub origin: Instance,
-    /// The first number.
+    /// The start of the range of sequence numbers. This release sends `last + 1`, and ignores the
+    /// received value.
     pub first: MessageSeq,
-    /// The last number.
+    /// The highest sequence number that the partition's copy has stored from this origin.
     pub last: MessageSeq,
-    /// For how long the origin's ids have not been in use.
+    /// How many milliseconds ago the partition last stored a message from this origin.
     pub age_ms: u64,
 }
 
-/// An idempotency key, with the first attempt to publish its message.
+/// An idempotency key, with the id and stamp of the first message that was published with it. A
+/// later message with the same key is a resend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Key {
     /// The idempotency key.
     pub key: u128,
-    /// The node that has received the first attempt from the publisher.
+    /// The node that received the first message with this idempotency key from the publisher.
     pub origin: Instance,
-    /// The sequence number of the first attempt at its origin.
+    /// The sequence number that the origin assigned to the first message with this idempotency key.
     pub number: MessageSeq,
-    /// The stamp of the first attempt, which a resend gets, too.
+    /// The stamp of the first message with this idempotency key. A resend of that message gets the
+    /// same stamp.
     pub stamp: Stamp,
-    /// How long ago the first attempt was stored.
+    /// How many milliseconds ago the first message with this idempotency key was stored.
     pub age_ms: u64,
-    /// The stamp of the entry that this message has overwritten, if that entry was not retained for
-    /// a merge. Otherwise 0.
+    /// The stamp of the value that the message with this idempotency key has overwritten for good.
+    /// It is 0 if the message has overwritten nothing, or if the old value is retained so that a
+    /// merge can restore it.
     pub follows: Stamp,
 }
 
 impl FinishedIds {
-    /// Encodes an origin's highest sequence number as an empty range. Version 0.2.0 would drop the
-    /// entries within a real range.
+    /// Encodes the highest sequence number that is stored from an origin, as the empty range from
+    /// `last + 1` to `last`. The range is empty because release 0.2.0 would drop all stored
+    /// messages whose numbers lie within it.
     pub(crate) fn highest(origin: Instance, last: MessageSeq, age_ms: u64) -> Self {
         Self {
             origin,
@@ -95,7 +110,8 @@ impl FinishedIds {
 }
 
 impl Contents {
-    /// Adds the next piece.
+    /// Adds the contents of `next`, the following piece of the same partition's copy, to these
+    /// contents.
     pub(crate) fn append(&mut self, next: Self) {
         self.topics.extend(next.topics);
         self.finished.extend(next.finished);

@@ -8,26 +8,31 @@ const FIRST_SNAPSHOT: u64 = 1 << 61;
 const FIRST_REFRESH: u64 = 1 << 62;
 const FIRST_GET: u64 = 1 << 63;
 
-/// Pairs a request for last values with its page. Each kind of request has its own range of ids.
+/// The id of a request for last values, which the answering page repeats. Each [`FetchKind`] has
+/// its own range of ids, so the id also tells the request's purpose.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct FetchId(u64);
 
 /// Why a node asks for last values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchKind {
-    /// A client has subscribed.
+    /// A client has subscribed, and needs the current values of the matching topics.
     Subscription,
-    /// A watcher needs a snapshot. Before version 15, owners send no warning page for this kind.
+    /// A watcher (a subscriber of `$zmesh.current`) needs a snapshot of all values that it
+    /// subscribes to. Owners with a link protocol before version 15 do not warn if values may be
+    /// missing from their answer.
     Snapshot,
-    /// Subscribers may have missed values. The page always includes deletions.
+    /// The node reads a partition again, because its subscribers may have missed values. The answer
+    /// always includes the deletions of topics.
     Refresh,
     /// A client has sent `$zmesh.get`.
     Get,
 }
 
 impl FetchId {
-    /// The id of the empty page that an owner sends unasked, to tell at which positions of its logs
-    /// a new session begins.
+    /// The id of a page that answers no request and has no values. An owner sends this page when a
+    /// session with a peer begins, to tell the sequence numbers of the last messages that it has
+    /// stored before that session.
     pub(crate) const SESSION_START: Self = Self(0);
 
     /// The id that has this number on the wire.
@@ -39,7 +44,7 @@ impl FetchId {
         Self(self.0 + 1)
     }
 
-    /// The purpose of the request.
+    /// Why the last values were requested. The range in which the id lies tells that.
     pub fn kind(self) -> FetchKind {
         match self.0 {
             ..FIRST_SNAPSHOT => FetchKind::Subscription,
@@ -51,7 +56,8 @@ impl FetchId {
 }
 
 impl FetchKind {
-    /// The id for a node's request of this kind. `number` counts the node's requests.
+    /// Builds the id for a request for last values of this kind. `number` is the requesting node's
+    /// serial number for the request.
     pub(crate) fn id(self, number: u64) -> FetchId {
         let first = match self {
             Self::Subscription => 0,

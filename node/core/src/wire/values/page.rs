@@ -11,34 +11,41 @@ use crate::wire::partitions::PartitionSet;
 use crate::wire::values::FetchId;
 use crate::wire::{Flag, MessageSeq, PartitionId, Stamp, Trailing};
 
-/// Replaces a sequence number in [`Page::heard`] if the origin has long gone. The page lists such
-/// an origin only once, instead of in each partition.
+/// Stands in [`Page::heard`] in place of the last sequence number of an origin whose process left
+/// the mesh long ago. A page lists such an origin only once, instead of once for each partition.
 pub(crate) const RETIRED: MessageSeq = MessageSeq::MAX;
 
-/// Last values in whole partitions, for a subscriber or for a client's `$zmesh.get`.
+/// One part of an owner's answer to a request for last values, for a subscriber or a `$zmesh.get`.
+/// It has the matching values of some partitions. A partition is never split between pages.
 #[derive(Clone, Debug, PartialEq, Eq, Decode)]
 pub struct Page {
-    /// The id of the fetch that this page answers.
+    /// The id of the request for last values that this page answers.
     pub id: FetchId,
-    /// The partitions that are completely read with this page.
+    /// The partitions that this page covers. It has all their values that match the request.
     pub partitions: PartitionSet,
-    /// Whether the sender has more of the requested partitions.
+    /// Whether the answering node has further requested partitions that did not fit into this page.
+    /// The reader must ask again for those.
     pub more: bool,
-    /// The stored messages of the matching topics.
+    /// The stored messages of the topics that match the requested prefix.
     pub batch: Batch,
-    /// The last published messages in these partitions, for each origin.
+    /// The sequence number of each origin's last stored message, in the partitions of this page.
+    /// The reading node skips messages up to these numbers if a new owner publishes them again.
     pub heard: Vec<LastHeard>,
-    /// Partitions in which a missing topic may have been evicted or have expired. Only filled in if
-    /// the fetch looks for values that subscribers may have missed.
+    /// The partitions in which topics may have been evicted or have expired. There, a topic's
+    /// absence from this page does not prove that it was deleted. Only filled in for a node that
+    /// reads values again because its subscribers may have missed some.
     pub pruned: Trailing<PartitionId>,
-    /// The stamp of each topic's last message, in the order of the batch. The list can end early,
-    /// and is empty for a get.
+    /// The stamp of each topic's last message, in the order of the topics in `batch`. The list has
+    /// a size limit, so the last topics may have no stamp. It is empty in the answer to a
+    /// `$zmesh.get`.
     pub stamps: Trailing<Stamp>,
-    /// No other node can have values of these partitions that the sender lacks. Since version 14.
+    /// Whether the answering owner is sure that it lacks no values that other nodes have in this
+    /// page's partitions. Added in version 14 of the link protocol.
     pub is_complete: Flag,
 }
 
-/// The last message of one origin that an owner has published in a partition.
+/// Identifies the last message from one origin that a partition's owner has stored and sent on to
+/// subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct LastHeard {
     /// The partition.
@@ -67,8 +74,9 @@ impl Encode for Page {
 }
 
 impl Page {
-    /// An empty page that warns a get or a watcher that values may be missing. It precedes the
-    /// answer. It is recognised by having `more` set and no partitions.
+    /// Builds an empty page that warns the reader that values may be missing from the answer that
+    /// follows. It is sent for a `$zmesh.get` or a watcher's snapshot. The reader recognises it
+    /// because `more` is set and `partitions` is empty.
     pub(crate) fn warning(owner: Instance, id: FetchId) -> Self {
         Self {
             id,
@@ -82,8 +90,9 @@ impl Page {
         }
     }
 
-    /// A page without values that tells a peer the last stored sequence number of each partition
-    /// and origin, when a session to that peer begins.
+    /// Builds the page without values that an owner sends when a session with a peer begins.
+    /// `heard` tells the peer the last sequence number that the owner has stored from each origin,
+    /// by partition.
     pub(crate) fn session_start(owner: Instance, heard: Vec<LastHeard>) -> Self {
         Self {
             more: false,
@@ -92,7 +101,8 @@ impl Page {
         }
     }
 
-    /// The entries of `heard`, except for origins that have gone long ago.
+    /// The last sequence numbers that this page lists, by partition and origin. Skips origins that
+    /// left the mesh long ago, for which the page has only a placeholder.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = &LastHeard> {
         self.heard.iter().filter(|it| it.number != RETIRED)
     }

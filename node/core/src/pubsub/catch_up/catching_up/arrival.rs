@@ -1,4 +1,5 @@
-//! Puts the pages for a new subscription into its client's queue.
+//! Handles the pages of last values that arrive for a new subscription, and puts the values into
+//! the subscriber's queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +24,8 @@ use crate::pubsub::subscribers::receiver::push;
 use crate::wire::values::{FetchId, FetchKind, Page};
 use crate::wire::{BadMessage, PartitionId, PartitionSet, StreamId};
 
-/// Caches the partitions of each owner, so that checking a page needs no lookups in the ring.
+/// Caches which partitions each node owns. So checking that a page of last values comes from their
+/// owner needs no lookups in the ring.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
     ring: Option<Arc<Ring>>,
@@ -43,7 +45,9 @@ impl Owners {
     }
 }
 
-/// Handles a page of last values for a new subscription, a get, or the start of a session.
+/// Handles a page of last values that was requested for a new subscription or a `$zmesh.get`. Also
+/// handles the page that an owner sends at the start of a session, which tells how far it had
+/// published before.
 pub(crate) fn handle_page(
     context: &mut Context,
     received: &mut Received,
@@ -87,8 +91,8 @@ fn take_page(
         return Ok(());
     }
     if reading.is_repeated && !is_valid {
-        // This repeated snapshot can no longer become complete. End it without the page, because
-        // the watcher may already have later values.
+        // End the watcher's repeated snapshot, which can no longer become complete, and schedule
+        // another. Discard the page, because the watcher may already have newer values.
         context.snapshots.doubt(client);
         finish(context, client, &prefix, true);
         return Ok(());
@@ -100,8 +104,9 @@ fn take_page(
     if context.snapshots.is_watcher(client) {
         stale.unite(&foreign);
     }
-    // Treat a partition as outdated if its page lacks a message that this node has received. The
-    // client may not have been given that message, because the page was expected to include it.
+    // Treat the page as outdated for a partition if it lacks a message that this node has received.
+    // That message may have been skipped for the client, on the assumption that the page would
+    // include it.
     let heard = Heard::of(page);
     let left_out = page.partitions.and(&reading.left_out);
     let is_ahead = |it: &PartitionId| received.is_ahead_of(&heard, *it);
@@ -110,8 +115,8 @@ fn take_page(
     let read = reader.take(from, page, &stale, context.now);
     let (is_complete, is_repeated) = (reader.pending.is_empty(), reading.is_repeated);
     deliver_page(context, client, &prefix, page, &read, is_repeated)?;
-    // Read the partitions again that the page's sender does not own. A former owner may not know
-    // yet that its successor has newer values.
+    // If the page's sender does not own some of these partitions, schedule another read of them.
+    // The sender may be a former owner that does not know of its successor's newer values.
     let moved = read.and(&foreign);
     snapshots::handle_page(context, client, moved.is_empty());
     context.refresh.doubt(moved.iter());
@@ -147,8 +152,9 @@ fn deliver_page(
                 if topic.value().is_some() {
                     deliver(context, client, prefix, &topic, &queued, is_repeated);
                 } else if may_be_ahead(context, client) {
-                    // Leave the deleted topic out of `got`, so that it can be noted as missed
-                    // below. The watcher may have a value of it, and then needs the deletion.
+                    // Do not count this deleted topic as received, so that `note_unread` can note
+                    // it as missed. The watcher may still have a value of the topic, and then needs
+                    // the deletion.
                     continue;
                 }
                 refresh::note_first_read(context, client, prefix, &topic);
@@ -164,8 +170,9 @@ fn deliver_page(
 /// Notes that a named client needs none of the published messages that a page of last values
 /// already includes. Applies only to the partitions in `read`.
 fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
-    // Skip this if the node has removed its subscriptions in order to stop. It then lacks the
-    // messages for the client's other prefixes, and must not report them as received.
+    // Note nothing if this node is stopping and has removed its subscriptions. It then no longer
+    // gets the messages for the client's other prefixes, so it must not tell other nodes that the
+    // client has received them.
     if !context.clients.is_withdrawn()
         && let Some(progress) = context.clients.progress_mut(client)
     {
@@ -175,7 +182,9 @@ fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionS
     }
 }
 
-/// A subscription has all last values.
+/// Ends the read of last values for a subscription. After a first read, sends `$zmesh.ready` if the
+/// client wants it. Also ends a watcher's snapshot, unless its other subscriptions are still being
+/// read.
 fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: bool) {
     context.catching_up.end(client, prefix);
     if !is_repeated && let Some(state) = context.clients.get_mut(client) {
@@ -187,8 +196,9 @@ fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: b
     snapshots::handle_end(context, client);
 }
 
-/// The digest of the last message of each topic in a named client's queue. New messages can be
-/// queued there before the last values are read, if another node has served the client before.
+/// For each topic with `keep`, the hash of its last message in a named client's queue, so that a
+/// page of last values can skip what is queued. Such messages exist if another node has delivered
+/// to the client before.
 fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     let mut queued = BTreeMap::new();
     if let Some(client) = context.clients.get(client)
@@ -207,7 +217,8 @@ fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     queued
 }
 
-/// Puts the last values of a topic into a client's queue, except those that it has already.
+/// Puts the last values of a topic into a client's queue. Skips the values that are already queued
+/// or were written to the client, unless a watcher needs them for its snapshot.
 fn deliver(
     context: &mut Context,
     client: ClientId,
@@ -232,8 +243,8 @@ fn deliver(
         true => last,
         false => first,
     };
-    // Queue the values without sequence numbers, because they come from a page. For a named client,
-    // they count as received together with the next numbered message.
+    // Queue the values without sequence numbers, because messages in a page have none. They count
+    // as received by a named client once it has received the next message that has a number.
     context.clients.set_record(None);
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
         let subject = span.topic(topic.chunk);

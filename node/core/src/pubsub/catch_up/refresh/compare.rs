@@ -1,8 +1,9 @@
-//! Compares an owner's values with those of the subscribers, and sends each what it lacks.
+//! Compares a page of last values from an owner with the values that this node's subscribers have,
+//! and sends each subscriber what it lacks.
 //!
-//! A topic is passed on if its stamp is later than that of the subscribers' value. A page returns a
-//! topic to an older value, or deletes it, only if the page is complete and was requested after
-//! their value had arrived.
+//! A value in the page is delivered if its stamp is later than that of the subscribers' value. A
+//! page can also revert a topic to an older value, or delete a topic that it lacks. For that, the
+//! page must be complete, and must have been requested after the subscribers' value arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -34,7 +35,8 @@ pub(crate) struct PageTopics {
     partition: PartitionId,
     chunk: Bytes,
     spans: Vec<Span>,
-    /// The stamps of the topics, in their order. The list can be shorter than the topics.
+    /// The stamp of each topic's last message, in the order of the topics in the page. Topics
+    /// beyond the end of this list have an unknown stamp.
     stamps: Vec<Stamp>,
     are_notices: bool,
 }
@@ -48,8 +50,9 @@ pub(crate) struct Topic<'a> {
     pub(crate) spans: &'a [Span],
     /// The stamp of the topic's last message.
     pub(super) stamp: OriginStamp,
-    /// Whether the message is a deletion that only reports an expiry. Uplinks do not get it,
-    /// because they would forward it as a real deletion.
+    /// Whether the topic's message is a deletion that this node has built to tell subscribers that
+    /// the value has expired. Uplinks do not get it, because they would forward it as a real
+    /// deletion.
     is_notice: bool,
 }
 
@@ -57,12 +60,14 @@ pub(crate) struct Topic<'a> {
 #[derive(Debug, Default)]
 struct Pass {
     is_calm: bool,
-    /// The version of this node's table of subscribers' values at the time when the page was
-    /// requested. `None` unless the page is complete.
+    /// The version that the table of the subscribers' values had when the page was requested. The
+    /// page may revert only topics that are unchanged since then. `None` if the page is not
+    /// complete, and so may revert nothing.
     complete_at: Option<u64>,
-    /// Whether a subscriber had room when the page arrived.
+    /// For each subscriber, whether its queue had room for resent values when the page arrived.
     has_room: BTreeMap<ClientId, bool>,
-    /// The subscribers that have received all their missed values of some partition from this page.
+    /// The subscribers for which this page has supplied all missed values of at least one
+    /// partition. More partitions can then be requested for them.
     served: BTreeSet<ClientId>,
 }
 
@@ -84,7 +89,7 @@ impl PageTopics {
         })
     }
 
-    /// Takes one stamp for each topic from the page's `stamps`.
+    /// Gives each topic its stamp, by consuming one item of `stamps` per topic, in order.
     pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a Stamp>) -> Self {
         let stamps = self.iter().zip(stamps).map(|(_, it)| *it).collect();
         Self { stamps, ..self }
@@ -121,7 +126,7 @@ impl<'page> Topic<'page> {
         Name::new(self.partition, self.name, &self.spans[self.last()])
     }
 
-    /// The position of the last message with this digest.
+    /// The index, among this topic's messages, of the last one with the hash `digest`.
     pub(crate) fn find(&self, digest: Digest) -> Option<usize> {
         (0..self.spans.len()).rfind(|at| Digest::of(self.message(*at)) == digest)
     }
@@ -134,18 +139,20 @@ impl<'page> Topic<'page> {
         self.spans.len() - 1
     }
 
-    /// The current value, unless it is deleted.
+    /// The hash of the topic's newest message, or `None` if that message is a deletion.
     pub(crate) fn value(&self) -> Option<Digest> {
         let is_deleted = deletes(&self.spans[self.last()], self.chunk);
         (!is_deleted).then(|| Digest::of(self.message(self.last())))
     }
 
-    /// Whether all subscribers were given the current value.
+    /// Whether the topic's newest value in the page is the one that this node has last passed to
+    /// its subscribers.
     pub(super) fn is_known(&self, latest: &Latest) -> bool {
         latest.get(self.name).map(|it| it.digest) == self.value()
     }
 
-    /// Whether the topic's stamp is later than that of the subscribers' value, or they have none.
+    /// Whether the topic has a later stamp in the page than the value that this node's subscribers
+    /// have. Also `true` if they have received nothing on this topic.
     pub(super) fn is_later(&self, latest: &Latest) -> bool {
         let known = latest.find_stamp(self.name);
         known.is_none_or(|it| it.time.is_known_before(self.stamp.time))
@@ -155,18 +162,18 @@ impl<'page> Topic<'page> {
     /// messages from `start` on. It is past the end if there is nothing to send.
     fn first_of(&self, start: Start) -> usize {
         match start {
-            // Send all messages if the owner no longer has the first missed one: they are all
-            // newer.
+            // Resend from the first missed message on. If the owner no longer stores that message,
+            // all that it stores are newer, so resend them all.
             Start::At(first) => self.find(first).unwrap_or(0),
-            // Send only the last message, unless the subscriber has it. After a merge, the earlier
-            // messages may include some that the subscriber has already received.
+            // Send only the topic's newest message, or nothing if the subscriber has it. Skip the
+            // earlier ones, because after a merge the subscriber may have received some of them.
             Start::After(value @ Some(_)) => self.last() + usize::from(value == self.value()),
             Start::After(None) => usize::from(deletes(&self.spans[0], self.chunk)),
         }
     }
 
-    /// Whether a client subscribes to the topic's message `at`, and will not get it anyway through
-    /// the first read of a new subscription.
+    /// Whether to resend this topic's message at index `at` to a client. The client must subscribe
+    /// to it, and must not be about to get it among the initial last values of a new subscription.
     fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
         let (span, ids) = (&self.spans[at], self.subscribers(context, at));
         ids.binary_search(&client.0).is_ok()
@@ -175,7 +182,7 @@ impl<'page> Topic<'page> {
                 || catching_up::has_read(context, client, self.partition, span.topic(self.chunk)))
     }
 
-    /// The clients that subscribe to the topic's message `at`.
+    /// The ids of the clients whose subscriptions match this topic's message at index `at`.
     fn subscribers<'a>(&self, context: &'a mut Context, at: usize) -> &'a [u32] {
         let topic = self.spans[at].topic(self.chunk);
         let set = context.clients.matcher.find(topic);
@@ -183,7 +190,8 @@ impl<'page> Topic<'page> {
     }
 }
 
-/// An owner has answered a request of [`ask`].
+/// Handles a page of last values that was requested because values may have been missed. Compares
+/// it with the values that this node's subscribers have, and queues what each one lacks.
 pub(crate) fn handle_page(
     context: &mut Context,
     received: &mut Received,
@@ -241,8 +249,8 @@ pub(crate) fn handle_page(
     for client in pass.served {
         choose(context, client);
     }
-    // Request more at once only if this page has completed a partition. Otherwise, the owner would
-    // send the same page again.
+    // Send the next requests at once only if this page covered a requested partition. If it covered
+    // none, the same request would only return the same page.
     if !read.is_empty() {
         ask(context);
     }
@@ -254,7 +262,7 @@ impl Pass {
         (self.complete_at).is_some_and(|it| !latest.has_changed(name, it))
     }
 
-    /// Whether a topic replaces what the subscribers have.
+    /// Whether a topic's value in the page replaces the value that this node's subscribers have.
     fn counts(&self, latest: &Latest, topic: &Topic<'_>) -> bool {
         let is_earlier = topic
             .stamp
@@ -265,8 +273,9 @@ impl Pass {
         self.is_calm && (topic.is_later(latest) || topic.is_notice || takes_back())
     }
 
-    /// Compares the topics of a partition. Returns `false` if subscribers must wait for another
-    /// page.
+    /// Compares the owner's `topics` of one partition with the subscribers' values, and queues what
+    /// each subscriber lacks. Returns `false` if the partition must be read again, because this
+    /// page could not bring them up to date.
     fn compare(
         &mut self,
         context: &mut Context,
@@ -296,8 +305,9 @@ impl Pass {
             refill(context, &topic, &clients, whole);
         }
         for name in evicted {
-            // Forget an evicted value that a subscriber has missed. If the value returns, it then
-            // counts as new, and the subscriber gets it.
+            // If a subscriber has missed a value that the owner has since evicted, forget that this
+            // node has seen the value. Should it be stored again, it then counts as new, and the
+            // subscriber gets it.
             let key = (partition, Digest::of(name));
             let mut clients = waiting.iter().filter_map(|it| context.clients.get(*it));
             if clients.any(|it| it.queue().missed.contains(key)) {
@@ -315,7 +325,8 @@ impl Pass {
         is_current
     }
 
-    /// The subscribers that wait for a partition and have room for it, in ascending order.
+    /// Returns the subscribers that wait for missed values of `partition` and have room in their
+    /// queues, sorted by id. They no longer count as waiting for that partition.
     fn take_waiting(&mut self, context: &mut Context, partition: PartitionId) -> Vec<ClientId> {
         let all = context.refresh.waiting.iter();
         let waiting = all.filter(|(_, it)| it.partitions.contains(partition));
@@ -341,8 +352,9 @@ impl Pass {
     }
 }
 
-/// The owner's value of a topic is new to this node. Notes it as missed at the subscribers, and
-/// returns them. The client `reader` is left out, because it gets the value from its own page.
+/// Makes a topic's value from a page the current one for this node's subscribers. Notes it as
+/// missed for each subscriber that lacks it, and returns these subscribers. The client `reader` is
+/// skipped, because it gets the value directly from the page.
 pub(super) fn pass_on(
     context: &mut Context,
     topic: &Topic<'_>,
@@ -377,8 +389,8 @@ pub(super) fn pass_on(
         context.clients.get_mut(*id).is_some_and(|client| {
             let (start, end) = (client.queue().start(), client.queue().end());
             let missed = client.missed_mut();
-            // Send nothing if a merge has undone the changes that the subscriber has missed,
-            // because the subscriber's old value is current again.
+            // Cancel the resend if the subscriber already has this value. That happens when a merge
+            // has undone the changes that the subscriber missed.
             if !is_unknown && missed.cancel(key, value, start) {
                 return false;
             }
@@ -390,8 +402,9 @@ pub(super) fn pass_on(
     ids.filter(|id| reader != Some(*id)).filter(lacks).collect()
 }
 
-/// Queues the messages of a topic that these subscribers have missed. `takes_whole` says whether a
-/// subscriber gets the last message if it may have missed anything in the partition.
+/// Queues for each of `clients` the messages of a topic that it has missed. For some clients, it is
+/// unknown which topics of the partition they have missed. Such a client gets the topic's newest
+/// message if `takes_whole` returns `true` for it.
 fn refill(
     context: &mut Context,
     topic: &Topic<'_>,

@@ -1,5 +1,6 @@
-//! Compares the first pages of a new subscription with the values of the other subscribers. If the
-//! pages are older, the new subscriber has missed these values.
+//! Compares the last values that a new subscription has read with those that this node's other
+//! subscribers have. Whoever has the older value of a topic is noted as having missed the newer
+//! one, and gets it later.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +12,9 @@ use crate::pubsub::catch_up::missed::Key;
 use crate::pubsub::context::Context;
 use crate::wire::PartitionSet;
 
-/// Compares a topic that a new subscription has just read with the other subscribers' value.
-/// Whoever has the older value is noted as having missed the newer.
+/// Compares the value of a topic that a new subscription has just read with the value that this
+/// node's other subscribers have. The subscribers with the older value are noted as having missed
+/// the newer one, so that they get it later.
 pub(crate) fn note_first_read(
     context: &mut Context,
     client: ClientId,
@@ -20,8 +22,9 @@ pub(crate) fn note_first_read(
     topic: &Topic<'_>,
 ) {
     let (name, latest) = (topic.name().bytes(), &context.refresh.latest);
-    // Skip the comparison if the prefix is longer than the topic's name. Such a prefix matches only
-    // some messages of the topic, and maybe not the last one.
+    // Do not compare with the other subscribers' value if the subscribed prefix extends past the
+    // topic's name into the payload. Such a prefix matches only some messages of the topic, and
+    // maybe not the newest.
     if of_names(prefix).len() > name.len() && latest.get(name).is_some() {
         return;
     }
@@ -33,8 +36,9 @@ pub(crate) fn note_first_read(
     }
 }
 
-/// A new subscription has read `partitions`, and received only the topics in `got`. Notes as missed
-/// the further topics that other subscribers have.
+/// Finds the topics under `prefix` in `partitions` of which other subscribers have a value, but
+/// which a client's new subscription has not received. Notes them as missed by that client. `got`
+/// has the topics that it has received.
 pub(crate) fn note_unread(
     context: &mut Context,
     client: ClientId,
@@ -46,8 +50,9 @@ pub(crate) fn note_unread(
     let latest = &context.refresh.latest;
     let all = latest.with_prefix(start).map(|it| (it.1.partition, it.0));
     let mut topics = Vec::from_iter(all.take(partitions.len()));
-    // If the prefix has many topics, look them up by partition instead. Otherwise, each of its many
-    // pages would visit all of its topics.
+    // If the prefix matches at least as many topics as there are `partitions`, look the topics up
+    // by partition. This function runs for each page, so scanning all topics of the prefix every
+    // time would be slow.
     if topics.len() == partitions.len() {
         let of = |partition| {
             latest
@@ -65,8 +70,9 @@ pub(crate) fn note_unread(
         let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
         (is_meant && !got.contains(&key) && !has_read()).then_some(key)
     });
-    // If a watcher may have a value that the page lacks, note that value under a digest that no
-    // message has. So the watcher gets the owner's value or deletion in any case.
+    // A watcher that got new messages during its snapshot may have any value of these topics. Note
+    // its value as a dummy hash that matches no message, so that it is always sent the owner's
+    // value or a deletion.
     let value = catching_up::may_be_ahead(context, client).then_some(Digest::MIN);
     for key in Vec::from_iter(unread) {
         note_missed(context, client, key, value);
@@ -80,8 +86,8 @@ fn note_missed(context: &mut Context, id: ClientId, key: Key, value: Option<Dige
     }
 }
 
-/// The prefix of the names that a subscription matches. In a message with one frame, a space
-/// follows the name.
+/// Converts a subscribed prefix to a prefix of topic names, by removing a trailing space if that is
+/// its only space. In a message with one frame, that space separates the name from the payload.
 fn of_names(prefix: &[u8]) -> &[u8] {
     let name = prefix.strip_suffix(b" ");
     name.filter(|it| !it.contains(&b' ')).unwrap_or(prefix)

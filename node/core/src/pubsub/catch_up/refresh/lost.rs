@@ -1,4 +1,5 @@
-//! Deletions for the topics that subscribers still have, although their owner does not know them.
+//! Builds deletion messages for topics of which subscribers still have a value, although the
+//! topic's owner no longer has one.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +10,12 @@ use crate::pubsub::catch_up::digest::for_each_topic;
 use crate::pubsub::context::Context;
 use crate::wire::{PartitionId, Stamp};
 
-/// Finds the topics with a prefix that subscribers have, but that a page lacks. Returns deletions
-/// for the lost values, deletions for the expired values, and the names of evicted values, which
-/// subscribers retain.
+/// Finds the topics under `prefix` of which subscribers have a value, but which the owner's `page`
+/// lacks. Returns deletion messages for the lost values, deletion messages for the expired values,
+/// and the names of the values that the owner has evicted. Subscribers keep evicted values.
 ///
-/// Only its age shows that a value has expired. A younger one may be at an owner that is cut off.
+/// A missing value counts as expired only if its stamp is old enough. A younger value may still
+/// exist at another owner that is cut off.
 pub(super) fn values(
     context: &mut Context,
     (partition, is_pruned): (PartitionId, bool),
@@ -34,10 +36,11 @@ pub(super) fn values(
             Some(time) if stamp > Stamp::ZERO && stamp.as_time() + time <= clock => {
                 add(&mut expired)
             }
-            // Without `notify-expiry`, subscribers keep what was evicted or has expired.
+            // The owner may have evicted this value, or let it expire. Send no deletion, because
+            // subscribers keep such values unless the topic has `notify-expiry`.
             None if is_pruned => evicted.push(name.to_vec()),
-            // At an edge, send no deletion for an evicted value. It would make the edge fetch the
-            // value from its hub again, and evict another one.
+            // At an edge, send subscribers no deletion for an evicted value. The deletion would
+            // make the edge fetch that value from its hub again, and evict another one.
             Some(_) if is_pruned && context.refresh.is_cache => evicted.push(name.to_vec()),
             _ => add(&mut lost),
         }
@@ -47,8 +50,9 @@ pub(super) fn values(
     ([lost, expired.into_notices()], evicted)
 }
 
-/// The deletions that waiting subscribers have missed, unless this node or the page has a newer
-/// message of the topic.
+/// Collects the deletion messages that subscribers have missed in `partition` and now wait for.
+/// Skips a topic if the owner's `page` has it, or if this node has since received a new value for
+/// it.
 pub(super) fn deletions(
     context: &Context,
     partition: PartitionId,

@@ -1,4 +1,5 @@
-//! The subscriptions of group members, which stay for a while after a member has gone.
+//! Handles clients that join and leave groups. A group's subscription can stay for a while after
+//! its clients have left, so that they miss nothing if they return.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +16,13 @@ use crate::pubsub::interest::expired::announcement;
 use crate::pubsub::interest::gaps::missed_mark;
 use crate::settings::WorkQueueRule;
 
-/// For how many prefixes of groups absent members are awaited. Further ones expire at once.
+/// The most groups that may wait at this node for absent clients to return. A group counts once for
+/// each of its prefixes. Beyond this limit, a group expires as soon as its clients leave.
 const MOST_ABSENT: usize = 10_000;
 
 impl Subscriptions {
-    /// A client joins a group, whose `name` includes its prefix.
+    /// Adds a client to a group. `name` has the form `$group.<group> <prefix>`. `has_credit` says
+    /// whether the client acks its messages.
     pub(crate) fn join_group(
         &mut self,
         context: &mut Context,
@@ -55,8 +58,9 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// Ends a client's subscription. That of a group member can stay for a while, so that the group
-    /// misses nothing if a member returns.
+    /// Ends a client's subscription. If `prefix` names a group, this node may stay subscribed for a
+    /// while, so that the group misses nothing if a client returns. `most` limits how many groups
+    /// may wait like that.
     pub(super) fn end(
         &mut self,
         context: &mut Context,
@@ -81,7 +85,8 @@ impl Subscriptions {
         self.update_marks(context, prefix);
     }
 
-    /// Takes over groups, because their members may reconnect to any node.
+    /// Takes over groups from a node that has gone, from the disk or from a backup. Unless a group
+    /// has expired, this node keeps it subscribed, because its clients may reconnect to any node.
     pub(crate) fn inherit_groups(&mut self, context: &mut Context, groups: Vec<Orphan>) {
         if context.clients.is_withdrawn() {
             return;
@@ -102,11 +107,12 @@ impl Subscriptions {
 
     fn inherit(&mut self, context: &mut Context, name: &[u8], how: Departure, has_credit: bool) {
         let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
-        // Inherit a group only while less than half of the limit on groups with absent members is
-        // used. The other half is reserved for this node's own clients.
+        // Take the group over only while fewer than half of the allowed number of groups wait here
+        // for absent clients. The other half is reserved for the groups of this node's own clients.
         if has_room && self.absent.has_room_for(name, MOST_ABSENT / 2) {
-            // If the group's member has unsubscribed here, keep that as the reason for its absence.
-            // The other node may only have seen a disconnect, when the member moved here.
+            // If a client has unsubscribed from the group at this node, keep that as the reason for
+            // its absence, instead of `how`. The group's former node may have seen only a
+            // disconnect, when the client moved here.
             let own = self.absent.departure(name);
             let own = own.filter(|it| *it == Departure::Unsubscribed);
             if self.absent.begin(name, own.unwrap_or(how), has_credit) {
@@ -119,8 +125,9 @@ impl Subscriptions {
         }
     }
 
-    /// Notes that a group with a credit expects all messages from now on. A node that learns of the
-    /// group late must count the messages that the group has missed.
+    /// If a group's clients ack their messages (`has_credit`), notes that the group expects every
+    /// message published from now on. A node that learns of the group late must then count the
+    /// messages that the group has missed.
     fn note_promise(&self, context: &mut Context, has_credit: bool) {
         if has_credit {
             let version = self.interest.version();
@@ -134,22 +141,24 @@ impl Subscriptions {
         self.absent.set_rules(rules);
     }
 
-    /// Tells the other nodes whether the members here are absent, and whether they have a credit.
+    /// Tells the other nodes whether this node's clients in the group `name` are absent, and
+    /// whether they ack their messages.
     fn update_marks(&mut self, context: &mut Context, name: &[u8]) {
         let [old, new] = self.absent.set_marks(name, self.interest.count_of(name));
         new.iter().for_each(|it| self.keep(context, it));
         old.iter().for_each(|it| self.release(context, it));
     }
 
-    /// Restarts the wait of these groups for their members. Calls `names` only if any group is
-    /// waiting.
+    /// Restarts the time for which the groups returned by `names` wait for their absent clients.
+    /// Calls `names` only if any group is waiting.
     pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
         if !self.absent.is_empty() {
             names().iter().for_each(|it| self.absent.prolong(it));
         }
     }
 
-    /// Removes the subscriptions of group members that have not returned in time.
+    /// Ends the subscriptions of the groups whose clients have not returned in time. Also reports
+    /// the groups that now miss messages, to the operator, the peers and the groups' clients.
     pub(crate) fn release_absent(&mut self, context: &mut Context, is_cut_off: bool) {
         for (name, had_credit) in self.absent.expired(context.awake_time(), is_cut_off) {
             if had_credit {
@@ -192,7 +201,8 @@ impl Subscriptions {
         self.expired.missing()
     }
 
-    /// An operator has deleted a group, so nobody misses its messages.
+    /// Forgets a group that an operator has deleted. Stops waiting for its absent clients, and ends
+    /// any warning that it misses messages.
     pub(crate) fn delete_group(&mut self, context: &mut Context, name: &[u8]) {
         self.end_absence(context, name);
         self.forget_expired(context, name);
@@ -222,8 +232,9 @@ impl Subscriptions {
     }
 }
 
-/// The limit on groups that wait for absent members, as it applies to this client. A client with
-/// restricted rights gets half of the limit, so that room is left for others.
+/// How many groups may wait at this node for absent clients, as the limit applies when `client`
+/// leaves its group. A restricted client gets half of the normal limit, so that room is left for
+/// the groups of other clients.
 pub(super) fn most_absent(context: &Context, client: ClientId) -> usize {
     match context.clients.get(client) {
         Some(state) if state.share().is_some() => MOST_ABSENT / 2,

@@ -11,12 +11,13 @@ use crate::wire::{MessageSeq, PartitionId, StreamId, StreamKind};
 /// last values that the delivering node has dropped.
 const BEHIND: OriginStream = (Instance(0), StreamId::MARKS);
 
-/// The id under which a named client's nodes share the last term whose delivering node was about to
-/// stop.
+/// The id of a number that a named client's nodes share: the term number of the latest tenure whose
+/// node has announced that it is about to stop.
 const LEAVING: OriginStream = (Instance(1), StreamId::MARKS);
 
-/// For each partition, a named client's nodes share a counter of the values that reached the client
-/// late. The counter's id has this number plus the partition in place of an origin.
+/// For each partition, a named client's nodes share a counter of late deliveries of last values.
+/// Its id has the form of an origin's stream, where the origin is this number plus the partition's
+/// number.
 const FIRST_LATE: u64 = 2;
 
 /// The id of the flag by which a node tells a named client's other nodes that the client has
@@ -31,13 +32,15 @@ fn read_mark(prefix: &[u8]) -> OriginStream {
 }
 
 impl Progress {
-    /// All last values of a subscription are queued, before this position.
+    /// Notes that all last values for the subscription `prefix` are in the client's queue, before
+    /// position `end`.
     pub(crate) fn note_read(&mut self, prefix: &[u8], end: u64) {
         self.read.push((prefix.to_vec(), end));
     }
 
-    /// Finds the subscriptions whose last values the client has received. `first` is the position
-    /// of the queue's first entry.
+    /// Records, also for the client's other nodes, each subscription whose last values have now all
+    /// been written to the client and acked. `first` is the position of the first entry in the
+    /// client's queue.
     pub(crate) fn confirm_read(&mut self, first: Option<u64>) {
         let unacked = self.sent.front().map(|it| it.at);
         let open = first.into_iter().chain(unacked).min();
@@ -52,7 +55,8 @@ impl Progress {
         }
     }
 
-    /// Takes the subscriptions whose last values the client may not receive from this node.
+    /// Removes and returns the subscribed prefixes whose last values were queued here, but not all
+    /// received by the client. If this node stops delivering, they must be fetched again.
     pub(crate) fn take_unread(&mut self) -> Vec<Vec<u8>> {
         let unread = std::mem::take(&mut self.read).into_iter();
         unread.map(|(prefix, _)| prefix).collect()
@@ -63,7 +67,7 @@ impl Progress {
         self.received.get(read_mark(prefix)) != Position::default()
     }
 
-    /// Forgets that the client has read the last values of a prefix.
+    /// Forgets that the last values of `prefix` were queued for the client or received by it.
     pub(crate) fn forget_read(&mut self, prefix: &[u8]) {
         let mark = read_mark(prefix);
         self.read.retain(|(it, _)| it != prefix);
@@ -86,33 +90,33 @@ impl Progress {
         }
     }
 
-    /// Returns whether another node has reported that the client lacks values. From now on, this
-    /// node sends them.
+    /// Takes on the duty to resend dropped last values, if another node has reported that the
+    /// client lacks some. Returns whether this duty is new to this node.
     pub(crate) fn take_over_missed(&mut self) -> bool {
         let is_reported = self.marked(BEHIND) % 2 == 1;
         !std::mem::replace(&mut self.is_behind, is_reported) && is_reported
     }
 
-    /// Sets whether another node has the right to deliver.
+    /// Sets whether another node has the right to deliver to the client.
     pub(crate) fn set_elsewhere(&mut self, is_elsewhere: bool) {
         self.is_elsewhere = is_elsewhere;
         self.is_behind &= !is_elsewhere;
     }
 
-    /// Reports that this node, which delivers in this term, is about to stop. Returns whether this
-    /// is new.
+    /// Records for the client's other nodes that this node is about to stop. `term` is the number
+    /// of this node's tenure. Returns `false` if that was already recorded.
     pub(crate) fn set_leaving(&mut self, term: u64) -> bool {
         let is_new = self.marked(LEAVING) < term;
         self.mark(LEAVING, term);
         is_new
     }
 
-    /// Whether the node that delivered in this term was about to stop.
+    /// Whether the node with the tenure numbered `term` has announced that it is about to stop.
     pub(crate) fn was_leaving(&self, term: u64) -> bool {
         self.marked(LEAVING) >= term
     }
 
-    /// The last written segment has values of this partition.
+    /// Notes that the segment just written to the client has last values of `partition`.
     pub(crate) fn note_written(&mut self, partition: PartitionId) {
         self.written.insert(partition);
         if let Some(sent) = self.sent.back_mut() {
@@ -120,8 +124,9 @@ impl Progress {
         }
     }
 
-    /// Forgets, at a takeover, which partitions this node has written values of. Unacked values
-    /// still count, because they may wait in the socket.
+    /// Resets the set of partitions whose last values this node has written to the client, when
+    /// this node takes over delivery. Partitions with unacked values stay in the set, because those
+    /// values may still wait in the socket.
     pub(crate) fn forget_written(&mut self) {
         self.written = self.sent.iter().filter_map(|it| it.values_in).collect();
     }
@@ -157,7 +162,8 @@ impl Progress {
             .confirm(stream, Position { last, messages: 1 });
     }
 
-    /// The highest number that any node has reported in a stream of marks.
+    /// The highest known value of a counter that the client's nodes share. `stream` is the
+    /// counter's id.
     pub(super) fn marked(&self, stream: OriginStream) -> u64 {
         self.received.get(stream).last.get()
     }

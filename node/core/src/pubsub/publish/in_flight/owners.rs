@@ -17,7 +17,8 @@ impl InFlight {
         self.revise_all(context);
     }
 
-    /// Begins a hand-off if the current ring differs from `before`.
+    /// If the current ring differs from `before`, begins to redirect this node's messages to the
+    /// new owners of their partitions.
     pub(crate) fn handle_ring(&mut self, context: &mut Context, before: &Ring) {
         if before.digest() != context.ring.digest() {
             self.hand_off.handle_ring(context, before, &self.outbox);
@@ -25,8 +26,8 @@ impl InFlight {
         }
     }
 
-    /// A member has switched to the new owners. If it was the last, releases the messages that were
-    /// held back for the hand-off.
+    /// Handles a member's confirmation that it has switched to the owners of the current ring. If
+    /// all members have, sends the messages that were held back for the moved partitions.
     pub(crate) fn handle_switched(&mut self, context: &mut Context) {
         if self.hand_off.end_if_due(context) {
             self.revise_all(context);
@@ -48,8 +49,9 @@ impl InFlight {
     pub(super) fn revise(&mut self, context: &mut Context, stream: StreamId) {
         let desired = desired(context, &self.hand_off, stream);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
-        // Switch to the new owner at once if the old one waits only for dead nodes. If those nodes
-        // have returned, let the old owner finish, so that they get the messages in its order.
+        // Switch to the new owner at once if the old owner waits only for acks from dead nodes. If
+        // those nodes have returned, let the old owner finish, so that they get the messages in the
+        // same order as all other nodes.
         let is_stuck = self.outbox.target(stream) != Some(desired.owner)
             && self.outbox.is_reached(stream)
             && mesh.current().any(|it| !mesh.is_awaited(it));
@@ -64,27 +66,29 @@ impl InFlight {
         }
     }
 
-    /// A session to `node` has begun. Resends the unfinished records that went to it, and has the
-    /// owners looked up again, because `node` may now be preferred for some partitions.
+    /// Handles a new session to `node`. Resends the records that `node`, as their owner, has not
+    /// reported as done. Also invalidates the cached owners, because `node` may now own further
+    /// partitions.
     pub(crate) fn handle_session(&mut self, node: Instance) {
         self.give_again(node);
         self.ring_version += 1;
     }
 
-    /// Sends an owner all records again that it has not reported as done, because they or its
-    /// reports may be lost.
+    /// Schedules a resend of all records that `owner` has not reported as done, because the records
+    /// or the reports may have been lost.
     pub(crate) fn give_again(&mut self, owner: Instance) {
         let waiting = self.outbox.assigned_to(owner).into_iter();
         self.due.extend(waiting.map(|record| (owner, record)));
     }
 
-    /// The next record for an owner.
+    /// Takes the next record that must be sent now, with the owner to send it to.
     pub(crate) fn next_due(&mut self) -> Option<(Instance, Undone)> {
         self.due.pop_front()
     }
 
-    /// A node has refused the records of a stream, because another node owns it. The records go
-    /// to the new owner at once, if it is known. The same node would only refuse them again.
+    /// Handles a node's refusal of the records of `stream`, whose partition it does not own. If
+    /// this node already knows another owner, resends them there. If not, they wait, because the
+    /// same node would refuse them again.
     pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, stream: StreamId) {
         self.outbox.refuse(stream, context.now);
         if self.outbox.target(stream) != Some(context.owner_of(stream.partition())) {

@@ -15,12 +15,12 @@ use crate::pubsub::timers::MAX_ACCUMULATION;
 use crate::stats::Amount;
 use crate::wire::StreamId;
 
-/// Messages and records of this size are not accumulated: another copy would cost more than a
-/// record of their own.
+/// Messages are held back to form larger records only up to about this average size. Beyond it,
+/// copying them once more would cost more than sending separate records.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// A publisher's window is its budget divided by this number. That much stays in flight while
-/// further messages accumulate, so that all nodes have work.
+/// While a publisher's messages are held back to form larger records, its budget divided by this
+/// number still stays in flight, so that the other nodes have work.
 const WINDOW: usize = 4;
 
 /// The records of one publisher in one buffer.
@@ -32,8 +32,9 @@ struct Records {
 }
 
 impl Origin {
-    /// Takes a client's accumulator out for one read. If the read has large messages, sends all
-    /// accumulated messages instead, and returns `None`.
+    /// Removes and returns a client's accumulator, where its messages wait to form larger records,
+    /// so that the caller can add the new messages `spans`. If those are large on average, sends
+    /// all waiting messages instead, and returns `None`.
     pub(super) fn take_accumulator(
         &mut self,
         context: &mut Context,
@@ -79,7 +80,8 @@ impl Origin {
         }
     }
 
-    /// Sends the accumulated messages that are due, for all clients.
+    /// Sends messages that were held back to form larger records, for each client that has little
+    /// in flight or whose messages have waited too long.
     pub(crate) fn send_accumulated(
         &mut self,
         context: &mut Context,
@@ -95,8 +97,9 @@ impl Origin {
         }
     }
 
-    /// Sends a client's accumulated messages that are overdue, and then more until enough are in
-    /// flight to keep all nodes busy. Drops the accumulator if it runs empty.
+    /// Sends the messages that have waited too long in a client's `accumulator`, and then more,
+    /// until enough are in flight to keep all nodes busy. Drops the accumulator if it runs empty
+    /// first, and otherwise stores it for the client.
     pub(super) fn fill_window(
         &mut self,
         context: &mut Context,
@@ -105,8 +108,9 @@ impl Origin {
         client: ClientId,
         mut accumulator: Accumulator,
     ) {
-        // Send everything and stop accumulating if only little has collected by the time that the
-        // oldest message is overdue. At such a low rate, the processor is not the bottleneck.
+        // If the oldest message has waited its maximum time and only few bytes have collected, send
+        // them all and stop holding messages back. Larger records only save processor time, which
+        // is no bottleneck at such a low rate.
         let ends = is_late(context, &accumulator) && accumulator.cost() < window(context);
         while ends || is_late(context, &accumulator) || has_room(context, client, &accumulator) {
             let Some(bucket) = accumulator.take_oldest() else {
@@ -117,8 +121,8 @@ impl Origin {
         self.accumulators.insert(client, accumulator);
     }
 
-    /// Sends all accumulated messages of a stream, so that they do not replace an acked value
-    /// that was read after them.
+    /// Sends all messages of `stream` that were held back to form larger records. Called before a
+    /// message that asks for an ack is sent, so that older values cannot follow and replace it.
     pub(super) fn flush_stream(
         &mut self,
         context: &mut Context,
@@ -133,12 +137,12 @@ impl Origin {
         }
     }
 
-    /// Whether any client has an accumulator.
+    /// Whether this node holds back any client's messages to form larger records.
     pub(crate) fn is_accumulating(&self) -> bool {
         !self.accumulators.is_empty()
     }
 
-    /// The messages in all accumulators.
+    /// The count and bytes of all messages that are held back to form larger records.
     pub(crate) fn accumulated(&self) -> Amount {
         let mut amount = Amount::default();
         for accumulator in self.accumulators.values() {
@@ -205,8 +209,8 @@ impl Origin {
     }
 }
 
-/// Whether a client has so few bytes in flight that more of its accumulated messages should be
-/// sent. Always true for a closed connection.
+/// Whether a client has so few bytes in flight that more of the messages waiting in its
+/// `accumulator` should be sent. Always true if the client has disconnected.
 fn has_room(context: &Context, client: ClientId, accumulator: &Accumulator) -> bool {
     context.publishers.of(client).undone <= accumulator.cost() + window(context)
 }

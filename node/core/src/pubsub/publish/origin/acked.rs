@@ -81,8 +81,9 @@ impl Origin {
             groups.push(Bytes::from_static(MESSAGES_OUTBOX));
             awaited.add_outbox();
         }
-        // A hub publishes the messages from an edge's outbox as an internal client. They must wait
-        // for room instead of failing, to stay in order.
+        // Let an internal client's message wait for room in group queues without a time limit,
+        // unless it is a last value. A hub publishes an edge's outbox through such a client, and a
+        // timeout and resend would break the order.
         awaited.is_patient = client.is_internal() && !is_value;
         self.in_flight.acked.charge(of_topic, bytes.len());
         let message = Encoded {
@@ -129,8 +130,9 @@ impl Origin {
         }
     }
 
-    /// Sends an acked message to all interested nodes, or to the owner of its topic. The message
-    /// may already be done when this returns.
+    /// Sends a message that asks for an ack to all interested nodes, or to the owner of its topic.
+    /// Returns its stream and sequence number. The publisher's ack may already be among the outputs
+    /// by then.
     fn send_acked(
         &mut self,
         context: &mut Context,

@@ -1,4 +1,5 @@
-//! Holds messages after a pause, until this node has the current subscriptions.
+//! Holds back published messages after a pause of this node, until it knows the current
+//! subscriptions of its peers.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
@@ -6,25 +7,27 @@ use zmesh_zmtp::frames::Span;
 use super::{Acked, Batch, ClientId, Context, Origin, Owner, Receiver, TICK};
 use crate::wire::Stamp;
 
-/// A message that arrived while publishers must not be read.
+/// Published messages that are held back until this node knows the current subscriptions of its
+/// peers, as after a pause.
 #[derive(Debug)]
 pub(crate) enum Waiting {
-    /// Plain messages from a publisher.
+    /// Messages from a publisher that do not ask for an ack.
     Published(ClientId, Bytes, Vec<Span>),
     /// A message whose publisher asks for an ack.
     Acked(ClientId, Acked),
-    /// A batch that another node has sent to this node as the owner, with the stamps of its
-    /// records.
+    /// A batch that an origin has sent here because this node owns its topics, with the stamps of
+    /// its records.
     Given(Batch, Vec<Stamp>),
 }
 
 impl Origin {
-    /// Keeps messages that arrive while publishers must not be read.
+    /// Holds back published messages until this node knows the current subscriptions of its peers.
     pub(crate) fn hold(&mut self, waiting: Waiting) {
         self.backlog.push_back(waiting);
     }
 
-    /// Processes the messages of the backlog, before publishers are read again.
+    /// Publishes the messages that were held back while this node waited for the current
+    /// subscriptions of its peers. Call this before reading from publishers again.
     pub(crate) fn take_backlog(
         &mut self,
         context: &mut Context,
@@ -46,8 +49,9 @@ impl Origin {
                     self.handle_acked_publish(context, owner, receiver, client, acked);
                 }
                 Waiting::Given(batch, stamps) => {
-                    // Ignore a malformed batch. That error normally closes the link, but this batch
-                    // was received and acked earlier.
+                    // Ignore the error of a malformed batch. It normally closes the link that
+                    // brought the batch, but this batch was held back here, and has already been
+                    // acked.
                     let _ =
                         owner.handle_batch(context, receiver, &mut self.in_flight, &batch, &stamps);
                 }

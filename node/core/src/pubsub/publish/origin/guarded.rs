@@ -1,5 +1,5 @@
-//! At an edge, sends last values from the hub to their owner. Each has a guard, which names the
-//! values that it may replace.
+//! At an edge, sends last values from the hub to the edge's node that owns their topic. Each write
+//! has a guard: as in compare-and-swap, it names the values that the write may replace.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
@@ -10,8 +10,9 @@ use crate::pubsub::context::Context;
 use crate::pubsub::system;
 use crate::wire::edges::guard::Guard;
 
-/// A hub's messages on one topic, which the owner at the edge stores only if `guard` holds. They
-/// fill `chunk`, and become one record.
+/// Last values of one topic that an edge has received from its hub. The topic's owner at the edge
+/// stores them only if its current value is one that `guard` expects. They fill `chunk`, and become
+/// one record.
 #[derive(Debug)]
 pub(crate) struct Guarded {
     pub(crate) guard: Guard,
@@ -20,8 +21,9 @@ pub(crate) struct Guarded {
 }
 
 impl Origin {
-    /// Sends a hub's values to their owner, with their guard. Returns `false` without sending if
-    /// the topic has no `keep`, because no owner would check the guard.
+    /// At an edge, sends last values from the hub to their topic's owner, with a compare-and-swap
+    /// condition. Returns `false` without sending if the topic has no `keep`, because no owner
+    /// would check the condition.
     pub(crate) fn publish_guarded(
         &mut self,
         context: &mut Context,

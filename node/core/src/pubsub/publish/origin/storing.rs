@@ -7,17 +7,19 @@ use crate::mesh::ClientId;
 use crate::names::{Prefixes, groups};
 use crate::output::PublishError;
 
-/// Decides which acked messages enter an edge's outbox.
+/// Decides which of the messages that ask for an ack enter an edge's outbox.
 ///
-/// Invariant: a message reaches the hub either through the outbox or through the uplink's
-/// subscriber. The origin decides, and marks the message accordingly.
+/// Invariant: a message reaches the hub either through the outbox or through the internal client
+/// that subscribes for the uplink, never both. The origin decides, and flags the message
+/// accordingly.
 #[derive(Debug, Default)]
 pub(crate) struct Storing {
     /// The topics that the hub was last known to want.
     pub(crate) wanted: Prefixes,
     pub(crate) local: Prefixes,
     pub(crate) is_full: bool,
-    /// Whether a full outbox refuses messages, instead of letting them pass.
+    /// Whether a message for the hub is refused while the edge's outbox is full. If `false`, it is
+    /// published without being stored in the outbox.
     pub(crate) refuses: bool,
     /// How many messages were published while the outbox was full.
     pub(crate) overflowed: u64,
@@ -26,8 +28,9 @@ pub(crate) struct Storing {
 }
 
 impl Storing {
-    /// Whether an edge stores a message in its outbox for the hub. If the topic has `keep`,
-    /// `value_of` lists the groups that match it.
+    /// Decides whether an edge stores a message in its outbox for the hub. Fails if the outbox is
+    /// full and set to refuse messages. For a last value, `value_of` lists the groups that match
+    /// its topic, because one of them may already collect it for the hub.
     pub(super) fn takes(
         &mut self,
         client: ClientId,

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use crate::names::Prefixes;
 use crate::stats::Amount;
 
-/// Beyond these limits, topics are cut to prefixes. A count can then be too high, but not too low.
+/// The most topics whose messages are counted separately. Beyond that, topics are truncated to
+/// shared prefixes. A topic's count can then be too high, but not too low.
 const MAX_TOPICS: usize = 1024;
 const MAX_TOPIC_BYTES: usize = 64;
 
-/// A disk stores at most this many prefixes, so that the list soon stops changing.
+/// The counted topics are reduced to at most this many prefixes for the disk, so that the stored
+/// list soon stops changing.
 const MAX_STORED: usize = 32;
 
 /// Counts messages and their bytes by topic. Topics are truncated to limit the memory.
@@ -19,8 +21,8 @@ const MAX_STORED: usize = 32;
 pub(crate) struct TopicCounts {
     topics: BTreeMap<Vec<u8>, Amount>,
     shortened_by: usize,
-    /// The topic prefixes that an earlier process has stored on the disk. They have no counts, so
-    /// each counts as one message.
+    /// The prefixes of the topics that this node had counted before its restart. The disk stores no
+    /// counts, so each prefix counts as one message.
     earlier: Prefixes,
 }
 
@@ -50,8 +52,9 @@ impl TopicCounts {
         self.shorten(other.shortened_by);
     }
 
-    /// Truncates the topics and merges their counts, until few enough are left and their maximum
-    /// length is reduced by `at_least` bytes in total.
+    /// Truncates the topics and merges the counts of those that become equal, until at most
+    /// `MAX_TOPICS` are left. The length limit ends up `at_least` bytes or more below
+    /// `MAX_TOPIC_BYTES`.
     fn shorten(&mut self, at_least: usize) {
         while self.topics.len() > MAX_TOPICS || self.shortened_by < at_least {
             self.shortened_by = at_least.max(self.shortened_by + 1);
@@ -61,8 +64,8 @@ impl TopicCounts {
         }
     }
 
-    /// Removes and adds up the messages that have one of these `prefixes`. A topic that may have
-    /// been cut also counts if it could have matched a `new` prefix.
+    /// Removes the counts of the topics that begin with one of `prefixes`, and returns their sum.
+    /// Also includes each truncated topic whose full name could have begun with a prefix in `new`.
     pub(crate) fn take(&mut self, prefixes: &Prefixes, new: &Prefixes) -> Amount {
         let (mut sum, longest) = (Amount::default(), self.longest());
         self.topics.retain(|topic, amount| {

@@ -1,7 +1,9 @@
-//! The messages that a node acks while it is cut off, and the groups that it hears of afterwards.
+//! Counts the messages that a group has missed because this node acked them while it was cut off
+//! and did not know the group.
 //!
-//! Peers report the subscriptions that a node has lacked, but only while both processes run. This
-//! record needs no peer and is stored on the disk, so it outlasts a restart of either side.
+//! Peers also report which subscriptions a node has lacked, but only if neither process has
+//! restarted. The data here needs no peer and is stored on the disk, so it outlasts a restart of
+//! either side.
 //!
 //! A group can also begin at the cut-off node, and miss the messages of the other side. If either
 //! side restarts before they meet, nobody knows how many there were, so this node counts one.
@@ -19,25 +21,31 @@ use crate::pubsub::context::SELF;
 use crate::pubsub::interest::absent::has_credit;
 use crate::stats::Amount;
 
-/// How many groups are remembered that no longer exist. Forgetting one can only make the count of
-/// missed messages too high.
+/// How many groups that seem to have gone stay in the set of known groups. If a forgotten one
+/// reappears, it is taken for new, which can only overstate how many messages it has missed.
 const MAX_FORMER_GROUPS: usize = 4096;
 
-/// The messages that this node has acked while it was cut off, and the groups that it knew of.
+/// Counts the messages that this node acks while it is cut off, to tell later how many of them were
+/// missed by groups that it did not know.
 ///
-/// Invariant: while messages are counted, `known` includes all groups of the last review.
+/// Invariant: while messages are counted, `known` includes all groups that existed at the last call
+/// of [`Self::review`].
 #[derive(Debug, Default)]
 pub(crate) struct Unheard {
     is_cut_off: bool,
     acked: TopicCounts,
-    /// Caches the prefixes of `acked` for the disk, which asks for them at every timeout.
+    /// The topic prefixes of the messages acked during a cut, in the form for the disk. They are
+    /// cached, because the storage asks for them whenever the core handles a timeout.
     stored: Option<Prefixes>,
     known: BTreeSet<Vec<u8>>,
-    /// The version of the subscriptions from which `known` was taken.
+    /// The version of the index of all nodes' subscriptions when the groups in `known` were last
+    /// copied from it.
     version: Option<u64>,
-    /// The processes that were behind a cut when a group with a credit began at this node.
+    /// The peers that were cut off from this node when a new group began here, and so do not know
+    /// that group. Only groups whose workers have set a credit count.
     unaware_peers: BTreeSet<Instance>,
-    /// An earlier process of this node has ended before its new group was known behind a cut.
+    /// Whether this node, before its restart, had a new group that the peers behind a cut had not
+    /// heard of. That group may have missed their messages.
     had_hidden_group: bool,
 }
 
@@ -79,8 +87,9 @@ impl Unheard {
             let prefixes = prefixes.collect();
             missed = self.acked.take(&prefixes, &prefixes);
             self.stored.take_if(|_| missed.messages > 0);
-            // Keep the groups that seem to have gone, up to a limit. A restarted node learns of the
-            // groups on its disk late, and must not mistake them for new ones.
+            // Keep groups in `known` even if they seem to have gone, and clear the set only if it
+            // grows too large. A restarted node learns of the groups on its disk late, and must not
+            // mistake them for new groups that have missed messages.
             if self.known.len() > groups.len() + MAX_FORMER_GROUPS {
                 self.known.clear();
             }

@@ -1,4 +1,5 @@
-//! Tests of numbering, exempting and moving streams.
+//! Tests how an origin numbers records, exempts them from budgets, and redirects them to a new
+//! owner.
 
 use super::*;
 use crate::wire::{MessageSeq, StreamId};
@@ -103,7 +104,8 @@ fn a_stream_that_moves_reports_how_long_it_waited() {
     outbox.revise(StreamId::new(9), open(B), 3, |_| false, at(4), &mut waited);
     assert_eq!(waited.sum(), at(3));
     assert_eq!(waited.counts().iter().sum::<u64>(), 1);
-    // An idle stream moves at once, which does not count as a wait.
+    // Finish the last record, and change the owner again. With no records left, the change is
+    // immediate, and must add nothing to the waiting time.
     outbox.done(StreamId::new(9), MessageSeq::new(4));
     outbox.revise(StreamId::new(9), open(A), 4, |_| false, at(9), &mut waited);
     assert_eq!(waited.sum(), at(3));

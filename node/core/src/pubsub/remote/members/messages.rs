@@ -17,8 +17,8 @@ use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, OLDEST, PROTOCOL, Trailing};
 
 impl Members {
-    /// The next message about members and subscriptions for a peer. Such messages go before
-    /// published messages.
+    /// Takes the next control message for a peer, such as a greeting, a change of subscriptions or
+    /// a report of delivered records. These are sent before published messages.
     pub(crate) fn next_due(
         sessions: &Sessions,
         context: &mut Context,
@@ -78,7 +78,8 @@ impl Members {
         Some((message, OnAck::Other))
     }
 
-    /// A message about a peer itself, its subscriptions or the members that it knows.
+    /// Handles a control message from a peer, such as a greeting, a change of its subscriptions or
+    /// a flush.
     pub(crate) fn handle_message(
         &mut self,
         sessions: &mut Sessions,
@@ -172,7 +173,8 @@ impl Members {
         self.joining.check_answers(context);
     }
 
-    /// A peer sends all its subscriptions, and says whether it `knows` those of this node.
+    /// Handles a peer's greeting: stores its subscriptions `prefixes`, and schedules the answer.
+    /// Also greets back, unless the peer already `knows` this node's subscriptions.
     fn take_greeting(
         sessions: &mut Sessions,
         context: &mut Context,

@@ -6,8 +6,9 @@ use crate::pubsub::subscribers::lane::LaneId;
 use crate::pubsub::{Stats, system};
 
 impl Client {
-    /// The `$zmesh.term` message that says that this node now begins or stops delivering, if the
-    /// client subscribes to it. The message bypasses the queue, which could drop it.
+    /// Takes the pending `$zmesh.term` message, which tells a named client that this node begins or
+    /// stops delivering to it. Returns `None` if none is due, or if the client does not subscribe
+    /// to that topic. The message bypasses the client's queue, where it could be dropped.
     pub(super) fn take_mark(&mut self, stats: &mut Stats) -> Option<Taken> {
         let progress = self.progress.as_mut();
         let progress = progress.filter(|_| self.subscribed.wants_terms())?;
@@ -21,12 +22,15 @@ impl Client {
         })
     }
 
-    /// Whether a value was left out since the last call, because another node had delivered it.
+    /// Whether, since the last call, a last value was not queued for this named client because
+    /// another of its nodes had already delivered that value.
     pub(crate) fn take_skipped_value(&mut self) -> bool {
         std::mem::take(&mut self.has_skipped_value)
     }
 
-    /// The client has connected to another node, which does not have the messages that wait here.
+    /// Handles a named client's new connection to another node. That node lacks the messages that
+    /// are queued here now, so this node notes that it must deliver them itself, even after a
+    /// takeover.
     pub(crate) fn handle_other_node(&mut self) {
         if let Some(progress) = &mut self.progress
             && progress.is_active()
@@ -36,42 +40,49 @@ impl Client {
         }
     }
 
-    /// Whether this node must deliver the client's next messages, because no other node has them.
+    /// Whether this node must deliver the next queued messages of a named client itself, because
+    /// they arrived before the client connected to its other nodes.
     pub(crate) fn is_only_here(&self) -> bool {
         let progress = self.progress();
         progress.is_some_and(|it| it.is_only_here(self.queue.first()))
     }
 
-    /// Returns `Some` if the client's queue is empty and its host has acked everything. The number
-    /// is the version of the client's progress, to compare with what its other nodes were told.
+    /// Returns `Some` if a named client's queue is empty, and its host has acked all written bytes
+    /// by TCP. The number is the version of this node's list of what the client has received. With
+    /// it, the caller can check whether the client's other nodes are up to date.
     pub(crate) fn has_delivered_all(&self) -> Option<u64> {
         let progress = self.progress().filter(|it| it.has_acked_all())?;
         self.queue.is_empty().then(|| progress.received.version())
     }
 
-    /// The client's host has acked all segments up to `number`. Returns whether there is progress
-    /// to report to its other nodes.
+    /// Notes that a named client's host has acked, by TCP, the first `number` segments written to
+    /// it. Returns whether this changes what the client is known to have received, which its other
+    /// nodes must then be told.
     pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> bool {
         let before = self.progress().map(|it| it.received.version());
-        // Report dropped values first, or the new positions would make other nodes believe that the
-        // client has them.
+        // First note for the client's other nodes whether this node has dropped last values. The
+        // ack may advance the client's received sequence numbers past those values, and the other
+        // nodes would then believe that the client has them.
         self.report_missed();
         let Some(progress) = &mut self.progress else {
             return false;
         };
         let late = progress.handle_acked(number, now);
         if !progress.is_active() {
-            // Note the partitions as missed whose values reached the client late, and may have
-            // overwritten newer ones. This node may deliver again before another has repaired that.
+            // Schedule the partitions in `late` to be sent to the client again. Their values
+            // reached it so late that they may have overwritten newer ones from another node. That
+            // node may not have repaired this by the time this node delivers again.
             self.queue.missed.add_whole(late);
         }
         progress.confirm_read(self.queue.first());
         Some(progress.received.version()) != before
     }
 
-    /// Lets the other nodes of a named client know whether it lacks values that this node has
-    /// dropped. If the previous delivering node has reported such drops, the client may lack any
-    /// value.
+    /// At the node that delivers to a named client: updates the flag that tells the client's other
+    /// nodes whether it lacks last values that were dropped from its queue.
+    ///
+    /// If the previously delivering node has set that flag, this node cannot know which values are
+    /// missing, and counts all as missed.
     pub(crate) fn report_missed(&mut self) {
         let Some(progress) = self.progress.as_mut().filter(|it| it.is_active()) else {
             return;
@@ -84,7 +95,8 @@ impl Client {
         progress.set_behind(!queue.missed.is_empty() || is_sending);
     }
 
-    /// All last values of a subscription are in the client's queue.
+    /// Notes that the initial last values of a named client's subscription to `prefix` are all
+    /// queued. Once the client has received them, its other nodes need not send them.
     pub(crate) fn note_read(&mut self, prefix: &[u8]) {
         if let Some(progress) = &mut self.progress {
             progress.note_read(prefix, self.queue.end());
@@ -92,8 +104,8 @@ impl Client {
         }
     }
 
-    /// The subscriptions whose last values only another connection has received. They now count as
-    /// unread.
+    /// Returns the prefixes whose initial last values a named client has received only over another
+    /// connection. Forgets that they were received, because the caller will send them again.
     pub(crate) fn take_read_elsewhere(&mut self) -> Vec<Vec<u8>> {
         let mut unread = Vec::new();
         let Some(progress) = &mut self.progress else {
@@ -102,8 +114,9 @@ impl Client {
         for prefix in self.subscribed.prefixes() {
             if progress.has_read(prefix) && !progress.has_read_here(prefix) {
                 progress.forget_read(prefix);
-                // Accept another node's report that the client has missed values without resending
-                // them, because reading the prefix again includes them.
+                // Take over any report of another node that the client has missed last values, but
+                // schedule no resend for it. The caller sends all values of the prefix again
+                // anyway, including the missed ones.
                 progress.take_over_missed();
                 self.queue.missed.record_written();
                 unread.push(prefix.clone());
@@ -112,15 +125,17 @@ impl Client {
         unread
     }
 
-    /// Removes the messages from the beginning of the client's queue that another node has
-    /// delivered. Returns the lanes for which publishers no longer need to wait.
+    /// Removes from the front of a named client's queue the messages that another of its nodes has
+    /// delivered. Returns the lanes that now have enough room to resume the publishers that were
+    /// paused for them.
     pub(crate) fn release(&mut self, stats: &mut Stats, now: Time) -> Vec<LaneId> {
         let mut freed = Vec::new();
         let Some(progress) = &mut self.progress else {
             return freed;
         };
-        // Remove nothing from a watcher's queue while this node checks that it still delivers.
-        // Queued parts of a snapshot would wrongly count as delivered by another node.
+        // Remove nothing from the queue of a client that watches last values, while this node
+        // checks whether it still has the tenure. The queue may contain parts of a snapshot of
+        // these values, which would wrongly count as delivered by another node.
         if progress.has_tenure() && !progress.is_active() && self.subscribed.wants_snapshots() {
             return freed;
         }

@@ -11,8 +11,9 @@ impl Store {
         self.moves
     }
 
-    /// Moves a task from another copy ahead of the tasks that were pushed here. If its origin's
-    /// tasks are out of order now, returns the task that comes too early.
+    /// Moves a task from another copy ahead of the tasks that were pushed to this owner. This can
+    /// put a task in front of a lower-numbered task of the same origin. If so, returns the task
+    /// that is too far ahead.
     pub(in crate::queues) fn move_forward(&mut self, id: TaskId) -> Option<TaskId> {
         if self.tasks.index().get(id)?.part() == Part::Pushed {
             self.move_to_end(id, Part::Merged);
@@ -25,7 +26,8 @@ impl Store {
         later.next().filter(|it| it.1 < order).map(|it| it.0)
     }
 
-    /// Moves a task behind the previous one of its origin. Returns whether that was necessary.
+    /// If task `id` stands before the task with the next lower number from the same origin, moves
+    /// it behind that task. Returns whether it was moved.
     pub(in crate::queues) fn move_behind_previous(&mut self, id: TaskId) -> bool {
         let index = self.tasks.index();
         let previous = index.before(id).filter(|it| Some(*it) > index.get(id));
@@ -34,7 +36,8 @@ impl Store {
             .is_some()
     }
 
-    /// Makes a task the last in this part of the queue.
+    /// Moves a task behind all merged tasks or behind all pushed tasks of the queue, as `part`
+    /// says.
     fn move_to_end(&mut self, id: TaskId, part: Part) {
         let Some(state) = self.state(id) else {
             return;

@@ -13,11 +13,13 @@ pub(in crate::queues::owner) struct Activity {
     used_at: Awake,
     /// When the queue last had a worker, or when it came to this node.
     attended_at: Awake,
-    /// The queue had a worker when it was last observed.
+    /// Whether the queue had a worker at the last call of [`Activity::observe`].
     is_attended: bool,
-    /// Whether any worker of the queue acks. `None` until a worker has registered with this owner.
+    /// Whether any worker that has registered for the queue acks its tasks. `None` until a worker
+    /// has registered with this owner.
     has_acks: Option<bool>,
-    /// When the messages of a group without members were last examined.
+    /// For a group's queue that has lost its clients: when the owner last looked for messages to
+    /// move to other queues or to drop.
     reviewed_at: Awake,
 }
 
@@ -49,8 +51,8 @@ impl Activity {
         }
     }
 
-    /// Whether the queue's workers ack. A new owner that has seen no worker yet assumes that they
-    /// do.
+    /// Whether any worker that has registered for the queue acks its tasks. A new owner that has
+    /// seen no worker yet assumes so.
     pub(in crate::queues::owner) fn has_acks(&self) -> bool {
         self.has_acks != Some(false)
     }
@@ -67,7 +69,8 @@ impl Activity {
         self.reviewed_at = now;
     }
 
-    /// Notes that the queue is used now. Returns whether it was dormant.
+    /// Notes that the queue is used now. Returns whether it was dormant before: unused, and hidden
+    /// from users.
     pub(in crate::queues::owner) fn wake(&mut self, now: Awake) -> bool {
         if self.is_dormant {
             self.attended_at = now;
@@ -76,19 +79,20 @@ impl Activity {
         std::mem::take(&mut self.is_dormant)
     }
 
-    /// Notes that the queue is no longer used. Returns whether it was active.
+    /// Marks the queue as dormant: unused, and hidden from users. Returns `false` if it was already
+    /// dormant.
     pub(in crate::queues::owner) fn make_dormant(&mut self) -> bool {
         !std::mem::replace(&mut self.is_dormant, true)
     }
 
-    /// Restarts the time for which the queue counts as having no workers.
+    /// Resets the queue's time without workers to zero, as if it had just had a worker.
     pub(super) fn attend(&mut self, now: Awake) {
         self.attended_at = now;
     }
 
-    /// Notes whether the queue has a worker. If it had one at the last call, it counts as having
-    /// had one until now: calls can be far apart for an idle queue, but the loss of a worker causes
-    /// one soon.
+    /// Notes whether the queue has a worker now. If it had one at the previous call, its time
+    /// without workers starts no earlier than now. That is accurate even if calls are far apart,
+    /// because a call follows soon after a worker is lost.
     pub(super) fn observe(&mut self, is_attended: bool, now: Awake) {
         if std::mem::replace(&mut self.is_attended, is_attended) {
             self.attend(now);

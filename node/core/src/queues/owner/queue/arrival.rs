@@ -1,4 +1,5 @@
-//! The acks for the pieces of a hand-off to this node.
+//! When a former owner hands off a queue to this node, acks each piece once it is replicated and
+//! synced.
 
 use std::collections::VecDeque;
 
@@ -13,10 +14,11 @@ use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::queues::timers::{HANDOFF_RETURN_DELAY, HANDOFF_STALLED_AFTER};
 use crate::wire::queues::{Message, TaskId};
 
-/// The pieces from former owners that this node has yet to ack.
+/// The pieces of a queue that former owners have handed off to this node, and that it has yet to
+/// ack.
 ///
-/// **Invariant:** pieces are acked in their order, and only when the replica and the disk have
-/// them, because the sender then forgets their tasks.
+/// **Invariant:** pieces are acked in their order, and only when this node's disk and the queue's
+/// replica have them, because the sender then forgets their tasks.
 #[derive(Debug, Default)]
 pub(super) struct Arrival {
     /// Unacked pieces of hand-offs to this node, in order.
@@ -29,10 +31,12 @@ struct UnackedPiece {
     from: Instance,
     seq: PieceSeq,
     at: Time,
-    /// The sender has since stated that it has the ring of this node.
+    /// Whether the piece's sender has stated, after sending it, that it has the same ring as this
+    /// node.
     has_same_ring: bool,
     tasks: Vec<TaskId>,
-    /// The piece is acked when the replica and the disk have this change.
+    /// The number of the queue's change that replicates the piece's tasks. The piece is acked when
+    /// the replica and the disk have that change.
     change: ChangeSeq,
 }
 
@@ -41,13 +45,14 @@ impl Arrival {
         !self.unacked.is_empty()
     }
 
-    /// The tasks of the unacked pieces.
+    /// The tasks in the pieces of hand-offs that this node has received, but not acked yet.
     pub(super) fn tasks(&self) -> impl Iterator<Item = TaskId> {
         self.unacked.iter().flat_map(|it| &it.tasks).copied()
     }
 
-    /// Whether workers will soon run out of tasks: this node has been unable to ack pieces for a
-    /// while, and workers have taken most tasks of the last piece.
+    /// Whether the queue's workers will soon run out of tasks, because its hand-off to this node
+    /// has stalled. That is so if this node has been unable to ack pieces for a while, and workers
+    /// have taken at least half the tasks of the last piece.
     pub(super) fn is_starving(&self, store: &Store, now: Time) -> bool {
         let Some((first, last)) = self.unacked.front().zip(self.unacked.back()) else {
             return false;
@@ -60,8 +65,9 @@ impl Arrival {
         now >= first.at + HANDOFF_STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 
-    /// Whether `node` may have a newer ring than this node: it has just handed off a piece to here,
-    /// and has not stated since that the rings are equal.
+    /// Whether the peer `node` may have a newer ring than this node. That is so if the peer has
+    /// just handed off a piece of the queue to this node, and has not stated since that their rings
+    /// are equal.
     pub(super) fn may_be_ahead(&self, node: Instance, now: Time) -> bool {
         let mut pieces = self.unacked.iter();
         pieces.any(|it| it.from == node && !it.has_same_ring && now < it.at + HANDOFF_RETURN_DELAY)
@@ -73,14 +79,15 @@ impl Arrival {
             .for_each(|it| it.has_same_ring |= it.from == node);
     }
 
-    /// Gives up acking the received pieces, because this node has itself handed the queue off and
-    /// forgets their tasks. The senders repeat the pieces, to whichever node owns the queue by
-    /// then.
+    /// Drops the pending acks for pieces from former owners, because this node has in turn handed
+    /// the queue off, and forgets its tasks. The former owners resend their pieces to whichever
+    /// node owns the queue by then.
     pub(super) fn abandon(&mut self) {
         self.unacked.clear();
     }
 
-    /// A piece of a hand-off was just merged, so its ack waits for this `change`.
+    /// Notes that a piece of a hand-off was merged, and must be acked to `from`. The ack waits
+    /// until the replica and the disk have the queue's changes up to `change`.
     pub(super) fn note_piece(
         &mut self,
         from: Instance,
@@ -99,14 +106,15 @@ impl Arrival {
         });
     }
 
-    /// Delays the acks of all received pieces until `change` is replicated. That change brings
-    /// their tasks to a new replica.
+    /// Makes the pending acks for all pieces of hand-offs wait until the queue's new replica has
+    /// `change`. With that change, the new replica has the pieces' tasks.
     pub(super) fn wait_for(&mut self, change: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = change);
     }
 
-    /// Acks to the former owners each piece whose merge is replicated. `acked` is the last
-    /// replicated change.
+    /// Acks to the former owners those pieces of their hand-offs that are now safely stored.
+    /// `acked` is the queue's last change that the replica and the disk have. `is_alone` says that
+    /// the queue has no replica.
     pub(super) fn ack(
         &mut self,
         context: &mut Context,

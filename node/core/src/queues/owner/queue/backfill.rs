@@ -1,5 +1,6 @@
-//! The backfill sends a replica the existing tasks that it lacks. Its pieces go between the queue's
-//! current changes, and a window limits how many bytes are unacked.
+//! A backfill sends a replica the existing tasks of a queue that it lacks. The pieces of the
+//! backfill are interleaved with the queue's new changes, and a window limits how many of their
+//! bytes are unacked.
 
 use std::collections::VecDeque;
 
@@ -8,15 +9,17 @@ use crate::queues::context::{Context, Permit};
 use crate::queues::copy::{Reader, Task};
 use crate::queues::sequences::ChangeSeq;
 
-/// Tracks the existing tasks of a queue on their way to a replica that lacks them.
+/// Tracks the transfer of a queue's existing tasks to a replica that lacks them.
 ///
-/// **Invariant:** each task of the queue was sent to the replica, or the reader will read it.
+/// **Invariant:** each task of the queue was either sent to the replica, or is still ahead of the
+/// cursor `reader`.
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
     /// Reads the pieces that the replica still lacks. `None` when all pieces are sent.
     pub(super) reader: Option<Reader>,
     unacked: VecDeque<UnackedPiece>,
-    /// The tasks that were to be sent, and those of them that are acked.
+    /// The number and bytes of all tasks that this backfill must bring to the replica. `acked` is
+    /// the part that the replica has acked.
     total: Amount,
     acked: Amount,
 }
@@ -37,13 +40,14 @@ impl Backfill {
         self.reader.is_none() && self.unacked.is_empty()
     }
 
-    /// Counts further tasks that the replica must get.
+    /// Adds `amount` to the total of the tasks that this backfill must bring to the replica.
     pub(super) fn add(&mut self, amount: Amount) {
         self.total = self.total + amount;
     }
 
-    /// An estimate of the tasks that the replica has not acked. A backfill with tasks counts at
-    /// least one until it ends.
+    /// Estimates the number and bytes of the backfill's tasks that the replica has not acked yet.
+    /// Unless the backfill never had tasks, the number is at least 1, so that it does not look
+    /// complete too early.
     pub(super) fn left(&self) -> Amount {
         let left = self.total.less(self.acked);
         Amount {
@@ -52,8 +56,8 @@ impl Backfill {
         }
     }
 
-    /// Counts tasks that were sent to the replica out of turn as acked, so that the estimate of the
-    /// remaining backfill leaves them out.
+    /// Notes that some tasks were sent to the replica ahead of the backfill's pieces. They count as
+    /// acked, so that the estimate of the remaining backfill leaves them out.
     pub(super) fn note_early(&mut self, amount: Amount) {
         self.acked = self.acked + amount;
     }

@@ -1,7 +1,9 @@
-//! Cancels one task of a queue, and finds the task that a deduplicated push stands for.
+//! Cancels one task of a queue. Also finds the task id of a push, which is that of an earlier task
+//! if the push was a duplicate.
 //!
-//! A cancelled task is finished like a done one. So that a repeated cancellation still gets its
-//! first answer, the queue remembers that answer as a message id without tasks.
+//! A cancelled task is recorded as finished, as if a worker had done it. A repeated cancellation
+//! must still get the same answer as the first. So the queue stores a hash of the task id and the
+//! answer among its idempotency keys.
 
 use super::OwnedQueue;
 use super::operations::is_waiting;
@@ -11,20 +13,22 @@ use crate::queues::copy::{QueueCopy, State, Task, TaskNotes};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict};
 
-/// The answer to a cancellation. It may be sent once the replica and the disks have `change`.
+/// The answer to a request to cancel a task. It may be sent once the replica and the disks have the
+/// queue's changes up to `change`, which include the task's removal.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queues::owner) struct Cancellation {
     task: TaskId,
     verdict: Verdict,
     change: ChangeSeq,
-    /// The number of the first change that the queue's replica got, as of the cancellation. It
-    /// shows later whether the replica was replaced meanwhile.
+    /// Identifies the replica that the queue had when the task was cancelled, by the number of the
+    /// first change sent to it. A different number later shows that the replica was replaced.
     replica: Option<ChangeSeq>,
 }
 
 impl Cancellation {
-    /// If this cancellation repeats an earlier one that is still unconfirmed, copies the earlier
-    /// answer, so that the client is not told that the task was already finished.
+    /// If `all` has an earlier cancellation of the same task that still waits for replication,
+    /// copies its answer. Without this, a client that repeats its request would be told that the
+    /// task was already finished.
     pub(in crate::queues::owner) fn repeat<'a>(&mut self, mut all: impl Iterator<Item = &'a Self>) {
         if self.verdict == Verdict::Finished
             && let Some(first) = all.find(|it| it.task == self.task)
@@ -35,16 +39,18 @@ impl Cancellation {
 }
 
 impl OwnedQueue {
-    /// Finishes a task if it is waiting. An `Err` is an answer that can be sent at once, because it
-    /// depends on no change.
+    /// Cancels a task if it waits for delivery, by recording it as finished. `Ok` has an answer
+    /// that must wait until the task's removal is replicated. `Err` has an answer that can be sent
+    /// at once, such as that the task is running.
     pub(in crate::queues::owner) fn cancel(
         &mut self,
         context: &mut Context,
         id: TaskId,
     ) -> Result<Cancellation, Verdict> {
         let copy = self.copy.content();
-        // Also look for tasks with the same idempotency key. Two owners may have made two tasks of
-        // one push, and a merge keeps only one of them.
+        // If the queue lacks task `id`, cancel a task with the same idempotency key instead. Two
+        // owners may each have made a task of the same push, and a merge keeps only one of these
+        // tasks.
         let twins = copy.keys_of([id].into_iter());
         let twins = twins.flat_map(|key| copy.deduplication.tasks(key)).copied();
         let mut candidates = [id].into_iter().chain(twins);
@@ -76,7 +82,8 @@ impl OwnedQueue {
         })
     }
 
-    /// The answer to a cancellation, or `None` until the replica and the disks have its change.
+    /// Returns the final answer to a cancellation, and remembers it for repeated requests. Returns
+    /// `None` until the task's removal has reached the replica and the disks.
     pub(in crate::queues::owner) fn confirm(
         &mut self,
         context: &mut Context,
@@ -88,8 +95,9 @@ impl OwnedQueue {
             }
             return None;
         }
-        // Answer only `Removed` if the replica was replaced meanwhile. The former replica may have
-        // missed the cancellation, taken over the queue, and delivered the task.
+        // If the replica was replaced since the cancellation, answer `Removed`, which does not
+        // promise that the task never ran. The former replica may have missed the cancellation,
+        // taken over the queue, and delivered the task.
         let is_same_replica = cancellation.replica == self.feeds().first_change();
         let verdict = match cancellation.verdict {
             Verdict::Cancelled if !is_same_replica => Verdict::Removed,
@@ -108,14 +116,14 @@ impl OwnedQueue {
         Some(verdict)
     }
 
-    /// Finds the task of a committed push. That is `own`, the id that the push got at its node,
-    /// unless the push was a duplicate of another task with the same `key`.
+    /// Finds the task id of a committed push. That is `own`, the id that the pusher's node has
+    /// assigned, unless the push was a duplicate of another task with the same idempotency `key`.
     pub(in crate::queues::owner) fn identify(&self, key: u128, own: TaskId) -> Verdict {
         let copy = self.copy();
         let twins = copy.deduplication.tasks(key).iter().copied();
         let is_listed = twins.clone().any(|it| it == own);
-        // Try `own` first if the idempotency key does not list it, because the key may have
-        // expired, and belong to a later task by now.
+        // Prefer the push's `own` task id if it is not among the tasks listed under its idempotency
+        // key. The key may have expired, and been reused for a later task.
         let mut all = Vec::from_iter((!is_listed).then_some(own));
         all.extend(twins.filter(|it| *it != own));
         all.push(own);
@@ -127,7 +135,8 @@ impl OwnedQueue {
         }
     }
 
-    /// Whether the next owner has all that this copy knows.
+    /// Whether this node has nothing of the queue left to hand off: its copy is empty, or the next
+    /// owner has all of it.
     pub(in crate::queues::owner) fn has_handed_off(&self) -> bool {
         self.copy().is_empty() || self.handoff.is_complete(&self.copy)
     }
@@ -140,7 +149,8 @@ fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
     !task.may_be_delivered() || is_held_back && task.attempt.failures() == 0 && notes.free_mark == 0
 }
 
-/// The answer that an earlier cancellation of this task has got lately, or else `Finished`.
+/// The answer to cancelling a task that is already finished. If the task was cancelled lately, this
+/// repeats the answer given then. Otherwise, it is `Finished`.
 fn remembered(copy: &QueueCopy, id: TaskId) -> Verdict {
     let mut answers = [Verdict::Removed, Verdict::Cancelled].into_iter();
     let found = answers.find(|it| copy.deduplication.is_recent(key_of(id, *it)));

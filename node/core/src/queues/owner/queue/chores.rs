@@ -1,4 +1,5 @@
-//! Work on many tasks of a queue, which takes several steps for a backlog.
+//! Bulk work on the tasks of a queue: marking them as redelivered, dropping, indexing and sorting
+//! them. For a large backlog, it is spread over several steps, so that the node stays responsive.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +8,8 @@ use crate::queues::context::Context;
 use crate::queues::copy::Store;
 use crate::wire::queues::{IdRange, TaskId};
 
-/// Marking this many tasks as redelivered takes as long as moving one task.
+/// A step of bulk work may process a limited number of tasks. Marking a task as redelivered is so
+/// cheap that this many marks count as one task.
 const MARKS_PER_TASK: usize = 8;
 
 /// The pending bulk work of a queue: tasks that must still be marked as redelivered, dropped,
@@ -22,13 +24,13 @@ pub(super) struct Chores {
     finished: VecDeque<IdRange>,
     /// For each origin, the task number from which its tasks may be out of order in the queue.
     misplaced: BTreeMap<u64, u64>,
-    /// The index by topic is still being built, for a member that wants the messages of a topic
-    /// together.
+    /// Whether the index of a group's messages by topic is still being built. It is needed once a
+    /// client wants all messages of a topic to go to the same client.
     is_indexing: bool,
 }
 
 impl Chores {
-    /// Marks all present tasks as redelivered.
+    /// Schedules all tasks that are now in `store` to be marked as redelivered.
     pub(super) fn mark_all(&mut self, store: &Store) {
         store
             .highest()
@@ -50,8 +52,8 @@ impl Chores {
             .extend(ranges.filter(|it| store.within(*it).next().is_some()));
     }
 
-    /// Notes that a task stands in the queue before an earlier task of the same origin, so that
-    /// they get sorted later.
+    /// Notes that task `id` stands in the queue before a lower-numbered task of the same origin. A
+    /// later step sorts that origin's tasks from `id` on.
     pub(super) fn note_misplaced(&mut self, id: TaskId) {
         let first = self.misplaced.entry(id.origin).or_insert(id.number);
         *first = id.number.min(*first);
@@ -70,15 +72,18 @@ impl Chores {
             || self.may_reorder(context, queue)
     }
 
-    /// Whether misplaced tasks can be sorted now. Sorting waits while a copy is arriving, because
-    /// each further piece could upset the order again.
+    /// Whether the queue has tasks that are out of order, and can sort them now. Sorting waits
+    /// while another copy of the queue is arriving, because each of its pieces could upset the
+    /// order again.
     fn may_reorder(&self, context: &Context, queue: &[u8]) -> bool {
         let is_arriving =
             || context.is_merging(queue) || context.incoming.contains(queue) && context.owns(queue);
         !self.misplaced.is_empty() && !is_arriving()
     }
 
-    /// Marks, drops, indexes and sorts as many pending tasks as the node may handle in one go.
+    /// Does as much of the queue's pending bulk work as the current step allows: marks tasks as
+    /// redelivered, drops finished ones, indexes by topic, and sorts. Schedules another step if
+    /// work is left.
     pub(super) fn advance(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         if !self.are_due(context, copy.name()) {
             return;
@@ -145,8 +150,8 @@ impl Chores {
     }
 }
 
-/// Takes up to `left` tasks from the start of a range, and reduces `left` by their number. Also
-/// returns the rest of the range.
+/// Returns the first tasks of `store` in a range of ids, `left` at most, and reduces `left` by
+/// their number. Also returns the rest of the range, if it has more tasks.
 fn split(store: &Store, range: IdRange, left: &mut usize) -> (Vec<TaskId>, Option<IdRange>) {
     let mut all = store.within(range);
     let tasks = Vec::from_iter(all.by_ref().take(*left));

@@ -22,12 +22,13 @@ use crate::wire::queues::{
 
 /// Tracks which tasks of each pusher's node a queue has received and committed.
 ///
-/// **Invariant:** an ack includes all earlier tasks of its node. So tasks are accepted without gaps
-/// and committed in order, when the replica and the disk have them.
+/// **Invariant:** the ack of a task also covers all earlier tasks from the same node. So a node's
+/// tasks are accepted without gaps, and committed in order once the replica and the disk have them.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     origins: BTreeMap<Instance, Origin>,
-    /// The tasks that this owner has yet to ack, in the order of their arrival.
+    /// The pushed tasks that this owner has yet to ack to their pushers' nodes, in the order of
+    /// their arrival.
     unacked: VecDeque<UnackedTask>,
 }
 
@@ -35,42 +36,47 @@ pub(super) struct Commits {
 struct UnackedTask {
     /// The id under which the pusher's node has sent the task, and expects the ack.
     pushed: TaskId,
-    /// The ack waits until the replica and the disk have this change.
+    /// The number of the queue's change that replicates this task. The task is acked only when the
+    /// replica and the disk have that change.
     change: ChangeSeq,
-    /// The id in the queue. It differs from `pushed` for the task of an edge, and for a duplicate.
+    /// The task's id in the queue. It is usually the id under which it was `pushed`. But a task
+    /// from an edge keeps the id that it had there, and a duplicate has the id of the original
+    /// task.
     id: TaskId,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Origin {
-    /// The last task number that was received from the pusher's node, and the last that is
-    /// committed.
+    /// The number of the last task received from this pusher's node. `committed` is the number of
+    /// that node's last committed task.
     received: u64,
     committed: u64,
-    /// The last task number that was reported as [`Message::Unreplicated`], which lets a draining
-    /// node leave its tasks here without a replica.
+    /// The number of the last task that this owner has taken over without a replica, so that the
+    /// pusher's node can finish its drain. [`Message::Unreplicated`] has told that node so.
     released: u64,
-    /// The draining node's tasks up to this number may exceed the limits: see
-    /// [`Message::LastTasks`].
+    /// The tasks from this pusher's node up to this number may exceed the queue's limits, because
+    /// that node is draining and cannot wait for room. See [`Message::LastTasks`].
     last: u64,
     /// The last task number whose ack the pusher's node has surely received.
     confirmed: u64,
-    /// Becomes `confirmed` at `confirm_at`, if the pusher's node stays in contact until then.
+    /// A task number whose ack was sent, but may not have reached the pusher's node yet. The ack
+    /// counts as received at `confirm_at`, if that node stays in contact until then.
     next_confirmed: u64,
     confirm_at: Time,
-    /// This owner has noticed a gap, and has asked the pusher's node to resend all uncommitted
-    /// tasks.
+    /// Whether this owner has found tasks from the pusher's node missing, and has asked that node
+    /// to resend all its uncommitted tasks.
     is_asked: bool,
     gone_since: Option<Time>,
 }
 
 impl Commits {
-    /// The number of tasks without an ack.
+    /// The number of pushed tasks that this owner has yet to ack.
     pub(super) fn len(&self) -> usize {
         self.unacked.len()
     }
 
-    /// The number of unacked tasks that `node` has pushed and still holds.
+    /// The number of tasks that `node` has pushed to this queue and still stores itself, because it
+    /// waits for this owner's ack.
     pub(super) fn held_by(&self, node: Instance) -> usize {
         let released = self.origins.get(&node).map_or(0, |it| it.released);
         let pushed = self.unacked.iter().map(|it| it.pushed);
@@ -85,14 +91,15 @@ impl Commits {
         origins.filter_map(|(node, it)| (it.committed < it.received).then_some(*node))
     }
 
-    /// Delays the acks of all pushed tasks until change `seq` is replicated. That change brings
-    /// these tasks to a new replica.
+    /// Makes the pending acks for all pushed tasks wait until the queue's new replica has the
+    /// change `seq`. With that change, the new replica has these tasks.
     pub(super) fn wait_for(&mut self, seq: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = seq);
     }
 
-    /// Repeats the last ack, and any open request to resend, to a pusher's node. They may have been
-    /// lost with the previous session.
+    /// Sends the pusher's node `peer` the last ack of its tasks again. If this owner has asked it
+    /// to resend missing tasks, repeats that request, too. Both may have been lost with the
+    /// previous session.
     pub(super) fn answer_again(&mut self, context: &mut Context, peer: Instance, queue: &Bytes) {
         if let Some(origin) = self.origins.get_mut(&peer) {
             origin.released = 0;
@@ -104,14 +111,15 @@ impl Commits {
         }
     }
 
-    /// The tasks of a node up to this number may exceed the limits of the queue.
+    /// Lets the tasks that node `from` has pushed, up to `number`, exceed the queue's limits. That
+    /// node is draining, and cannot wait for room.
     pub(super) fn note_last(&mut self, from: Instance, number: u64) {
         if let Some(origin) = self.origins.get_mut(&from) {
             origin.last = number;
         }
     }
 
-    /// The tasks without an ack.
+    /// The pushed tasks that this owner has yet to ack.
     pub(super) fn tasks(&self) -> impl Iterator<Item = TaskId> {
         self.unacked.iter().map(|it| it.id)
     }
@@ -131,8 +139,9 @@ impl Commits {
         })
     }
 
-    /// Adds the tasks that are not here or finished yet. All of them get an ack. Returns
-    /// `false` if tasks before them are missing.
+    /// Adds the tasks that node `from` has pushed to the queue, except those that it already has or
+    /// has finished. Such duplicates are still acked later, like the new tasks. Returns `false`,
+    /// and adds nothing, if that node's preceding task, number `after`, has not arrived.
     pub(super) fn push(
         &mut self,
         context: &mut Context,
@@ -144,7 +153,7 @@ impl Commits {
         let Some(tasks) = self.receive(context, from, copy.name(), after, tasks) else {
             return false;
         };
-        // Mark tasks from a node that was cut off as redelivered: another owner may have them, too.
+        // Mark tasks as redelivered if their sender was cut off: another owner may have them, too.
         let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = copy.name().starts_with(GROUP)
             || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
@@ -188,8 +197,8 @@ impl Commits {
             };
             piece.tasks.push(Entry { previous, task });
         }
-        // Send a new replica those of the pushed tasks that the queue already had. The ack of a
-        // resend promises two copies, and the replica may still lack the original task.
+        // If a push repeats a task that the queue has, send that task ahead of any backfill. The
+        // ack promises two copies, and a new replica may still lack the task.
         copy.send_early(
             context,
             self.unacked.range(first..).map(|it| it.id),
@@ -204,8 +213,8 @@ impl Commits {
         true
     }
 
-    /// The task just received is a duplicate, so its ack waits for the queue's task with the same
-    /// key.
+    /// Points the pending ack of the push just received, which is a duplicate, to the original task
+    /// with the same idempotency `key`. So the push is acked only when the original is committed.
     fn follow_twin(&mut self, copy: &QueueCopy, key: u128) {
         let twin = copy
             .deduplication
@@ -273,17 +282,18 @@ impl Commits {
         }
     }
 
-    /// Called while a required replica is missing, so that nothing can be committed. Tells draining
-    /// nodes that they may leave their tasks here, once the disk has synced the last change.
+    /// Lets draining nodes stop while the queue lacks a required replica, and so cannot commit
+    /// their pushes. Once this owner's disk has `synced` all changes of the queue, it tells these
+    /// nodes that they need not keep their tasks.
     pub(super) fn release_stopping(
         &mut self,
         context: &mut Context,
         copy: &ReplicatedCopy,
         synced: ChangeSeq,
     ) {
-        // Accept tasks without a replica only up to a limit, because the clients of draining nodes
-        // go on pushing. The limit is twice the queue's size, because the queue may already be
-        // full.
+        // Limit the unreplicated tasks that this owner takes over from draining nodes, because
+        // their clients go on pushing. Allow twice the byte limit of a queue, because the queue may
+        // already be full.
         let is_full = copy.store().bytes() / 2 > context.limits.queue_bytes;
         if is_full || synced < copy.feeds().last_change() {
             return;
@@ -299,7 +309,9 @@ impl Commits {
         }
     }
 
-    /// The tasks that a node has not sent before, or `None` if some before them are missing.
+    /// Notes a batch of pushed tasks as received, and returns those that node `from` has not sent
+    /// before. If that node's preceding task, number `after`, has not arrived, asks for a resend
+    /// and returns `None`.
     fn receive(
         &mut self,
         context: &mut Context,
@@ -310,8 +322,9 @@ impl Commits {
     ) -> Option<Vec<NewEntry>> {
         let origin = self.origins.entry(from).or_default();
         if after > origin.received {
-            // Refuse tasks after a gap, because an ack would cover the missing tasks, too. Ask for
-            // a resend only once, since more batches from after the gap may be on their way.
+            // Earlier tasks from this pusher's node are missing. Refuse the batch, because its
+            // cumulative ack would cover the missing tasks, too. Ask for a resend only once, since
+            // that node may already have sent more batches.
             if !std::mem::replace(&mut origin.is_asked, true) {
                 let queue = queue.clone();
                 context.send(from, Message::PushAgain { queue });
@@ -321,8 +334,8 @@ impl Commits {
         origin.is_asked = false;
         let first = tasks.first();
         if first.is_some_and(|it| it.task.number <= origin.committed) {
-            // Repeat the ack. The pusher's node has resent a committed task, so it has missed the
-            // first.
+            // Send the last ack again. The pusher's node has resent a committed task, so it must
+            // have missed that ack.
             context.ack_committed(from, queue.clone(), origin.committed);
         }
         tasks.retain(|it| it.task.number > origin.received);
@@ -330,8 +343,8 @@ impl Commits {
         Some(tasks)
     }
 
-    /// Notes which acks have surely reached the pushers' nodes, and forgets nodes that have long
-    /// been gone.
+    /// Counts the acks of pushed tasks as received once the pusher's node has stayed in contact for
+    /// long enough. Also forgets the pushers' nodes that have long been gone.
     pub(super) fn expire(&mut self, context: &Context) {
         self.origins.retain(|node, origin| {
             let next_at = context.now + COMMIT_CONFIRMED_AFTER;

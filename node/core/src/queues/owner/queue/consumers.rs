@@ -18,15 +18,16 @@ use crate::queues::copy::State;
 use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{Job, Message, Registration, ReportedTask, TaskId};
 
-/// The workers of one queue, including those that take no more tasks.
+/// The workers of one queue, including those that accept no more tasks.
 ///
-/// **Invariant:** a worker with a credit is in the pool, a worker without a credit can only be in
-/// `leaving`, and no worker is in both. Tasks that a registration or the loss of a node takes from
-/// a worker become [`Lost`].
+/// **Invariant:** a worker with a credit above 0 is in `pool`, any other worker can only be in
+/// `leaving`, and no worker is in both. If a worker's node dies or no longer lists some of the
+/// worker's tasks, these tasks are returned as [`Lost`], for redelivery.
 #[derive(Debug, Default)]
 pub(super) struct Consumers {
     pool: WorkerPool,
-    /// Workers that take no more tasks, but still have some or will take tasks again.
+    /// The workers that accept no new tasks now, but that still have unfinished tasks or will soon
+    /// accept tasks again.
     leaving: BTreeMap<WorkerId, Leaving>,
     sticky: Sticky,
 }
@@ -36,21 +37,24 @@ pub(super) struct Consumers {
 struct Leaving {
     /// The tasks that the worker still has.
     tasks: HashSet<TaskId>,
-    /// The worker will take tasks again: see [`Registration::leaves`].
+    /// The worker accepts no tasks only for the moment, because its node is about to stop or the
+    /// worker has too much to read.
     is_back_soon: bool,
-    /// The worker does not report outcomes, so a task is done when it is written to the worker.
+    /// The worker does not ack tasks, so a task counts as done once it is written to the worker's
+    /// socket.
     is_silent: bool,
 }
 
-/// Tasks that a worker no longer has, although it has not reported them.
+/// Tasks that must be redelivered: their worker no longer has them, but has not reported them as
+/// done or failed.
 #[derive(Debug)]
 #[must_use = "these tasks must be redelivered"]
 pub(super) struct Lost {
     pub(super) worker_id: WorkerId,
     /// The lost tasks, sorted by their ids.
     pub(super) tasks: Vec<TaskId>,
-    /// The task that the worker has had longest. `None` if the tasks were lost with a link or a
-    /// node.
+    /// The oldest task that the worker had, which may have been lost because it took too long.
+    /// `None` if the tasks were lost because a link or the worker's node failed.
     pub(super) first: Option<TaskId>,
 }
 
@@ -69,15 +73,17 @@ impl Consumers {
         !self.pool.is_empty() || leaving.any(|it| it.is_back_soon || !it.tasks.is_empty())
     }
 
-    /// Whether a task waits to be written to a worker that does not ack.
+    /// Whether task `id` is assigned to this worker, and the worker does not ack tasks. The task
+    /// then still waits to be written to the worker's socket, because that write would finish it.
     pub(super) fn is_unwritten(&self, worker_id: &WorkerId, id: TaskId) -> bool {
         let (worker, leaving) = (self.pool.get(worker_id), self.leaving.get(worker_id));
         worker.is_some_and(|it| it.silent && it.number(id).is_some())
             || leaving.is_some_and(|it| it.is_silent && it.tasks.contains(&id))
     }
 
-    /// Asks the nodes of slow workers to return their unwritten tasks, if another worker is idle. A
-    /// single worker keeps its tasks, so that they stay in order.
+    /// Flags the `slow` workers as late. If another worker is idle, also asks their nodes to return
+    /// the tasks that are not yet written to their sockets. A queue's only worker keeps its tasks,
+    /// so that they stay in order.
     pub(super) fn recall(
         &mut self,
         context: &mut Context,
@@ -93,7 +99,8 @@ impl Consumers {
         }
     }
 
-    /// A worker was added, changed or removed.
+    /// Adds, updates or removes a worker according to the registration that its `node` has sent.
+    /// Returns the tasks that the worker has lost, which must be redelivered.
     pub(super) fn register(
         &mut self,
         context: &Context,
@@ -122,8 +129,8 @@ impl Consumers {
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
             match before.is_link_new || number <= DeliverySeq(registration.heard) {
                 true => lost.push(id),
-                // Leave the task with the worker. It is still on its way to the worker's node, so
-                // the registration cannot list it yet.
+                // Keep the task assigned to the worker. The registration does not list it only
+                // because the delivery is still on its way to the worker's node.
                 false => worker.give(id, number, Load::of(copy.store(), id)),
             }
         }
@@ -133,23 +140,23 @@ impl Consumers {
             let number = before.number(id).unwrap_or(DeliverySeq::ZERO);
             worker.give(id, number, Load::of(copy.store(), id));
             let Some(task) = copy.store().get(id) else {
-                // The task is unknown here, so it has no state to set. It still counts as this
-                // worker's, because a former owner may yet hand it off.
+                // Set no state, because this copy lacks the task. The task still uses the worker's
+                // credit, because it may yet arrive in a hand-off from the former owner.
                 continue;
             };
             let is_reported = copy.store().notes().of(id).progress.is_some();
             let since = match task.state() {
                 State::Given(Some(by), since) if by == worker_id => since,
-                // Assign a task whose worker is unknown, unless progress was reported on it. In
-                // that case the redelivery marks, which follow the registration, show whose it is.
+                // Assign a delivered task whose worker is unknown to this worker. But if progress
+                // was reported on the task, wait for a later message, which tells by the redelivery
+                // mark whether those reports came from this worker.
                 State::Given(None, since) if !is_reported => since,
                 // Assign a waiting task, unless it has already failed or timed out at this worker.
                 State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => {
                     context.awake_time()
                 }
-                // A registration takes no task from another worker, because this worker's failure
-                // would then end the other's attempt. Uncommitted, reserved and dead tasks also
-                // stay as they are.
+                // Leave all other tasks unchanged. Above all, take no task from another worker: a
+                // failure at the registering worker would then end the other worker's attempt.
                 _ => continue,
             };
             let by = (credit > 0 || is_owner).then_some(worker_id);
@@ -162,7 +169,8 @@ impl Consumers {
         Lost::new(worker_id, lost, first)
     }
 
-    /// Removes the workers of nodes that have gone.
+    /// Removes the workers whose nodes have died or left. Returns the tasks of each, for
+    /// redelivery.
     pub(super) fn remove_lost(&mut self, context: &Context) -> Vec<Lost> {
         let is_gone = |(node, _): &WorkerId| !context.mesh.is_live(*node);
         let leaving: Vec<WorkerId> = self.leaving.keys().copied().filter(is_gone).collect();
@@ -181,16 +189,17 @@ impl Consumers {
         lost
     }
 
-    /// A new session to a peer begins. Tasks that are missing in the next registrations of its
-    /// workers were lost with the old session.
+    /// Notes for each worker at `peer` that a new session to that node has begun. If the worker's
+    /// next registration omits a delivered task, that task then counts as lost, not as still in
+    /// transit.
     pub(super) fn handle_link_up(&mut self, peer: Instance) {
         for worker_id in self.pool.of_node(peer) {
             self.pool.change(&worker_id, |it| it.is_link_new = true);
         }
     }
 
-    /// Gives a worker no more tasks until it registers again, because its node is returning them
-    /// undelivered.
+    /// Stops deliveries to a worker until it registers again. Called when the worker's node returns
+    /// tasks that it could not pass to the worker.
     pub(super) fn suspend(&mut self, worker_id: &WorkerId) {
         self.pool.remove(worker_id);
     }
@@ -214,7 +223,8 @@ impl Consumers {
         );
     }
 
-    /// A worker has reclaimed a task, with or without a credit.
+    /// Adds a running task to the tasks of a worker that has got it earlier, for example before a
+    /// reconnect. The worker needs no free credit for that.
     pub(super) fn reclaim(&mut self, worker_id: WorkerId, id: TaskId, load: Load) {
         match self.pool.get(&worker_id).map(|it| it.number(id)) {
             Some(Some(_)) => {}
@@ -225,24 +235,28 @@ impl Consumers {
         }
     }
 
-    /// A worker has reported a task with this redelivery mark.
+    /// Remembers the redelivery mark (the attempt number) that a worker has named in its report
+    /// about a task. The mark shows which delivery of the task the worker is running.
     pub(super) fn note_mark(&mut self, worker_id: &WorkerId, task: ReportedTask) {
         self.pool.change(worker_id, |it| it.note_mark(task));
     }
 
-    /// A worker has made a report, so it is not late.
+    /// Clears the flag that a worker gets when one of its tasks times out. Called for each report
+    /// of the worker, which shows that it is not stuck.
     pub(super) fn note_on_time(&mut self, worker_id: &WorkerId) {
         self.pool.note_late(worker_id, false);
     }
 
-    /// Notes that a task has timed out at a worker. The task keeps using the worker's credit,
-    /// unless the worker takes no more tasks anyway.
+    /// Flags a worker as late, because task `id` has timed out there. The task keeps using the
+    /// worker's credit. Only a worker that accepts no more tasks has the task removed from its
+    /// list.
     pub(super) fn note_late(&mut self, worker_id: &WorkerId, id: TaskId) {
         self.pool.note_late(worker_id, true);
         self.take_from_leaving(worker_id, &[id]);
     }
 
-    /// A worker has reported these tasks, so it no longer has them.
+    /// Frees the credit that these tasks use at a worker, because it has reported them as done or
+    /// failed. The worker also stops counting as stuck.
     pub(super) fn take_from(&mut self, worker_id: &WorkerId, tasks: &[TaskId]) {
         self.note_on_time(worker_id);
         self.pool
@@ -250,7 +264,8 @@ impl Consumers {
         self.take_from_leaving(worker_id, tasks);
     }
 
-    /// A task in this state is done, so it no longer uses the credit of any worker.
+    /// Frees the credit that a finished task uses at its worker. `state` is the task's last state,
+    /// which names the worker if that is known.
     pub(super) fn release(&mut self, id: TaskId, state: State) {
         if let State::Given(Some(worker_id), _) = state {
             self.pool.change(&worker_id, |worker| worker.end(id));
@@ -265,7 +280,8 @@ impl Consumers {
         }
     }
 
-    /// A leaving worker no longer has these tasks.
+    /// Removes these tasks from a worker that accepts no new tasks. Forgets the worker after its
+    /// last task, unless it will soon accept tasks again.
     fn take_from_leaving(&mut self, worker_id: &WorkerId, tasks: &[TaskId]) {
         if let Some(leaving) = self.leaving.get_mut(worker_id) {
             invariant("a leaving worker is not in the pool", || {

@@ -1,5 +1,6 @@
-//! When a queue drops dead letters. A task that dies keeps its room, so that a long outage erases
-//! no backlog. Only new tasks evict, and only the dead letters beyond their allowance.
+//! Decides when a queue drops dead letters. A task that becomes a dead letter keeps its room in the
+//! queue, so that failing workers cannot erase a backlog. Dead letters are evicted only to make
+//! room for new tasks, and only if they exceed the queue's limits for dead letters.
 
 use bytes::Bytes;
 
@@ -10,11 +11,12 @@ use crate::queues::context::Context;
 use crate::queues::copy::Store;
 use crate::queues::owner::capacity::Capacity;
 
-/// When a queue has more dead letters than its limits set aside for them, the failure reasons of
-/// further ones are cut to this length. The memory budget does not count reasons.
+/// While a queue has more dead letters than its limit for them, the error text of each new dead
+/// letter is cut to this length. That saves memory, because no budget counts these texts.
 const SHORT_REASON_BYTES: usize = 128;
 
-/// The part of its reason that a new dead letter keeps.
+/// The error text to store with a new dead letter: `whole`, or only its start if the queue has more
+/// dead letters than its limit for them.
 pub(super) fn reason(context: &Context, store: &Store, whole: &Bytes) -> Bytes {
     match store.dead() > context.limits.dead_tasks {
         true => whole.slice(..whole.len().min(SHORT_REASON_BYTES)),
@@ -22,9 +24,9 @@ pub(super) fn reason(context: &Context, store: &Store, whole: &Bytes) -> Bytes {
     }
 }
 
-/// How many dead letters must be evicted for the tasks that were just committed. `before` is the
-/// amount of open tasks before that commit. New tasks evict only for their own size, even if the
-/// queue exceeds its limits.
+/// How many dead letters must be evicted to make room for the tasks that were just committed.
+/// `before` is the count and size of the tasks that were still to be done before that commit. No
+/// more room is freed than the new tasks take, even if the queue stays above its limits.
 pub(super) fn displaced(
     context: &Context,
     store: &Store,
@@ -51,8 +53,8 @@ pub(super) fn displaced(
     for_bytes.count().max(tasks.min(open.items - before.items))
 }
 
-/// Finishes this many of the oldest dead letters. If they were only forgotten, each outdated copy
-/// would bring them back, and take the queue further beyond its limits.
+/// Removes the `count` oldest dead letters, and records their ids as finished. Without these ids, a
+/// merge with an outdated copy would bring the dead letters back, and overfill the queue further.
 pub(super) fn evict(context: &mut Context, copy: &mut ReplicatedCopy, count: usize) {
     let oldest = copy.store().dead_tasks().take(count).map(|it| it.0);
     let oldest = Vec::from_iter(oldest);

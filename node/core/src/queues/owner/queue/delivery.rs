@@ -17,8 +17,8 @@ use crate::queues::copy::{State, Store};
 use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
 
-/// How many tasks beyond `max-age` one round of deliveries drops. The checks of the queue drop the
-/// rest.
+/// The most tasks that one call of [`give`] drops because they are older than `max-age`. Further
+/// old tasks are dropped on later ticks.
 const MAX_DROPPED: usize = 1000;
 
 /// Gives ready tasks to the workers with credit left.
@@ -48,8 +48,9 @@ pub(super) fn give(
             dropped += 1;
             continue;
         }
-        // Give the delivery a number that this node has never used. A registration names the last
-        // delivery that has arrived, so an old one must not seem to cover this delivery.
+        // Give the delivery a sequence number that this node has never used. The worker's node
+        // reports the last number that it has received. With a reused number, an old report would
+        // suggest that this delivery has already arrived.
         let (number, load) = (DeliverySeq(context.next_seq()), Load::of(copy.store(), id));
         invariant("only a ready task is delivered", || {
             copy.store().state(id) == Some(State::Ready)
@@ -80,8 +81,8 @@ pub(super) fn give(
             let message = Message::Give {
                 queue: copy.name().clone(),
                 worker: worker_id.1,
-                // Send only the delivery number of the batch's last task. It covers the others,
-                // because deliveries arrive in order.
+                // Send only the delivery number of the batch's last task. Deliveries arrive in
+                // order, so the receipt of that number confirms the whole batch.
                 seq: seq.unwrap_or(DeliverySeq::ZERO).0,
                 tasks,
             };
@@ -90,13 +91,15 @@ pub(super) fn give(
     }
 }
 
-/// Whether delivering a task now could overtake an earlier task of a copy that is still arriving.
+/// Whether task `id` must not be delivered yet, because it could overtake earlier tasks that are
+/// still being merged into this queue from another copy.
 fn must_wait(context: &Context, copy: &ReplicatedCopy, chores: &Chores, id: TaskId) -> bool {
     let is_fresh = copy.store().get(id).is_some_and(|it| it.tried.is_none());
     is_fresh && (context.incoming.holds_back(copy.name(), id) || chores.is_misplaced(id))
 }
 
-/// Chooses the next task and its worker. `attempts` is the queue's limit of attempts for each task.
+/// Chooses the next task to deliver, and the worker that gets it. `attempts` is how often a task
+/// may fail before it becomes a dead letter.
 fn next(
     store: &mut Store,
     workers: &mut WorkerPool,
@@ -113,8 +116,8 @@ fn next(
         return sticky.next((store, store.topics()?), workers, attempts);
     }
     let store = &*store;
-    // When several tasks have failed in a row, new tasks go first. They show whether the workers
-    // are broken or the tasks are bad.
+    // After several tasks have failed in a row, deliver a new task before any retries. Its outcome
+    // shows whether the workers are broken or only the failed tasks are bad.
     if outage.is_suspected()
         && let Some((id, _)) = store.fresh().next()
         && let Some(worker_id) = workers.choose(Load::of(store, id))
@@ -146,16 +149,17 @@ fn next(
     further_retry(store, workers, attempts)
 }
 
-/// Called when the first failed tasks all wait for busy workers. Searches further back for a failed
-/// task that a free worker may get.
+/// Searches deeper in the queue for a task that can be retried now, and returns it with its worker.
+/// Called when none of the first [`MAX_EXAMINED`] retries suits a free worker.
 fn further_retry(store: &Store, workers: &WorkerPool, attempts: u8) -> Option<(TaskId, WorkerId)> {
-    // Skip the search if only broken workers are free: they are always idle, and get no retries.
+    // Skip the search if all free workers are broken, which means that they fail tasks that others
+    // can do. Such workers are always free, but get no retries.
     workers.free().find(|it| !it.1.record.is_broken())?;
     let mut refused = None;
     let mut tasks = store.next_ready(MAX_SEARCHED).skip(MAX_EXAMINED);
     tasks.find_map(|(id, task)| {
-        // Skip a task that has failed at the same workers as the previous task, because it would
-        // find no worker either.
+        // Skip a task that has failed as often and at the same workers as the task examined before
+        // it. No worker was found for that task, so none would be found for this one.
         let history = Some((task.tried_by(), task.attempt));
         if std::mem::replace(&mut refused, history) == history {
             return None;

@@ -1,5 +1,5 @@
-//! Notices a queue whose tasks only fail. An outage needs many failed tasks, but here a single task
-//! is enough if it fails for a long time.
+//! Detects that a queue has had failures and no success for a long time, so that operators can be
+//! warned. A single task that keeps failing is enough, whereas `outage.rs` needs many failed tasks.
 
 use std::collections::VecDeque;
 
@@ -8,22 +8,26 @@ use crate::queues::FailingTasks;
 use crate::queues::copy::{State, Store, Task};
 use crate::wire::queues::TaskId;
 
-/// How many failed tasks are remembered.
+/// How many of a queue's most recently failed tasks are remembered. The queue counts as failing
+/// only while one of them is still to be done.
 const MAX_TASKS: usize = 8;
 
-/// A task from another owner counts as failing only with this many failures. With fewer, it may be
-/// a retried dead letter, or was unlucky.
+/// A task that arrives from another copy makes its queue count as failing only if it has failed at
+/// least this often. Fewer failures can be chance, and a retried dead letter starts with one.
 const MIN_INHERITED_FAILURES: u8 = 3;
 
-/// The failures since a task was last done.
+/// Measures for how long the tasks of a queue have failed without any success, for a warning to
+/// operators.
 ///
-/// **Invariant:** the failures only count while one of the remembered `tasks` is still to be done.
+/// **Invariant:** the queue counts as failing only while one of the failed `tasks` is still to be
+/// done.
 #[derive(Debug, Default)]
 pub(super) struct Failing {
     /// The tasks that have failed most recently, latest first.
     tasks: VecDeque<TaskId>,
     failed_at: Time,
-    /// The time from the first failure to the latest. It can exceed the age of this process.
+    /// The time between the first and the latest failure since a task was last done. It includes
+    /// failures at former owners, so it can exceed the age of this process.
     span: Time,
     done_at: Option<Time>,
 }
@@ -34,7 +38,8 @@ impl Failing {
         self.done_at = Some(now);
     }
 
-    /// Notes a failure. The task must already have its new state.
+    /// Notes that task `id` has failed, which begins or extends the time for which the queue has
+    /// only had failures. `store` must already show whether the task has become a dead letter.
     pub(super) fn note_failure(&mut self, store: &Store, id: TaskId, now: Time) {
         self.span = match self.latest(store) {
             Some(_) => self.span + now.saturating_sub(self.failed_at),
@@ -48,8 +53,9 @@ impl Failing {
         }
     }
 
-    /// Adopts the failures of a task from another owner or a disk. Its next attempt can be an hour
-    /// away, and a restart must not hide its failures until then.
+    /// Counts the earlier failures of a task from another owner or a disk towards the warning that
+    /// the queue's tasks keep failing. Without this, a restart would hide the warning until the
+    /// task's next attempt, which can be an hour away.
     pub(super) fn inherit(&mut self, store: &Store, id: TaskId, now: Time) {
         let task = open(store, id).filter(|it| it.attempt.failures() >= MIN_INHERITED_FAILURES);
         if let Some(task) = task {
@@ -59,9 +65,9 @@ impl Failing {
         }
     }
 
-    /// Describes the failures since the last success, if the first was at least `limit` ago. The
-    /// first and the latest must be half of `limit` apart, so that a single failure followed by a
-    /// long delay or a long job does not count.
+    /// Returns for how long and why the queue's tasks have failed without any success, if that has
+    /// lasted for at least `limit`. The first and the latest failure must be at least `limit / 2`
+    /// apart, so that a single failure followed by a long delay or a long job does not count.
     pub(super) fn beyond(&self, limit: Time, store: &Store, now: Time) -> Option<FailingTasks> {
         let time = self.span + now.saturating_sub(self.failed_at);
         let reason = self.latest(store)?.reason();

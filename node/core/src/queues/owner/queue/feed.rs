@@ -1,4 +1,5 @@
-//! An owner's view of the replicas of one queue, and the changes that it sends them.
+//! The owner's side of the replication of one queue: sends changes to the replica, and tracks its
+//! acks.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +13,20 @@ use crate::queues::copy::{Held, QueueCopy, Reader, Store};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Message, Piece};
 
-/// The replica of a queue, and the former ones.
+/// The owner's state of the replication of one queue: the progress of the current replica, and the
+/// nodes that still have an earlier replica.
 ///
-/// **Invariant:** the node of the current replica is not among the former ones.
+/// **Invariant:** the node of the current replica is not in `former`.
 #[derive(Debug, Default)]
 pub(in crate::queues::owner) struct Feeds {
     current: Option<Feed>,
-    /// The nodes that had the replica before. They keep it until the new one is complete.
+    /// The nodes that have an earlier replica of the queue. They keep their replicas until the
+    /// current replica has all tasks.
     former: BTreeSet<Instance>,
-    /// Since when there is no complete replica, although there is another node.
+    /// Since when the queue has lacked a complete replica, although another live node could store
+    /// one.
     missing_since: Option<Time>,
-    /// The sequence number of the last change.
+    /// The sequence number of the owner's latest change to this queue.
     last: ChangeSeq,
 }
 
@@ -30,15 +34,17 @@ pub(in crate::queues::owner) struct Feeds {
 #[derive(Debug)]
 struct Feed {
     to: Instance,
-    /// The first change, the last one, and the last one that was acked.
+    /// The sequence numbers of three changes: the first for this replica (`first`), the last that
+    /// was sent to it (`seq`), and the last that it has acked (`acked`).
     first: ChangeSeq,
     seq: ChangeSeq,
     acked: ChangeSeq,
-    /// The change with which the replica is complete.
+    /// The sequence number of the change that ends the backfill. Once the replica has acked it, the
+    /// replica is complete. `MAX` until that change is sent.
     begun: ChangeSeq,
-    /// The replica's acks commit tasks only from this change on. A peer with link protocol version
-    /// 14 drops an incomplete replica when the owner restarts the replication. So its acks count
-    /// only once its replica is complete.
+    /// The replica's acks commit tasks only once they reach this sequence number. It is normally
+    /// zero. For a peer with link protocol version 14, it is the end of the backfill, because such
+    /// a peer drops an incomplete replica when the owner restarts the replication.
     trusted_from: ChangeSeq,
     backfill: Option<Box<Backfill>>,
     /// The tasks whose bodies the replica's node already has.
@@ -57,7 +63,8 @@ impl Feeds {
         self.replica().into_iter().chain(former)
     }
 
-    /// Makes node `to` the current replica, which gets all changes from the next one on.
+    /// Starts to replicate the queue to node `to`, which gets all changes from now on. The existing
+    /// tasks must be sent separately.
     pub(super) fn begin(&mut self, context: &Context, to: Instance) {
         invariant("a queue has one current replica", || self.current.is_none());
         self.former.remove(&to);
@@ -77,7 +84,8 @@ impl Feeds {
         });
     }
 
-    /// The current replica becomes a former one.
+    /// Stops sending changes to the current replica. Its node is remembered, so that it can later
+    /// be told to remove the replica.
     pub(super) fn end(&mut self, context: &mut Context) {
         if let Some(feed) = self.current.take() {
             self.former.insert(feed.to);
@@ -111,7 +119,8 @@ impl Feeds {
         }
     }
 
-    /// Notes an ack of changes. Returns `false` if the ack is not from the current replica.
+    /// Notes that node `from` has stored the queue's changes up to `seq`. Returns `false`, and
+    /// ignores the ack, if it is not from the current replica.
     pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -139,7 +148,7 @@ impl Feeds {
         self.current.as_mut()?.backfill.as_deref_mut()
     }
 
-    /// Whether some pieces of the copy are not sent yet.
+    /// Whether the replica's backfill still has pieces to send.
     pub(super) fn is_filling(&self) -> bool {
         self.backfill().is_some_and(|it| it.reader.is_some())
     }
@@ -153,7 +162,8 @@ impl Feeds {
         }
     }
 
-    /// Extends the backfill to the tasks and ids that are about to be merged into `store`.
+    /// Extends or restarts the replica's backfill, so that it also sends the tasks and finished ids
+    /// that the caller is about to merge into `store`.
     pub(super) fn extend(&mut self, store: &Store) {
         let reader = self.backfill_mut().and_then(|it| it.reader.take());
         if let Some(feed) = self
@@ -193,7 +203,7 @@ impl Feeds {
         }
     }
 
-    /// Tells the replica that the changes so far make it complete.
+    /// Tells the replica that the backfill has ended, so that it now has the whole queue.
     pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
         self.send(context, queue, Change::Seen(Vec::new()));
         if let Some(feed) = &mut self.current {
@@ -214,7 +224,8 @@ impl Feeds {
             .is_some_and(|feed| feed.acked >= feed.begun)
     }
 
-    /// Notes whether a complete replica is missing now.
+    /// Starts or clears the time for which the queue has lacked a complete replica. That time runs
+    /// only while another node is alive.
     pub(super) fn observe(&mut self, context: &Context) {
         let since = self.missing_since.unwrap_or(context.now);
         let is_missing = !context.mesh.live().is_empty() && !self.is_complete();
@@ -225,12 +236,13 @@ impl Feeds {
         self.missing_since
     }
 
-    /// The number of the first change for the current replica.
+    /// The sequence number at which the changes for the current replica begin, or `None` without a
+    /// replica.
     pub(super) fn first_change(&self) -> Option<ChangeSeq> {
         self.current.as_ref().map(|feed| feed.first)
     }
 
-    /// The sequence number of the last change.
+    /// The sequence number of the owner's latest change to this queue.
     pub(in crate::queues::owner) fn last_change(&self) -> ChangeSeq {
         self.last
     }
@@ -244,8 +256,9 @@ impl Feeds {
         (self.current.is_none() || self.is_complete()) && self.acked_change(context) >= change
     }
 
-    /// The last change that both the replica and this node's disk have. A missing replica or disk
-    /// sets no limit.
+    /// The sequence number up to which the queue's changes are both acked by the replica and synced
+    /// to this node's disk. If there is no replica or no disk, only the other counts. With neither,
+    /// the result is `MAX`.
     pub(super) fn acked_change(&self, context: &Context) -> ChangeSeq {
         let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |feed| {
             if feed.acked >= feed.trusted_from {
@@ -277,8 +290,8 @@ impl Feed {
         change
     }
 
-    /// Remembers the tasks of a sent piece, so that the backfill omits their bodies when it reaches
-    /// them.
+    /// Notes that the replica has been sent the tasks in `piece`, so that a running backfill does
+    /// not send their bodies again.
     fn note_sent(&mut self, piece: &Piece) {
         if self.backfill.is_some() {
             piece.tasks.iter().for_each(|it| self.held.add(it));

@@ -1,8 +1,8 @@
-//! How a queue moves to another owner: in a hand-off from the former owner, or from the replica
-//! after its death. Both end in a merge.
+//! The hand-off of a queue to its next owner, which merges the pieces into its own copy. If an
+//! owner dies, its replica is merged in the same way.
 //!
-//! Only a node that owns the queue acks a piece, and only when its replica has the piece, too. So
-//! two nodes that take each other for the owner both keep their tasks.
+//! A node acks a piece only if it owns the queue, and only when its replica has the piece, too. So
+//! if two nodes each believe that the other is the owner, neither acks, and both keep their tasks.
 
 use super::arrival::Arrival;
 use super::replicated::ReplicatedCopy;
@@ -12,15 +12,15 @@ use crate::mesh::Instance;
 use crate::queues::context::Context;
 use crate::queues::copy::Reader;
 
-/// How far a queue has moved to another owner.
+/// The progress of a queue's hand-off from this node to its next owner.
 ///
-/// **Invariant:** tasks are only forgotten when the next owner has acked all pieces. So a hand-off
-/// that ends early leaves the whole queue here, in its order.
+/// **Invariant:** this node forgets tasks only when the next owner has acked all pieces. So an
+/// aborted hand-off leaves the whole queue here, in its order.
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     phase: Phase,
-    /// The count of [`ReplicatedCopy::merges`] when the hand-off began. If the count rises, the
-    /// copy has gained data that needs another hand-off.
+    /// How many merges this node's copy of the queue had seen when the hand-off began. After a
+    /// further merge, the copy has new data that needs another hand-off.
     merges: u64,
 }
 
@@ -30,7 +30,8 @@ enum Phase {
     #[default]
     Staying,
     Moving(Box<Transfer>),
-    /// The next owner has acked all pieces, and their tasks are forgotten.
+    /// This next owner has acked all pieces, and the handed-off tasks have been removed from the
+    /// local copy.
     Acked(Instance),
 }
 
@@ -61,7 +62,8 @@ impl Handoff {
         }
     }
 
-    /// The tasks that are still here, although the next owner has acked them.
+    /// The count and size of the tasks that the next owner has acked, but that this node has not
+    /// yet removed from its copy.
     pub(super) fn acked(&self) -> Amount {
         match &self.phase {
             Phase::Moving(transfer) => transfer.acked(),
@@ -76,8 +78,8 @@ impl Handoff {
             && copy.store().len() == 0
     }
 
-    /// Begins or continues the hand-off, if the queue now belongs to another node. Until the copy
-    /// `is_ready` to be sent, that node is only told that tasks will follow.
+    /// Begins or continues the hand-off, if the queue now belongs to another node. While `is_ready`
+    /// is false, no pieces are sent, and the next owner is only told that tasks will follow.
     pub(super) fn advance(
         &mut self,
         context: &mut Context,
@@ -118,7 +120,9 @@ impl Handoff {
         }
     }
 
-    /// Repeats pieces whose acks are late.
+    /// Runs on each tick, and schedules a resend of the hand-off's pieces if their acks are
+    /// overdue. If no ack can reach this node, sends further pieces anyway, provided that the copy
+    /// `is_ready` to be sent.
     pub(super) fn check(
         &mut self,
         context: &mut Context,
@@ -133,7 +137,8 @@ impl Handoff {
         }
     }
 
-    /// Ends a hand-off.
+    /// Aborts the hand-off, if one is under way, and frees the room that its unacked pieces take in
+    /// the send window.
     pub(super) fn stop(&mut self, context: &mut Context) {
         if let Phase::Moving(mut transfer) = std::mem::take(&mut self.phase) {
             transfer.rewind(context);

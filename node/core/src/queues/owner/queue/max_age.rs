@@ -22,12 +22,14 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// Whether the last check has left tasks beyond `max-age` at the front of the queue.
+    /// Whether the last call of [`Self::check`] has dropped as many tasks as it may, so that more
+    /// tasks older than `max-age` may be at the front of the queue.
     pub(super) fn is_behind(&self) -> bool {
         self.is_behind
     }
 
-    /// Drops the old tasks at the front, and those in the next part of the queue.
+    /// Drops the waiting tasks at the front of the queue that are older than `max-age`. At
+    /// intervals, it also scans one more section of the queue for such tasks.
     pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         self.is_behind = false;
         let (Some(max), now) = (limit(context, copy), context.now) else {
@@ -50,14 +52,15 @@ impl Sweep {
     }
 }
 
-/// The age at which the tasks of a queue are dropped. It does not apply to an edge's outboxes of
-/// values and messages.
+/// The queue's `max-age`, at which its waiting tasks are dropped. `None` if it is not set, or if
+/// the queue is an edge's outbox for last values or published messages.
 pub(super) fn limit(context: &Context, copy: &ReplicatedCopy) -> Option<Time> {
     let max = context.rule(copy.name()).jobs.max_age;
     max.filter(|_| ![VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]))
 }
 
-/// Finishes tasks that are too old.
+/// Drops these tasks because they are older than `max-age`: counts the drop, and records their ids
+/// as finished.
 pub(super) fn drop_tasks(context: &mut Context, copy: &mut ReplicatedCopy, tasks: Vec<TaskId>) {
     context.note_drop(copy.name(), DropReason::TooOld, tasks.len());
     copy.finish(context, tasks);

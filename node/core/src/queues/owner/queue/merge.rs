@@ -17,8 +17,9 @@ use crate::wire::queues::{
     Attempts, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
 };
 
-/// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
-/// can get them at once, because the sender keeps them until the replica has them.
+/// Merges a piece of another copy into the owner's copy. The piece's tasks are queued ahead of
+/// those that were pushed to this owner. They can be delivered before they are replicated, because
+/// the piece's sender keeps them until this owner's replica has them.
 pub(super) fn merge_piece(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -60,8 +61,9 @@ pub(super) fn merge_piece(
             && copy.store().state(*id).is_some_and(|it| it != State::Dead)
     });
     let reasons = Vec::from_iter(reasons.cloned());
-    // Drop the piece's notes about tasks that this copy already has, because the local notes win.
-    // Keep only newer delays, and redelivery marks that the other copy has used up.
+    // For tasks that this copy already has, drop the piece's notes (per-task metadata), because the
+    // local notes win. Keep only what this copy has missed: newer delays, higher redelivery marks,
+    // and the notes of tasks whose local state was reset above.
     let store = copy.store();
     piece.notes.retain(|(id, note)| match note {
         Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
@@ -79,7 +81,8 @@ pub(super) fn merge_piece(
     deduplicate(context, copy, keys);
 }
 
-/// Gives the just merged tasks of a piece their states, and their places ahead of pushed tasks.
+/// Sets the state (such as ready, running or dead) of each task that has `arrived` from another
+/// copy, and queues it ahead of the tasks that were pushed to this owner.
 fn take_over_all(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -106,7 +109,8 @@ fn take_over_all(
     }
 }
 
-/// Adds tasks of a backup that this copy lacks, behind those that it has.
+/// Appends tasks from a backup to the end of the queue. `piece` contains tasks that the queue
+/// lacks.
 pub(super) fn append(context: &mut Context, copy: &mut ReplicatedCopy, piece: Piece) {
     let tasks = Vec::from_iter(piece.tasks.iter().map(|it| it.task.id));
     copy.change(context, Change::Merge(piece));
@@ -131,8 +135,9 @@ fn merge_finished(
     chores.finish_some(context, copy);
 }
 
-/// If only one copy knows that a dead letter was retried, resets the task's attempts in the other
-/// copy. Returns whether this revives a dead letter here, which then counts as a new task.
+/// Compares how often a task was revived from the dead letters in this copy and in another copy
+/// (`retries`), and resets the failure count on the side that has missed a revival. Returns whether
+/// a dead letter of this copy is revived. The merge then treats it as a new task.
 fn follow_retries(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -155,9 +160,11 @@ fn follow_retries(
     is_revived
 }
 
-/// Resets a task that waits in this copy but is running according to the other copy, so that it
-/// takes the other copy's state. This requires that its worker reports progress, and that this copy
-/// cannot have seen the job end. Returns whether the task was reset.
+/// If a task waits in this copy but runs according to `theirs`, clears its local state, so that the
+/// merge adopts the running state. Returns whether it did so.
+///
+/// It does so only if the worker reports progress, in which case `mark` is set, and if this copy
+/// has no sign that the attempt has already ended.
 fn follow_job(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -180,15 +187,16 @@ fn follow_job(
     follows
 }
 
-/// Whether a task waits in this copy, and has failed again in another one.
+/// Whether a task waits in `copy`, and its version from another copy (`theirs`) has more failures.
 fn has_missed_failure(copy: &QueueCopy, theirs: &Carried) -> bool {
     copy.store.get(theirs.id).is_some_and(|task| {
         is_waiting(task.state()) && theirs.attempt.failures() > task.attempt.failures()
     })
 }
 
-/// The tasks that wait for the same attempt in both copies, and for much longer in the other copy.
-/// This happens when a node has started alone with a wrong clock, which has shortened the delays.
+/// The waiting tasks whose delay ends much earlier in `copy` than in `piece`, although they have
+/// failed equally often in both. This happens when a node has restarted alone with a wrong clock,
+/// which has shortened its stored delays.
 fn due_too_early(
     copy: &QueueCopy,
     piece: &Piece,
@@ -212,7 +220,8 @@ fn due_too_early(
     early.map(|it| it.id).collect()
 }
 
-/// Combines the state of a task with that in another copy.
+/// Merges a task's state and failure count from another copy (`theirs`) into the owner's copy.
+/// `holder` is the worker that is known to have the task, if any.
 fn take_over(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -250,8 +259,8 @@ fn take_over(
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.awake_time());
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
-        // A dead letter in the other copy wins, unless the task is running here. This undoes no
-        // operator's retry, because `follow_retries` has already handled those.
+        // Make the task a dead letter if it is one in the other copy, unless it is running here. If
+        // an operator has retried it since, `follow_retries` has already reset `theirs`.
         (_, Standing::Dead) if !is_running => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.awake_time()),
         (State::Uncommitted, Standing::Given) if !has_failed => {
@@ -270,13 +279,13 @@ fn take_over(
         let (attempt, dead) = (merged, next == State::Dead);
         copy.change(context, Change::Attempt { id, attempt, dead });
     }
-    // The redelivery flag alone is not replicated, because all tasks from a replica or a disk get
-    // that flag anyway.
+    // Set the merged attempts locally. If only the redelivery flag has changed, the replica is not
+    // told, because every task that is recovered from a replica or a disk gets that flag anyway.
     copy.states().set_attempt(id, merged);
     copy.states().set(id, next);
     if merged.failures() > 0 {
-        // Count the wait of a failed task from now, so that its past retry delays do not show as
-        // time spent waiting for a worker.
+        // Restart the waiting time of a task that has failed before, so that statistics do not
+        // count its past retry delays as time spent waiting for a worker.
         copy.states().note_due(id, context.now);
     }
 }
@@ -308,15 +317,15 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
         }
     }
     copy.finish(context, done);
-    // First send the replica the tasks that replace the duplicates, so that it always has one task
-    // for each message.
+    // Before the duplicates are removed, send the replica the task that stays for each idempotency
+    // key. An incomplete replica could otherwise be left with no task for that key.
     copy.send_early(context, duplicates.iter().copied(), Change::Merge);
     copy.forget(context, &duplicates);
 }
 
-/// The range of ids that counts as finished together with an arriving task, which is already
-/// finished here. It reaches back to the previous task of the same origin in this queue. `None` if
-/// this copy has that range.
+/// The range of ids to record as finished when a task arrives that `copy` has already finished. A
+/// task also stands for the unused numbers since its origin's previous task in this queue, so that
+/// finished ranges have no gaps. `None` if `copy` already has the range.
 fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
     let (origin, first) = (entry.task.id.origin, entry.first());
     let is_known = copy.finished.contains(TaskId {
@@ -334,7 +343,8 @@ fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {
     retries.collect()
 }
 
-/// For each task of a piece whose worker reports progress, the redelivery mark in these reports.
+/// Maps each task in `piece` on which a worker reports progress to the redelivery mark (the attempt
+/// number) that the worker names in its reports.
 fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
     let marks = piece.notes.iter().filter_map(|(id, note)| match note {
         Note::Progress(mark) => Some((*id, (*mark)?)),
@@ -343,8 +353,9 @@ fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
     marks.collect()
 }
 
-/// The workers that have registered with these tasks, which another owner gave them. A task with
-/// reports of progress belongs only to the worker with the same redelivery mark.
+/// Finds the worker that has each of these `tasks`, which a former owner has delivered. Workers
+/// list their tasks when they register. If progress was reported on a task, a worker matches only
+/// if it has the same redelivery mark (attempt number) as those reports.
 fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
     let mut holders = HashMap::new();
     for (worker_id, worker) in workers.iter().filter(|(_, it)| it.busy() > 0) {
@@ -355,7 +366,8 @@ fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap
     holders
 }
 
-/// Ranks duplicates by their states. Of several tasks with one message id, the lowest rank stays.
+/// Ranks a task by its state, for deduplication. Of several tasks with one idempotency key, only
+/// the task with the lowest rank stays.
 fn precedence(state: State) -> u8 {
     match state {
         State::Given(..) | State::Reserved(..) => 0,

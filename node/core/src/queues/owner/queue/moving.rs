@@ -1,4 +1,5 @@
-//! The inputs with which a queue arrives, gets a replica, and goes to another owner.
+//! The methods of an owned queue that move its tasks between nodes: merging arriving pieces,
+//! filling the replica, and handing the queue off to its next owner.
 
 use super::merge::merge_piece;
 use super::{OwnedQueue, Source};
@@ -12,19 +13,20 @@ use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::wire::queues::{Change, Piece, TaskId};
 
 impl OwnedQueue {
-    /// Whether some tasks must still be marked as redelivered, dropped or put in order.
+    /// Whether the queue has background work left: marking tasks as redelivered, removing tasks
+    /// that another copy has finished, or sorting merged tasks.
     pub(in crate::queues::owner) fn has_chores(&self, context: &Context) -> bool {
         self.chores.are_due(context, self.name())
     }
 
-    /// Whether no earlier tasks are on their way to the queue, and none of its tasks must still be
-    /// marked as redelivered, dropped or put in order.
+    /// Whether the queue's content is complete: no tasks are still expected from another copy, and
+    /// no background work is left to mark tasks as redelivered, remove them or sort them.
     pub(in crate::queues::owner) fn is_whole(&self, context: &Context) -> bool {
         !context.awaits_tasks(self.name()) && !self.has_chores(context)
     }
 
-    /// Whether the queue's tasks can be sent to another node, with their final redelivery flags and
-    /// in their final order.
+    /// Whether the queue may be sent to its replica or next owner now. It must wait while a local
+    /// merge or background work can still change the order or the redelivery flags of its tasks.
     pub(super) fn may_send(&self, context: &Context) -> bool {
         !context.is_merging(self.name()) && !self.has_chores(context)
     }
@@ -47,7 +49,8 @@ impl OwnedQueue {
         }
     }
 
-    /// Merges a piece of another copy.
+    /// Merges a piece of another copy of this queue, such as a former owner's, into this owner's
+    /// copy.
     pub(in crate::queues::owner) fn merge(
         &mut self,
         context: &mut Context,
@@ -63,20 +66,21 @@ impl OwnedQueue {
             &mut self.chores,
             (piece, source),
         );
-        // Restart the time without workers, because a group's members may not have registered here
-        // yet.
+        // Restart the timer after which a group without subscribers drops its messages. The group
+        // has just moved here, so its subscribers may not have registered with this owner yet.
         self.activity.attend(context.awake_time());
     }
 
-    /// If the sender of a piece also has the queue's replica, notes that it has the bodies of these
-    /// tasks. Replication then does not send them back.
+    /// If node `from`, which has sent `piece`, also has the queue's replica, notes that it has the
+    /// bodies of the piece's tasks. Replication then does not send these bodies back to it.
     pub(in crate::queues::owner) fn note_sender(&mut self, from: Instance, piece: &Piece) {
         if let Some(held) = self.copy.held_by(from) {
             piece.tasks.iter().for_each(|it| held.add(it));
         }
     }
 
-    /// A piece of a hand-off was just merged. Its ack now waits for the replica and the disk.
+    /// Remembers a hand-off piece from node `from` that was just merged, so that it is acked once
+    /// this owner's replica and disk have its tasks.
     pub(in crate::queues::owner) fn note_piece(
         &mut self,
         context: &Context,
@@ -89,8 +93,9 @@ impl OwnedQueue {
             .note_piece(from, seq, tasks, change, context.now);
     }
 
-    /// Whether the queue's workers or an operator wait for pieces that the sender's window holds
-    /// back.
+    /// Whether this new owner should ask the former owner for hand-off pieces beyond the send
+    /// window. It should if all received pieces are acked and a worker is free, or if its acks are
+    /// stalled and the received tasks are running out.
     pub(in crate::queues::owner) fn wants_pieces(&self, context: &Context) -> bool {
         match self.arrival.has_unacked() {
             true => self.arrival.is_starving(self.store(), context.now),
@@ -112,7 +117,8 @@ impl OwnedQueue {
         self.copy.states().clear_held();
     }
 
-    /// The next owner asks for pieces.
+    /// Sends a few more pieces of the hand-off, even if the send window is full, because the next
+    /// owner (`from`) has asked for them.
     pub(in crate::queues::owner) fn handle_ask(&mut self, context: &mut Context, from: Instance) {
         if self.may_send(context)
             && let Some(transfer) = self.handoff.transfer_to(from)
@@ -121,7 +127,8 @@ impl OwnedQueue {
         }
     }
 
-    /// Hands the queue off if it has another owner, and else fills its replica.
+    /// Sends the next pieces of the queue: to the next owner if the queue now belongs to another
+    /// node, or else to the replica if its backfill is unfinished.
     pub(in crate::queues::owner) fn send_pieces(&mut self, context: &mut Context) {
         let is_ready = self.may_send(context);
         self.handoff
@@ -129,8 +136,9 @@ impl OwnedQueue {
         self.fill_replica(context);
     }
 
-    /// Sends the replica more of the tasks that it lacks, unless the queue is being handed off. In
-    /// that case the next owner replicates the tasks, and the former replica keeps them until then.
+    /// Continues the replica's backfill, unless the queue is being handed off. A hand-off needs no
+    /// backfill: the next owner replicates the tasks itself, and the earlier replica keeps them
+    /// until then.
     pub(super) fn fill_replica(&mut self, context: &mut Context) {
         if !self.feeds().is_filling() {
             return;
@@ -142,7 +150,9 @@ impl OwnedQueue {
         }
     }
 
-    /// Whether the queue belongs to a node that does not know of this copy yet.
+    /// Whether node `to` owns the queue, but may not know that tasks from this node are still to
+    /// come. Either the hand-off has not begun, or it is unfinished and `to` runs a release that
+    /// cannot be told of remaining tasks.
     pub(in crate::queues::owner) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
         let is_waiting = (self.arrival.has_unacked() || self.store().len() > 0)
             && self.handoff.is_staying()
@@ -162,7 +172,8 @@ impl OwnedQueue {
         }
     }
 
-    /// The next owner and its replica have a piece. Returns whether the hand-off waited for it.
+    /// Handles the next owner's ack of hand-off piece `seq`, and sends further pieces. Returns
+    /// `false` if no such piece was unacked.
     pub(in crate::queues::owner) fn handle_moved(
         &mut self,
         context: &mut Context,
@@ -179,7 +190,8 @@ impl OwnedQueue {
         was_awaited
     }
 
-    /// Begins a new replica. The tasks that wait for acks are sent ahead of the backlog.
+    /// Starts to replicate the queue from scratch. Tasks for which a pusher or a former owner
+    /// awaits an ack are sent ahead of the backfill, so that these acks are not delayed.
     fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
         self.copy.begin_replica(context, releases);
         self.fill_replica(context);
@@ -204,8 +216,8 @@ impl OwnedQueue {
         }
     }
 
-    /// Whether the replica is at the right node. A queue that is being handed off keeps its
-    /// replica, as long as that node stays in the mesh.
+    /// Whether the replica can stay at its current node. It can if it belongs there, or if the
+    /// queue is being handed off and the replica's node is still reachable and in the ring.
     pub(super) fn is_replica_in_place(&self, context: &Context) -> bool {
         let (mesh, replica) = (&context.mesh, self.feeds().replica());
         let stays = |node| mesh.is_reachable(node) && mesh.ring().members().any(|it| it == node);
@@ -232,8 +244,8 @@ impl OwnedQueue {
         self.copy.handle_ack(context, releases, from, seq)
     }
 
-    /// Moves the replica and the queue to where they belong, and removes the workers of nodes that
-    /// have gone.
+    /// Adapts the queue to the current ring: starts a new replica or a hand-off if one is needed,
+    /// and removes the workers of nodes that have died or left.
     pub(in crate::queues::owner) fn rebalance(
         &mut self,
         context: &mut Context,
@@ -248,8 +260,8 @@ impl OwnedQueue {
         self.send_pieces(context);
     }
 
-    /// A new session to a peer begins. Repeats the messages that may have been lost with the old
-    /// session.
+    /// Handles a new session to `peer`. Resends what the old session may have lost: acks of pushed
+    /// tasks, unacked hand-off pieces, and the whole replica if `peer` has it.
     pub(in crate::queues::owner) fn handle_link_up(
         &mut self,
         context: &mut Context,
@@ -267,8 +279,9 @@ impl OwnedQueue {
         self.send_pieces(context);
     }
 
-    /// Marks tasks as redelivered if another owner may have got them, from a replica or a pusher's
-    /// node that is cut off from this node.
+    /// Marks as redelivered the tasks that a second owner behind a network cut may deliver, too. If
+    /// a replica's node is cut off, these are all tasks. If only a pusher's node is, they are the
+    /// tasks whose acks that node may have missed.
     pub(in crate::queues::owner) fn mark_cut_off(&mut self, context: &mut Context) {
         let is_cut_off = |node| context.mesh.was_away() || context.mesh.is_cut_off_from(node);
         if self.feeds().nodes().any(is_cut_off) {

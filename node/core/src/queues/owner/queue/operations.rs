@@ -10,7 +10,8 @@ use crate::queues::copy::{State, Store, Task};
 use crate::queues::{Operated, Operation, RunningTask, WaitingTask};
 use crate::wire::queues::{Attempts, Change, Note, Piece, TaskId};
 
-/// How many tasks one call removes, so that it delays messages only for a moment.
+/// The most tasks that one call of a purge or a deletion removes from a queue, so that the call
+/// blocks the node's other work only briefly.
 const MAX_REMOVED: usize = 20_000;
 
 impl OwnedQueue {
@@ -47,8 +48,8 @@ impl OwnedQueue {
     /// Gives these dead letters to workers again.
     pub(in crate::queues::owner) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
         if !dead.is_empty() {
-            // Restart the time without workers, so that a group without members does not drop the
-            // retried messages at once.
+            // Restart the timer after which a group without subscribers drops its messages, so that
+            // the revived messages are not dropped at once.
             self.activity.attend(context.awake_time());
         }
         revive(context, &mut self.copy, dead);
@@ -62,7 +63,7 @@ impl OwnedQueue {
     }
 }
 
-/// The tasks that an operation changes now.
+/// The tasks that an operator's `operation` removes or retries, at most [`MAX_REMOVED`] of them.
 fn select(store: &Store, operation: Operation) -> Vec<TaskId> {
     let those = |is_meant: fn(State) -> bool| -> Vec<TaskId> {
         let tasks = store.iter().filter(|(_, task)| is_meant(task.state()));
@@ -95,7 +96,7 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
     }
 }
 
-/// The oldest tasks in flight, `max` at most.
+/// Describes up to `max` tasks that workers are running, the longest running first.
 pub(in crate::queues::owner) fn running(
     store: &Store,
     max: usize,

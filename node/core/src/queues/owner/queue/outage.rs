@@ -1,5 +1,6 @@
-//! Outages: if many different tasks fail and none is done, the workers are broken, not the tasks.
-//! Failures then do not count, and failed tasks are retried slowly.
+//! Detects outages: periods in which many different tasks of a queue fail and none is done, so that
+//! the workers are at fault, not the tasks. In an outage, failures use up no attempts, and failed
+//! tasks are retried slowly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,25 +17,30 @@ use crate::queues::timers::{
 };
 use crate::wire::queues::{Attempts, Change, Note, TaskId};
 
-/// An outage needs this many tasks in a row that fail for the first time. Tasks that have failed
-/// before do not count, because they also failed while other tasks succeeded.
+/// How many different tasks must fail in a row before the owner assumes an outage of the workers.
+/// Tasks that had already failed while other tasks succeeded do not count, because they may be bad
+/// themselves.
 const MIN_TASKS: usize = 10;
 
-/// When this many tasks have failed in a row, an outage begins without waiting for
-/// [`OUTAGE_BEGINS_AFTER`]. Further failed tasks are not remembered.
+/// The most tasks that are remembered from a run of failures. At this number, the owner assumes an
+/// outage of the workers without waiting for [`OUTAGE_BEGINS_AFTER`].
 const MAX_TASKS: usize = 10_000;
 
-/// How often an outage may return soon after a success before the tasks are blamed instead of the
-/// workers: many bad tasks among good ones look like that. From then on, each task's first failure
-/// counts even in an outage, so that the task cannot start another.
+/// How often a supposed outage of the workers may end with a success and soon begin again, before
+/// the owner blames the tasks instead. Many bad tasks among good ones cause this pattern.
+///
+/// From then on, a task's first failure uses up an attempt even in an outage. The task then cannot
+/// start another outage, because only tasks without counted failures can.
 const MAX_RELAPSES: u8 = 2;
 
-/// When a task was given to its worker, and its place in the queue. Together they order deliveries.
+/// A sort key that tells which of two tasks was delivered first: the time of the delivery, and then
+/// the task's position in the queue.
 type Delivery = (Awake, Order);
 
-/// Detects and ends the outages of one queue.
+/// Detects and ends the outages of one queue. In an outage, all tasks fail through the fault of the
+/// workers, so failures use up no attempts.
 ///
-/// **Invariant:** an outage is only active within an `episode`, and the `streak` has no tasks then.
+/// **Invariant:** while `is_active`, `episode` is set and `streak` has no tasks.
 #[derive(Debug, Default)]
 pub(super) struct Outage {
     streak: Streak,
@@ -50,11 +56,11 @@ pub(super) struct Outage {
 #[derive(Debug, Default)]
 struct Streak {
     tasks: BTreeMap<TaskId, FailedTask>,
-    /// When the first tasks of the streak were delivered. The success of a job that began before
-    /// them does not show that the workers are healthy.
+    /// When the first few of the failed tasks were delivered. If a task that was delivered before
+    /// them succeeds, that does not show that the workers are healthy now.
     deliveries: Vec<Delivery>,
-    /// The first tasks that have failed for the first time since the last success, and when these
-    /// failures began.
+    /// Up to [`MIN_TASKS`] tasks that have failed since the queue's last success, and had no
+    /// earlier failures. `began_at` is the time of the first failure after that success.
     in_a_row: BTreeSet<TaskId>,
     began_at: Option<Time>,
 }
@@ -62,12 +68,14 @@ struct Streak {
 #[derive(Debug)]
 struct FailedTask {
     failures_before: u8,
-    /// The failures in this streak have made the task a dead letter.
+    /// The task has used up its attempts in the current run of failures. It is revived from the
+    /// dead letters if the workers turn out to be at fault.
     is_exhausted: bool,
 }
 
-/// An outage, together with further outages that begin soon after it ends. They share one time
-/// limit.
+/// A series of outages (periods in which the workers fail all tasks), each beginning soon after the
+/// previous one. The rule's `outage` time, for which failures use up no attempts, applies to the
+/// whole series.
 #[derive(Clone, Copy, Debug)]
 struct Episode {
     began_at: Time,
@@ -83,17 +91,20 @@ impl Outage {
             .map(|it| it.began_at)
     }
 
-    /// Whether there are no recent failures, so that no timer can begin or end an outage.
+    /// Whether the queue has neither a recent outage of its workers nor failures that could begin
+    /// one, so that it needs no periodic check for outages.
     pub(super) fn is_calm(&self) -> bool {
         self.episode.is_none() && self.streak.tasks.is_empty()
     }
 
-    /// Whether several tasks have failed since any task was done.
+    /// Whether at least two different tasks have failed since the queue's last success, which hints
+    /// at an outage of the workers.
     pub(super) fn is_suspected(&self) -> bool {
         self.failed.is_some_and(|it| it.1)
     }
 
-    /// In an outage: when a task that fails now gets its next turn.
+    /// When to retry a task that fails now, or `None` if the workers have no outage. In an outage,
+    /// retries are spaced out, so the time is shortly after the last scheduled retry.
     pub(super) fn next_turn(&self, store: &Store, now: Time) -> Option<Time> {
         let tasks = u32::try_from(store.open().items).unwrap_or(u32::MAX);
         let spacing =
@@ -102,7 +113,8 @@ impl Outage {
         self.is_active.then_some(last + spacing)
     }
 
-    /// A worker has done these tasks.
+    /// Notes that a worker has done these tasks. That ends an outage of the workers, unless the
+    /// tasks were all delivered before those that have failed.
     pub(super) fn note_done(
         &mut self,
         store: &mut Store,
@@ -114,8 +126,9 @@ impl Outage {
         let failed = self.streak.deliveries.iter().max();
         let is_earlier = |id: &TaskId| delivery(store, *id).is_some_and(|it| Some(&it) < failed);
         if failed.is_some() && tasks.iter().all(is_earlier) {
-            // Do not end the outage, because the done jobs began before the failures. But restart
-            // the count of failures in a row, because bad tasks fail sooner than good tasks finish.
+            // Do not end an outage: these tasks were delivered before the failed tasks, so the
+            // workers may have broken since. But restart the count of failures in a row, which
+            // begins an outage: bad tasks may simply fail faster than good tasks finish.
             (self.streak.in_a_row, self.streak.began_at) = Default::default();
             return;
         }
@@ -125,22 +138,24 @@ impl Outage {
             episode.recovered_at.get_or_insert(now);
             let has_failed = |id: &TaskId| store.get(*id).is_some_and(|it| it.tried.is_some());
             if tasks.iter().any(has_failed) {
-                // Reset the count of repeated outages, which would put the blame on the tasks. A
-                // task that had failed is now done, so the workers were at fault.
+                // Reset the count of repeated outages, because a high count means that the tasks
+                // are bad. Here a task has succeeded after failing, so the workers were at fault.
                 episode.relapses = 0;
             }
         }
     }
 
-    /// A worker has rejected a task, so it stays a dead letter even if an outage is detected later.
+    /// Notes that a worker has rejected a task for good. The task then stays a dead letter, even if
+    /// the recent failures are later blamed on the workers and undone.
     pub(super) fn note_rejected(&mut self, id: TaskId) {
         if let Some(task) = self.streak.tasks.get_mut(&id) {
             task.is_exhausted = false;
         }
     }
 
-    /// Handles the failure of a task. Returns the task's new count of failures, and whether it
-    /// becomes a dead letter.
+    /// Counts a failure of task `id` at worker `by`, which may begin an outage: a period in which
+    /// all tasks fail, and failures use up no attempts. Returns the task's new count of failures,
+    /// and whether the task becomes a dead letter.
     pub(super) fn count(
         &mut self,
         context: &mut Context,
@@ -150,8 +165,8 @@ impl Outage {
     ) -> (u8, bool) {
         let before = failures_of(copy, id);
         let is_last = before + 1 >= context.rule(copy.name()).attempts;
-        // A broken worker must not use up a task's last attempt, because the healthy workers may
-        // just be restarting.
+        // Do not count a failure of the last attempt if the worker is known to fail tasks that
+        // others can do. The healthy workers may just be restarting, and could still do the task.
         let worker = by.and_then(|it| workers.get(&it));
         let is_spared = is_last && worker.is_some_and(|it| it.record.is_broken());
         self.failed_at = context.now;
@@ -172,7 +187,9 @@ impl Outage {
         }
     }
 
-    /// Begins or ends an outage whose time has come.
+    /// Runs on each tick. Begins an outage (a period in which failures use up no attempts) if tasks
+    /// have only failed for a while. Ends it when its time limit is over, the queue is empty, or
+    /// the queue has moved away.
     pub(super) fn check(
         &mut self,
         context: &mut Context,
@@ -184,8 +201,8 @@ impl Outage {
         });
         let (rule, now) = (context.rule(copy.name()), context.now);
         if copy.content().finished.is_paused() {
-            // Keep restarting the outage's time limit while an operator has paused the queue, so
-            // that the whole time is left when the queue is resumed.
+            // While an operator has paused the queue, keep moving the start of the outage to now.
+            // An outage excuses failures only for a limited time, which the pause must not use up.
             self.failed_at = now;
             self.episode.iter_mut().for_each(|it| it.began_at = now);
         }
@@ -212,9 +229,11 @@ impl Outage {
         }
     }
 
-    /// Begins an outage if enough tasks have failed in a row. `is_urgent` skips the wait for
-    /// further evidence when a task has failed its last attempt, which would have gone to a healthy
-    /// worker if there were any.
+    /// Begins an outage (a period in which failures use up no attempts) if enough tasks have failed
+    /// in a row. Normally, the failures must also have lasted for a while and hit most workers.
+    ///
+    /// `is_urgent` waives these two conditions. It is set when a task has failed its last attempt,
+    /// which would have gone to a healthy worker if there were any.
     fn detect(
         &mut self,
         context: &mut Context,
@@ -290,8 +309,9 @@ impl Streak {
                 .is_some_and(|at| now >= at + OUTAGE_BEGINS_AFTER)
     }
 
-    /// Takes back the failures of the streak, because an outage has caused them. This also revives
-    /// the tasks that these failures have made dead letters.
+    /// Gives the tasks back the attempts that they have used in this run of failures, because the
+    /// workers were at fault. This also revives the resulting dead letters. With `is_doubted`, the
+    /// tasks may be at fault after all, so each task's first failure stays counted.
     fn undo(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_doubted: bool) {
         self.in_a_row.clear();
         for (id, task) in std::mem::take(&mut self.tasks) {
@@ -315,13 +335,15 @@ fn failures_of(copy: &ReplicatedCopy, id: TaskId) -> u8 {
     copy.store().get(id).map_or(0, |it| it.attempt.failures())
 }
 
-/// The failures with which a task begins: 1 for a retried dead letter, and otherwise 0.
+/// The count of failures with which a task starts: 1 for a dead letter that was revived, and 0 for
+/// any other task.
 fn initial_failures(copy: &ReplicatedCopy, id: TaskId) -> u8 {
     u8::from(copy.store().notes().of(id).retries > 0)
 }
 
-/// The count of failures that a failed task gets at least, although an outage normally excuses
-/// failures. `is_doubted` says that the tasks are probably at fault.
+/// The lowest count of failures for a task that has failed in an outage of the workers. It is
+/// normally 0, because such failures are not counted. With `is_doubted`, the tasks are probably at
+/// fault after all, so the task's first failure is counted.
 fn min_failures(copy: &ReplicatedCopy, id: TaskId, is_doubted: bool) -> u8 {
     match is_doubted {
         true => initial_failures(copy, id) + 1,

@@ -1,8 +1,8 @@
-//! Tasks whose worker reports progress. If the worker is lost, such a task is reserved for it,
-//! because the worker may only have lost its connection.
+//! Lets a worker reclaim a running task after a reconnect. If a worker has reported progress on a
+//! task and then disappears, the task is reserved for it for a while, instead of being redelivered.
 //!
-//! The worker's redelivery mark is in the replicated notes of the task, so the worker can also
-//! reclaim the task from the next owner.
+//! The owner recognizes the worker by the redelivery mark (the attempt number) in its reports. That
+//! mark is replicated, so the worker can also reclaim the task from the next owner.
 
 use super::consumers::Consumers;
 use super::replicated::ReplicatedCopy;
@@ -45,8 +45,9 @@ pub(super) fn handle_working(
     }
 }
 
-/// A worker's node lists the worker's tasks with their redelivery marks. The worker gets back each
-/// task that is reserved for that mark.
+/// Handles the list of the tasks that a worker is running. A task that has lost its worker is
+/// assigned to this worker if the listed redelivery mark (the attempt number) matches the earlier
+/// reports of progress. `is_relayed` says that a former owner has forwarded the list.
 pub(super) fn handle_holding(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -55,14 +56,14 @@ pub(super) fn handle_holding(
     tasks: &[ReportedTask],
     is_relayed: bool,
 ) {
-    // Assign tasks to an unregistered worker only if this node owns the queue and the list comes
-    // directly from the worker's node. A former owner must not wait for the worker, and a relayed
-    // list can arrive after the worker has gone.
+    // Assign tasks to an unregistered worker only if this node owns the queue, and the list of
+    // tasks comes directly from the worker's node. A former owner would wait in vain for the
+    // worker's reports, and a forwarded list can arrive after the worker has gone.
     let is_registered = consumers.pool().get(&worker_id).is_some();
     let assigns = is_registered || !is_relayed && context.owns(copy.name());
     for task in tasks {
-        // Note the redelivery mark even for an unknown task, which may still be on its way from the
-        // former owner.
+        // Remember the worker's redelivery mark even if this copy lacks the task. The task may yet
+        // arrive from the former owner, and the mark then shows that this worker is running it.
         consumers.note_mark(&worker_id, *task);
         let state = copy.store().state(task.id);
         if assigns && matches!(state, Some(State::Reserved(..) | State::Given(None, _))) {
@@ -71,8 +72,9 @@ pub(super) fn handle_holding(
     }
 }
 
-/// A worker reclaims a task that it has received over another connection. Returns whether it gets
-/// the task.
+/// Assigns a task to a worker that has got it over an earlier connection and is still running it.
+/// Returns `false` if that is refused, for example because another worker has the task or its
+/// `time-limit` is over.
 pub(super) fn reclaim(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -88,7 +90,7 @@ pub(super) fn reclaim(
     is_free
 }
 
-/// Assigns a task to a worker that reports progress on it, and restarts the task's time.
+/// Assigns a task to a worker that reports progress on it, and restarts the task's timeout.
 fn assign(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -104,9 +106,9 @@ fn assign(
     restart_time(context, copy, id, worker_id);
 }
 
-/// Handles a worker that asks for its task back before the owner has noticed the loss of the
-/// worker's former node. This counts as the first report of progress, in case that report was lost,
-/// too. So the task is reserved for the worker once an owner notices the loss.
+/// Records progress on a task that a reconnected worker asks for, before the owner has noticed that
+/// the worker's former node is lost. The worker's first report of progress may have been lost with
+/// that node. Without any report, the task would be redelivered instead of reserved for the worker.
 pub(super) fn note_early_reclaim(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -128,7 +130,8 @@ fn restart_time(context: &Context, copy: &mut ReplicatedCopy, id: TaskId, worker
     copy.states().set(id, state);
 }
 
-/// Whether a task was delivered, and no other worker has it or may reclaim it.
+/// Whether a task may be assigned to a worker that claims to be running it. The task must have been
+/// delivered before, and must not be assigned to another worker or reserved for one.
 fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
     store.get(task.id).is_some_and(|it| match it.state() {
         State::Given(Some(by), _) => by == worker_id,
@@ -140,8 +143,9 @@ fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
     })
 }
 
-/// The state that reserves a task for its lost worker, or `None` if the worker has reported no
-/// progress.
+/// The new state for a task whose worker has disappeared: reserved, so that the worker can
+/// reconnect and continue. `None` if the worker has reported no progress on the task. `why` is the
+/// failure that applies if the worker does not return.
 pub(super) fn reservation(
     store: &Store,
     id: TaskId,

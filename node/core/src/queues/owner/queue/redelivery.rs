@@ -24,28 +24,31 @@ use crate::queues::timers::LONG_RETRY_DELAY;
 use crate::text;
 use crate::wire::queues::{Attempts, Change, FailureKind, Note, TaskId};
 
-/// For how many tasks of one queue a worker's failure is remembered while the task itself has yet
-/// to arrive from the former owner.
+/// In a hand-off, a worker's report of a failure can reach the new owner before the task does. At
+/// most this many such reports are remembered for each queue.
 const MAX_FAILED_EARLY: usize = 100_000;
 
 /// The failure reason of a task that will be retried is cut to this length, because the memory
 /// budget does not count reasons.
 const RETRY_REASON_BYTES: usize = 200;
 
-/// Decides what becomes of the tasks of a queue that workers have not done.
+/// Decides whether a task that has failed, timed out or lost its worker is retried or becomes a
+/// dead letter.
 ///
-/// **Invariant:** a task that a worker may have seen becomes ready again only with a redelivery
-/// mark. Each dead letter that results is counted.
+/// **Invariant:** a task that a worker may have seen is marked as redelivered before it becomes
+/// ready again. Each new dead letter is counted for the statistics.
 #[derive(Debug, Default)]
 pub(super) struct Redelivery {
-    /// Tasks that workers have failed while a hand-off was on its way.
+    /// The failures that workers have reported before the tasks themselves have arrived in a
+    /// hand-off. Each is applied when its task arrives.
     failed_early: HashMap<TaskId, EarlyFailure, FixedState>,
     outage: Outage,
     failing: Failing,
-    /// A task of this queue has timed out at this owner. Only the first timeout is reported.
+    /// Whether a task of this queue has timed out at this owner. Only the first timeout causes an
+    /// [`Output::TaskTimeout`].
     has_timed_out: bool,
-    /// The number of new dead letters, and of jobs beyond their time limit: see [`Counts::dead`]
-    /// and [`Counts::expired`].
+    /// Counters for the statistics: the tasks that have become dead letters (`dead`), and the jobs
+    /// that have exceeded their `time-limit` (`expired`).
     dead: u64,
     expired: u64,
 }
@@ -56,19 +59,21 @@ type Attempt = (TaskId, Option<WorkerId>);
 /// A failure that a worker has reported before the task itself has arrived from the former owner.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlyFailure {
-    /// The redelivery mark with which the worker had reported the task, if it gave the task back.
+    /// The redelivery mark (the attempt number) in the worker's earlier reports of progress, which
+    /// shows which attempt has failed. It is only set if the worker itself has reported the
+    /// failure.
     pub(super) mark: Option<u8>,
     pub(super) why: FailureKind,
 }
 
-/// A node's report that a worker has not done some tasks.
+/// A node's message to the owner that a worker has failed some tasks, or has not received them.
 #[derive(Debug)]
 pub(in crate::queues::owner) struct FailureReport<'a> {
     pub(in crate::queues::owner) from: Instance,
     pub(in crate::queues::owner) worker_id: WorkerId,
     pub(in crate::queues::owner) tasks: Vec<TaskId>,
     pub(in crate::queues::owner) failure: &'a Failure,
-    /// The next owner got the report, too.
+    /// Whether this node has forwarded the report to another node, which now owns the queue.
     pub(in crate::queues::owner) is_passed_on: bool,
 }
 
@@ -81,7 +86,8 @@ impl Redelivery {
         &self.failing
     }
 
-    /// A worker has done these tasks.
+    /// Notes that a worker has done these tasks. The queue then stops counting as failing, and an
+    /// outage of its workers may end.
     pub(super) fn note_done(
         &mut self,
         store: &mut Store,
@@ -93,10 +99,12 @@ impl Redelivery {
         self.failing.note_done(now);
     }
 
-    /// A task that has failed before has arrived from another copy.
+    /// Counts the earlier failures of a task from another copy towards the warning that the queue's
+    /// tasks keep failing.
     pub(super) fn inherit(&mut self, context: &Context, copy: &ReplicatedCopy, id: TaskId) {
-        // Do not count the queue as failing if the next task of the same origin is done. Testing
-        // `number + 1` is enough, because a finished task covers the unused numbers before it.
+        // Ignore the task's failures if its origin's next task in this queue is finished, because
+        // then not all tasks fail. That task's number may be above `number + 1`, but the numbers in
+        // between are recorded as finished with it.
         let next = TaskId {
             number: id.number.saturating_add(1),
             ..id
@@ -108,24 +116,28 @@ impl Redelivery {
         }
     }
 
-    /// Returns `counts` plus the dead letters and expired jobs that were counted here.
+    /// Returns `counts`, increased by this queue's counts of dead letters and of jobs that have
+    /// exceeded their `time-limit`.
     pub(super) fn add_to(&self, mut counts: Counts) -> Counts {
         counts.dead += self.dead;
         counts.expired += self.expired;
         counts
     }
 
-    /// Whether a worker has failed this task before it arrived here.
+    /// Whether a worker's failure of task `id` is remembered, to be applied when the task arrives
+    /// in a hand-off.
     pub(super) fn has_failed_early(&self, id: TaskId) -> bool {
         self.failed_early.contains_key(&id)
     }
 
-    /// A task has arrived. Returns how a worker has failed it before, if one has.
+    /// Removes and returns the failure that a worker has reported for task `id` before the task
+    /// arrived in a hand-off.
     pub(super) fn take_early_failure(&mut self, id: TaskId) -> Option<EarlyFailure> {
         self.failed_early.remove(&id)
     }
 
-    /// A node reports that a worker has not done some tasks.
+    /// Handles a report that a worker has failed some tasks, or has not received them. Frees the
+    /// worker's credit, and retries the tasks or makes them dead letters.
     pub(super) fn handle_failed(
         &mut self,
         context: &mut Context,
@@ -135,8 +147,9 @@ impl Redelivery {
     ) {
         let (worker_id, mut tasks, failure) = (report.worker_id, report.tasks, report.failure);
         if failure.why == FailureKind::Expired {
-            // Only free the credit of jobs that have exceeded their time limit. Skip tasks that the
-            // worker has got again since, so that the old job does not end the new attempt.
+            // These attempts have already been ended by `time-limit`, so just free the worker's
+            // credit. Skip tasks that were delivered to the same worker again since, because the
+            // report is not about their new attempts.
             let is_own = |state| matches!(state, State::Given(Some(by), _) if by == worker_id);
             tasks.retain(|id| !copy.store().state(*id).is_some_and(is_own));
             return consumers.take_from(&worker_id, &tasks);
@@ -147,14 +160,16 @@ impl Redelivery {
         let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
         consumers.take_from(&worker_id, &tasks);
         if is_unseen && report.from == worker_id.0 {
-            // Stop deliveries to the worker, because its node would return them, too. A relayed
-            // report is no reason for that: it can be older than the worker's registration.
+            // Stop deliveries to the worker: its node could not pass these tasks on, and would
+            // return further tasks, too. Do not do so for a report that a former owner has
+            // forwarded, because the worker may have registered again since.
             consumers.suspend(&worker_id);
         }
         for (id, mark) in tasks.into_iter().zip(marks) {
             let state = copy.store().state(id);
-            // Remember the failure for a later merge if this copy may be outdated: it can lack the
-            // task, or list it as waiting although a worker has run it.
+            // Remember the failure if a newer state of the task may yet arrive from another copy,
+            // so that the merge can apply it. Until then, this copy can lack the task, or list it
+            // as waiting although a worker has run it.
             let is_behind = |it| it == State::Uncommitted || mark.is_some() && is_waiting(it);
             let is_early = report.is_passed_on || state.is_none_or(is_behind);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
@@ -180,7 +195,8 @@ impl Redelivery {
         }
     }
 
-    /// A worker no longer has some tasks, and has not reported them.
+    /// Redelivers the tasks that a worker has lost without reporting an outcome, for example
+    /// because its node has died.
     pub(super) fn handle_lost(
         &mut self,
         context: &mut Context,
@@ -189,9 +205,9 @@ impl Redelivery {
         lost: Lost,
     ) {
         let (worker_id, first, now) = (lost.worker_id, lost.first, context.awake_time());
-        // Count the loss of the worker's oldest task as a timeout if its time was almost over. The
-        // worker's node gives up a late task when the worker asks for more, which can happen just
-        // before the task times out here.
+        // Treat the worker's oldest task as timed out, not just lost, if three quarters of its
+        // timeout have passed. The worker's node drops an overdue task when the worker asks for
+        // more tasks, and that can happen just before the owner's own timer expires.
         let almost = context.rule(copy.name()).time * 3 / 4;
         for id in lost.tasks {
             if let Some(State::Given(Some(by), since)) = copy.store().state(id)
@@ -206,7 +222,8 @@ impl Redelivery {
         }
     }
 
-    /// Redelivers the tasks whose time has passed.
+    /// Runs on each tick. Redelivers the tasks that have timed out or exceeded their `time-limit`,
+    /// and those whose disconnected workers have not returned in time.
     pub(super) fn check(
         &mut self,
         context: &mut Context,
@@ -214,8 +231,9 @@ impl Redelivery {
         consumers: &mut Consumers,
     ) {
         if context.mesh.is_agreed() && !context.incoming.contains(copy.name()) {
-            // No hand-off is expected, so drop the failures that waited for one. Unlike `clear`, a
-            // new map frees the memory.
+            // Forget the failures that were reported for tasks that have not arrived here, because
+            // no hand-off can bring these tasks any more. Unlike `clear`, a new map frees the
+            // memory.
             self.failed_early = HashMap::default();
         }
         self.outage.check(context, copy, consumers.pool_mut());
@@ -227,8 +245,8 @@ impl Redelivery {
             let workers = consumers.pool_mut();
             self.redeliver(context, copy, workers, (task.id, Some(by)), &failure);
         }
-        // Time tasks out only while this node owns the queue. During a hand-off, the workers'
-        // reports go to the next owner.
+        // Time tasks out only while this node owns the queue. During a hand-off, workers report to
+        // the next owner, so this node cannot tell which tasks are overdue.
         if copy.store().given() > 0 && context.owns(copy.name()) {
             self.redeliver_late(context, copy, consumers);
             self.end_reservations(context, copy, consumers.pool_mut());
@@ -246,25 +264,26 @@ impl Redelivery {
         let Some(time) = now.before(context.rule(copy.name()).time) else {
             return;
         };
-        // Caches the oldest task of each late worker. It does not change in this loop, because late
-        // tasks still use their worker's credit.
+        // Cache each worker's oldest task, so that it is searched only once. The cache stays valid
+        // in this loop, because a task that times out remains in its worker's list of tasks.
         let mut first = HashMap::new();
         let mut slow = BTreeSet::new();
         while let Some(id) = copy.store().given_before(time)
             && let Some(State::Given(by, _)) = copy.store().state(id)
         {
             let worker = by.and_then(|by| consumers.pool().get(&by));
-            // Restart the timeout of a task that has not reached its worker. If it were
-            // redelivered, the first delivery, which has no redelivery mark, could arrive after the
-            // second.
+            // Restart the timeout of a task that is still on its way to its worker, instead of
+            // redelivering it. A redelivery could overtake the first delivery, which would then be
+            // a duplicate that is not marked as one.
             let silent = by.filter(|by| consumers.is_unwritten(by, id));
             slow.extend(silent);
             if silent.is_some() || context.outbox.is_in_transit(id) {
                 copy.states().set(id, State::Given(by, now));
                 continue;
             }
-            // Only the worker's oldest task uses up an attempt, and not if the worker may just be
-            // cut off from this node.
+            // Count the timeout as a failed attempt only for the worker's oldest task, because its
+            // other tasks may not have started. Do not count it if a network cut may be keeping the
+            // worker's reports from this node.
             let is_stuck = match by {
                 Some(by) => {
                     let first = first
@@ -286,7 +305,8 @@ impl Redelivery {
         consumers.recall(context, copy.name(), slow);
     }
 
-    /// Redelivers the tasks whose workers have not returned.
+    /// Redelivers the tasks that were reserved for disconnected workers, if these workers have not
+    /// reconnected and reclaimed them in time.
     fn end_reservations(
         &mut self,
         context: &mut Context,
@@ -302,7 +322,7 @@ impl Redelivery {
         }
     }
 
-    /// Redelivers a task that has exceeded its time.
+    /// Redelivers a task on which its worker has not reported within the queue's timeout.
     fn time_out(
         &mut self,
         context: &mut Context,
@@ -316,13 +336,15 @@ impl Redelivery {
             context.outputs.push_back(timeout);
         }
         time_limit::abandon(context, copy, id);
-        // Redeliver the task, but leave the late worker's credit in use until it reports something.
+        // Redeliver the task, but do not free the worker's credit. The worker may be stuck, and
+        // should get no task in its place until it reports again.
         let failure = Failure::new(why, "it was not done in time");
         self.redeliver(context, copy, workers, (id, by), &failure);
     }
 
-    /// A worker has not done a task. Makes it ready for other workers, unless one of them already
-    /// has it.
+    /// Ends the unsuccessful attempt of worker `from` at task `id`. The task is retried, becomes a
+    /// dead letter, or is reserved in case that worker reconnects. Does nothing if another worker
+    /// already has the task.
     fn redeliver(
         &mut self,
         context: &mut Context,
@@ -368,7 +390,8 @@ impl Redelivery {
         let next = match (self.outage.next_turn(copy.store(), now), why) {
             _ if dead => State::Dead,
             (Some(turn), _) if is_failure => State::Later(turn),
-            // Keep the default retry delay local: it is too short to be worth replicating.
+            // Apply the default retry delay as `Later`, a state that the replica is not told of.
+            // The delay is too short to be worth replicating.
             (_, Failed) if waits && delay.is_none() => {
                 State::Later(now + backoff(&rule, id, failed))
             }
@@ -391,7 +414,8 @@ impl Redelivery {
         self.note_failure(context, copy, id, failure);
     }
 
-    /// Remembers for operators that a task has failed, and why.
+    /// Stores the error text of a failed task for operators, and counts the failure towards the
+    /// warning that the queue's tasks keep failing.
     fn note_failure(
         &mut self,
         context: &mut Context,
@@ -421,7 +445,8 @@ impl Redelivery {
         }
     }
 
-    /// Returns the counts of dead letters and expired jobs, and resets them.
+    /// Returns and resets the counts of new dead letters and of jobs that have exceeded their
+    /// `time-limit`.
     pub(super) fn take_counts(&mut self) -> Counts {
         Counts {
             dead: std::mem::take(&mut self.dead),

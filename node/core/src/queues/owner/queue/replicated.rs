@@ -15,8 +15,8 @@ use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, Note, Piece, TaskId, b
 
 /// The owner's copy of a queue.
 ///
-/// **Invariant:** only [`Self::change`] and [`Self::merge`] add or remove a task.
-/// So the journal gets each change, and the replica gets it at once or with the backfill.
+/// **Invariant:** only [`Self::change`] and [`Self::merge`] add or remove a task. So each such
+/// change is noted for the disk, and reaches the replica at once or with the backfill.
 #[derive(Debug)]
 pub(super) struct ReplicatedCopy {
     name: Bytes,
@@ -25,14 +25,16 @@ pub(super) struct ReplicatedCopy {
     merges: u64,
 }
 
-/// Where a piece of another copy comes from.
+/// Where a piece that the owner merges into its queue comes from. This decides when the piece is
+/// replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queues::owner) enum Source {
-    /// The piece comes from a hand-off, or from another queue of the same group. Its sender limits
-    /// the pace, so it is passed to the replica at once.
+    /// The piece comes from a hand-off, or from another queue of the same group. Such pieces arrive
+    /// at a limited rate, so each is passed to the replica at once.
     Paced,
-    /// A replica or the disk of this node. Nothing limits its pace, so the new replica gets the
-    /// tasks later, through the window of the backfill.
+    /// The piece comes from a replica at this node, or from this node's disk. Such pieces could
+    /// flood the link, so the queue's new replica gets their tasks later, in the flow-controlled
+    /// backfill.
     Own,
 }
 
@@ -73,8 +75,8 @@ impl ReplicatedCopy {
         &self.feeds
     }
 
-    /// Counts the merges into this copy. If the count changes during a hand-off, the copy may have
-    /// ids that the next owner lacks.
+    /// How many pieces have been merged into this copy. If the count rises during a hand-off, the
+    /// copy may have gained finished ids or idempotency keys that the next owner lacks.
     pub(super) fn merges(&self) -> u64 {
         self.merges
     }
@@ -99,9 +101,10 @@ impl ReplicatedCopy {
         self.copy.apply(change, context.now);
     }
 
-    /// Sends the replica the id ranges that these tasks finish: a task also covers the numbers
-    /// since its origin's previous task in this queue. An incomplete replica may lack the tasks,
-    /// and then cannot derive the ranges.
+    /// Sends the replica the ranges of ids that become finished with these tasks. A task's range
+    /// includes the unused numbers since its origin's previous task in this queue. A replica
+    /// normally derives the range from the task, but during a backfill it may not have the task
+    /// yet.
     fn send_ranges(&mut self, context: &mut Context, tasks: &[TaskId]) {
         let firsts = tasks
             .iter()
@@ -114,8 +117,8 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Adds the new part of a piece from another copy. `known` lists the piece's other tasks, which
-    /// this copy already has.
+    /// Merges a piece from another copy, and has it replicated. The caller has removed from `piece`
+    /// the tasks that this copy already has, and lists their ids in `known`.
     pub(super) fn merge(
         &mut self,
         context: &mut Context,
@@ -150,12 +153,15 @@ impl ReplicatedCopy {
             }
             piece = Piece::of_notes(piece.notes.0);
         }
-        // Send the change even if it is empty, because its ack shows that the replica still exists.
+        // Send the piece to the replica even if it is empty, because the replica's ack shows that
+        // the replica still exists.
         self.feeds.send(context, &self.name, Change::Backlog(piece));
     }
 
-    /// Sends these tasks ahead of the backfill if the replica lacks them, because an ack waits for
-    /// them. Tasks with the same message ids go along, because they may have replaced these tasks.
+    /// Sends these tasks to the replica now if its backfill has not reached them, so that their
+    /// acks need not wait for the backfill. Also sends the tasks with the same idempotency keys,
+    /// because deduplication may have chosen those instead. `as_change` wraps each piece for
+    /// sending.
     pub(super) fn send_early(
         &mut self,
         context: &mut Context,
@@ -190,7 +196,8 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Moves a task in the queue's order, to behind the previous task of the same origin.
+    /// Moves a task behind the task that its origin has pushed before it, to restore the order of
+    /// pushes after a merge.
     pub(super) fn move_behind_previous(&mut self, id: TaskId) {
         if self.copy.store.move_behind_previous(id)
             && let Some(reader) = self.feeds.backfill_mut().and_then(|it| it.reader.as_mut())
@@ -203,18 +210,20 @@ impl ReplicatedCopy {
         self.change(context, Change::Merge(Piece::of_notes(vec![(id, note)])));
     }
 
-    /// Notes the redelivery mark with which a task's worker reports progress, if it does.
+    /// Records and replicates that a worker reports progress on task `id`. `mark` is the redelivery
+    /// mark (the attempt number) in these reports. `None` records that no worker does so any more.
     pub(super) fn note_progress(&mut self, context: &mut Context, id: TaskId, mark: Option<u8>) {
         if self.copy.store.notes().of(id).progress != mark {
             self.note(context, id, Note::Progress(mark));
         }
     }
 
-    /// Sets how long a task is held back when it next becomes ready.
+    /// Sets and replicates the delay before a task's next delivery. `None` removes the delay.
     pub(super) fn note_delay(&mut self, context: &mut Context, id: TaskId, delay: Option<Time>) {
         if delay.is_some() && self.copy.store.notes().of(id).free_mark == 0 {
-            // Note that a worker has had the task, by using up its first redelivery mark. If the
-            // failure was not counted, this retry delay would otherwise look like a pusher's delay.
+            // Record that the task has been delivered before, by raising its next redelivery mark
+            // to 1. Without this, the retry delay of a task with no counted failure would look like
+            // an initial delay that its pusher has asked for.
             self.note(context, id, Note::FreeMark(1));
         }
         if delay.is_some() || self.copy.store.notes().of(id).due_at.is_some() {
@@ -223,7 +232,8 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Finishes these tasks, and all other tasks with the same message ids.
+    /// Removes these tasks and records their ids as finished. Does the same for their duplicates:
+    /// the tasks with the same idempotency keys.
     pub(super) fn finish(&mut self, context: &mut Context, mut tasks: Vec<TaskId>) {
         let ids = &self.copy.deduplication;
         if !ids.is_empty() {
@@ -238,14 +248,16 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Removes tasks from this copy. They are not finished: another copy may still have them.
+    /// Removes tasks from this copy without recording their ids as finished. So another copy may
+    /// keep them, and a merge can bring them back.
     pub(super) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
         for tasks in tasks.chunks(BATCH_IDS) {
             self.change(context, Change::Gone(tasks.to_vec()));
         }
     }
 
-    /// Begins a replica at the node where it belongs. Former replicas stay until it is complete.
+    /// Starts to replicate the queue from scratch, to the node that should now have its replica.
+    /// Earlier replicas stay until the new replica is complete.
     pub(super) fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
         self.feeds.end(context);
         let Some(to) = context.replica_of(&self.name) else {
@@ -270,7 +282,8 @@ impl ReplicatedCopy {
         self.feeds.fill(context, &self.name, &self.copy);
     }
 
-    /// The next owner has the whole copy, so the replica needs none of it.
+    /// Ends the replica's backfill without sending the rest. Called after a complete hand-off, when
+    /// the next owner has all the data.
     pub(super) fn end_backfill(&mut self, context: &mut Context) {
         self.feeds.complete(context, &self.name);
     }
@@ -281,7 +294,8 @@ impl ReplicatedCopy {
         self.feeds.held_by(node)
     }
 
-    /// Notes whether a complete replica is missing now.
+    /// Starts or clears the time for which the queue has lacked a complete replica, for the
+    /// statistics.
     pub(super) fn observe(&mut self, context: &Context) {
         self.feeds.observe(context);
     }
@@ -302,7 +316,8 @@ impl ReplicatedCopy {
         is_current
     }
 
-    /// Removes all replicas. Their nodes would otherwise take over the queue when this node stops.
+    /// Tells all nodes with a replica of this queue to remove it. A node with a leftover replica
+    /// would take over the queue when this node stops.
     pub(super) fn release_all(mut self, context: &mut Context, releases: &mut Releases) {
         self.feeds.end(context);
         self.release_former(context, releases);

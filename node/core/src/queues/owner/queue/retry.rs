@@ -4,28 +4,34 @@ use super::worker_pool::{Load, Worker, WorkerPool};
 use crate::mesh::{Time, WorkerId};
 use crate::queues::copy::{Store, Task};
 
-/// How many redelivered tasks are examined to find one for the free workers.
+/// How many of the tasks that await a retry are normally examined to find one that a free worker
+/// may get. A task avoids the workers at which it has failed.
 pub(super) const MAX_EXAMINED: usize = 64;
 
-/// How many redelivered tasks are examined for a worker that would otherwise stay idle.
+/// How many of the tasks that await a retry are examined at most, if none of the first
+/// [`MAX_EXAMINED`] suits a free worker.
 pub(super) const MAX_SEARCHED: usize = 4096;
 
-/// How well a worker suits a task. Less is better.
+/// How well a worker suits the retry of a failed task. The worker with the lowest value suits it
+/// best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Fit {
     has_tried: bool,
-    /// The worker is broken, or this is the task's last attempt and the worker may be broken.
+    /// The worker is a risk for this retry: it fails tasks that other workers can do, or this is
+    /// the task's last attempt and the worker is not known to be healthy.
     is_doubtful: bool,
 }
 
-/// The choice of a worker for one task.
+/// Chooses the worker for the retry of one task. It prefers healthy workers that have not failed
+/// the task yet.
 ///
-/// **Invariant:** the task waits for a busy worker rather than go to a worker that suits it less,
-/// but never waits for a hung worker.
+/// **Invariant:** if the preferred workers are busy, the task waits for them. But it never waits
+/// for a worker that seems stuck.
 #[derive(Debug)]
 pub(super) struct Retry<'a> {
     tried: &'a [WorkerId],
-    /// Set if this is the task's last attempt: when the task first failed.
+    /// When the task first failed, if it has only one attempt left. A worker that has registered
+    /// since then, and has done no task yet, is avoided for that attempt.
     dying_since: Option<Time>,
     /// How well the best worker suits the task, among all workers that are not hung.
     best: Option<Fit>,
@@ -59,8 +65,8 @@ impl<'a> Retry<'a> {
         Self { only, ..self }
     }
 
-    /// The free worker that gets the task now. Among workers that have failed the task, the one
-    /// whose failure is oldest comes first.
+    /// Chooses the free worker that gets the task now, or `None` if the task must wait. Among
+    /// workers that have all failed the task, it prefers the worker that did so longest ago.
     pub(super) fn choose(&self, workers: &WorkerPool, load: Load) -> Option<WorkerId> {
         let mut chosen = None;
         for (id, worker) in workers.free() {
@@ -103,7 +109,9 @@ impl<'a> Retry<'a> {
         let may_be_broken = self.dying_since.is_some_and(|it| !record.is_trusted(it));
         Fit {
             has_tried: self.tried.contains(worker_id),
-            // A broken worker gets new tasks, because only a success can show its repair.
+            // Avoid a broken worker (one that fails tasks that others can do) only for tasks that
+            // have failed before. It still gets new tasks, because only a success can show that it
+            // works again.
             is_doubtful: may_be_broken || record.is_broken() && !self.tried.is_empty(),
         }
     }

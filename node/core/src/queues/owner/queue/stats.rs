@@ -16,7 +16,8 @@ pub(in crate::queues::owner) struct Urgency {
 }
 
 impl OwnedQueue {
-    /// Ready tasks, if there are no workers and the queue is not paused.
+    /// The number of ready tasks that wait because the queue has no worker. It is 0 while the queue
+    /// is paused or being handed off.
     fn unattended(&self) -> usize {
         match self.workers().is_empty() && !self.is_paused() && self.handoff.is_staying() {
             true => self.store().ready(),
@@ -24,8 +25,8 @@ impl OwnedQueue {
         }
     }
 
-    /// When the current outage began. A paused queue reports none, because without deliveries it
-    /// cannot tell whether the outage goes on.
+    /// Since when the queue's workers have been failing all tasks, if they are. `None` for a paused
+    /// queue, because without deliveries the owner cannot tell whether they still do.
     fn outage_since(&self) -> Option<Time> {
         self.redelivery
             .outage()
@@ -45,12 +46,13 @@ impl OwnedQueue {
         }
     }
 
-    /// Adds the queue's sizes and counts to those of the node.
+    /// Adds this queue's task counts, bytes and outcome counters to the node's totals in `stats`.
     pub(in crate::queues::owner) fn add_to(&self, stats: &mut Stats) {
         if self.copy.name().starts_with(GROUP) {
             stats.of_groups += self.store().ready() + self.store().given();
         }
-        // Leave out the tasks that the next owner has acked, because that node counts them.
+        // During a hand-off, leave out the tasks that the next owner has acked. That node counts
+        // them in its own statistics, so they would appear twice.
         let (acked, ready) = (self.handoff.acked(), self.store().ready());
         stats.ready += ready.saturating_sub(acked.items);
         stats.delayed += self

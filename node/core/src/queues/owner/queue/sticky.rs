@@ -1,5 +1,5 @@
-//! Keeps a topic's messages together, for groups whose members ask for this. The next message of a
-//! topic can only go to another member if no member has an earlier one.
+//! Delivers the messages of one topic to the same subscriber of a group, if the subscribers ask for
+//! that. A topic can move to another subscriber only while none of its messages is in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -10,34 +10,35 @@ use crate::mesh::{WorkerId, mix};
 use crate::queues::copy::{Bucket, Lane, Store, Topics};
 use crate::wire::queues::TaskId;
 
-/// Decides which member of a group gets the messages of each topic.
+/// Decides which worker (subscriber) of a group gets the messages of each topic.
 ///
-/// **Invariant:** a topic without messages in flight keeps its member until the worker pool
-/// changes. Each [`Lane`] (a line of waiting topics) with a deliverable message is in `open`.
+/// **Invariant:** a topic without messages in flight is assigned to the same worker until the
+/// worker pool changes. `open` contains every [`Lane`] of the queue that has a deliverable message.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
-    /// The lane (a line of waiting topics) of the last delivered message, and whether the search
-    /// for the next message starts after that lane.
+    /// The position of the round-robin over the queue's lanes: the lane of the last delivered
+    /// message, and whether its turn is over.
     last: Option<(Lane, bool)>,
-    /// The member for each bucket of topics. It is valid while the worker pool has the version
-    /// `chosen_among`.
+    /// Caches which worker gets the topics in each hash bucket. The cache is valid while the worker
+    /// pool has the version `chosen_among`.
     chosen: BTreeMap<Bucket, WorkerId>,
     buckets: BTreeSet<(WorkerId, Bucket)>,
     chosen_among: u64,
-    /// The lanes (lines of waiting topics) that may have a message to deliver. Without this set,
-    /// each report of a member would cause a search of all members.
+    /// The lanes of the queue that may have a message that a worker can take now. Only these are
+    /// searched, so that one worker's report does not cause a search of all workers' lanes.
     open: BTreeSet<Lane>,
 }
 
 impl Sticky {
-    /// Makes the search for the next message start at the following lane (a line of waiting
-    /// topics), so that each lane gets its turn.
+    /// Ends the turn of the lane that the last delivered message came from. The search for the next
+    /// message then starts at the queue's next lane, so that no lane starves.
     pub(super) fn end_turn(&mut self) {
         self.last = self.last.map(|(lane, _)| (lane, true));
     }
 
-    /// Makes the search for the next message include the lanes (lines of waiting topics) whose
-    /// messages have `changed`, and those whose members have changed.
+    /// Adds lanes of the queue to those that are searched for a deliverable message: the lanes
+    /// whose messages have `changed`, and the lanes whose workers have changed, for example by
+    /// freeing credit.
     pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
         if self.chosen_among != workers.version() {
             self.chosen_among = workers.version();
@@ -56,8 +57,8 @@ impl Sticky {
             .extend(changed.into_iter().chain([Lane::Redelivered]));
     }
 
-    /// Chooses the next message and its member. `attempts` is the group's limit of attempts for
-    /// each message.
+    /// Chooses the group's next message to deliver, and the worker that gets it. `attempts` is how
+    /// often a message may fail before it becomes a dead letter.
     pub(super) fn next(
         &mut self,
         (store, topics): (&Store, &Topics),
@@ -91,8 +92,8 @@ impl Sticky {
         }
     }
 
-    /// The member that gets the topics of a bucket, unless another member has their messages in
-    /// flight.
+    /// Chooses the worker for the topics that hash to `bucket`, by rendezvous hashing. The choice
+    /// applies only to topics that have no message in flight.
     fn choose(&mut self, workers: &WorkerPool, bucket: Bucket) -> Option<WorkerId> {
         if let Some(worker_id) = self.chosen.get(&bucket) {
             return Some(*worker_id);
@@ -107,7 +108,8 @@ impl Sticky {
     }
 }
 
-/// The first message in a lane of topics, if this member has room for it.
+/// Returns the first message in `lane` together with `worker_id`, if that worker can accept the
+/// message now.
 fn first_for(
     store: &Store,
     workers: &WorkerPool,
@@ -119,8 +121,9 @@ fn first_for(
     worker.takes(Load::of(store, id)).then_some((id, worker_id))
 }
 
-/// The first message that can be redelivered now, with its member. If a member has other messages
-/// of the same topic but must not get this one, it waits until that member has finished them.
+/// Finds the first message that can be redelivered now, and its worker. While a worker has other
+/// messages of the same topic, only that worker may get the message. If it is unsuitable for the
+/// retry, the message waits until those other messages are finished.
 fn redelivered(
     (store, topics): (&Store, &Topics),
     workers: &mut WorkerPool,
@@ -138,7 +141,8 @@ fn redelivered(
     })
 }
 
-/// A pseudorandom number for a worker and a bucket, for rendezvous hashing.
+/// The score of a worker for a hash bucket of topics, in rendezvous hashing. The worker with the
+/// highest score gets these topics.
 fn rank((node, client): WorkerId, bucket: Bucket) -> u64 {
     mix(node.0 ^ u64::from(client.0) << 16 ^ u64::from(bucket))
 }

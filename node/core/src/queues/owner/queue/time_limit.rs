@@ -1,4 +1,5 @@
-//! The limit of a job's whole time, which begins with its first report of progress.
+//! Enforces a queue's `time-limit`: the longest time that a worker may run a task, counted from its
+//! first report of progress.
 
 use super::replicated::ReplicatedCopy;
 use crate::mesh::WorkerId;
@@ -25,22 +26,25 @@ pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(Reporte
     copy.store().in_flight().filter_map(job).collect()
 }
 
-/// Ends a job, so that its worker cannot reclaim the task again.
+/// Ends an attempt that has exceeded the `time-limit`, and tells the worker `by`. The worker's
+/// later reports of progress on this attempt are refused.
 pub(super) fn expire(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     task: ReportedTask,
     by: WorkerId,
 ) {
-    // Redelivery marks have an upper limit. The highest mark never expires, because all later
-    // workers share it.
+    // Record that the task's attempts up to this redelivery mark (attempt number) have expired, so
+    // that their reports are refused. Exempt the highest possible mark, because all later attempts
+    // share it.
     let next = task.mark.saturating_add(1).min(Attempts::MAX_FAILURES);
     copy.note(context, task.id, Note::ExpiredBelow(next));
     abandon(context, copy, task.id);
     notify(context, task, by);
 }
 
-/// Stops waiting for the reports of a job. The job's `time-limit` still holds if its worker
+/// Forgets that a worker reports progress on task `id`, so that the task can be redelivered.
+/// Remembers when the attempt's `time-limit` ends, because the limit still applies if that worker
 /// returns.
 pub(super) fn abandon(context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
     let (notes, now) = (copy.store().notes().of(id), context.now);
@@ -53,7 +57,8 @@ pub(super) fn abandon(context: &mut Context, copy: &mut ReplicatedCopy, id: Task
     copy.note_progress(context, id, None);
 }
 
-/// Returns whether a report is about a job that is over, and tells its worker if so.
+/// Returns whether the reported attempt at a task has been ended by the `time-limit`. If so, tells
+/// the worker `by`.
 pub(super) fn refuse(
     context: &mut Context,
     store: &Store,

@@ -14,27 +14,29 @@ use crate::queues::timers::{
 };
 use crate::wire::queues::{Change, Message};
 
-/// How many pieces the next owner gets beyond the window when it asks for them.
+/// How many pieces of a hand-off are sent in spite of a full send window, each time the next owner
+/// asks for more.
 const ASKED_PIECES: usize = 4;
 
 /// One hand-off of a queue to its next owner.
 ///
-/// **Invariant:** each task that was put into a piece is marked as redelivered in this node's copy,
-/// and is either acked or in an unacked piece.
+/// **Invariant:** each sent task is marked as redelivered in this node's copy. Either the next
+/// owner has acked the task, or its piece is in `unacked`.
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Instance,
     reader: Reader,
-    /// The last piece is sent.
+    /// Whether all pieces of the hand-off have been sent, though not necessarily acked.
     is_sent: bool,
     is_announced: bool,
     unacked: BTreeMap<PieceSeq, UnackedPiece>,
-    /// The tasks that the next owner has acked, and that this node has not forgotten yet.
+    /// The count and size of the tasks that the next owner has acked, but that this node has not
+    /// yet removed from its copy.
     acked: Amount,
-    /// The tasks whose bodies the next owner has.
+    /// The tasks whose bodies the next owner already has, so that pieces can omit these bodies.
     held: Held,
-    /// The tasks must stay on this node's disk, because some piece was acked while it may not have
-    /// been on two other disks.
+    /// Whether the handed-off tasks must be parked on this node's disk instead of erased. It is set
+    /// if a piece is acked at a time when the next owner and its replica may not both have disks.
     must_park: bool,
     /// When a piece was last sent or acked, and how long to wait from then before unacked pieces
     /// are repeated.
@@ -84,7 +86,8 @@ impl Transfer {
         self.is_sent
     }
 
-    /// Whether the whole copy is still to be sent.
+    /// Whether the hand-off is still at the start of the queue, so that all its pieces have yet to
+    /// be sent.
     pub(super) fn is_unread(&self) -> bool {
         self.reader.is_at_start()
     }
@@ -109,8 +112,9 @@ impl Transfer {
         }
     }
 
-    /// Sends pieces without waiting for acks. This is for a node that can send but that peers
-    /// cannot reach, so no ack would arrive. Only the link limits the pace.
+    /// Sends more pieces of the hand-off without waiting for acks, once the earlier pieces have
+    /// left for the link. Used when this node can send, but peers cannot reach it, so that no ack
+    /// would arrive.
     pub(super) fn send_blindly(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         if self.unacked.is_empty() || !context.outbox.is_handing_off(self.to) {
             self.send_asked(context, copy);
@@ -125,8 +129,8 @@ impl Transfer {
         if !read.is_last {
             self.announce(context, copy);
         }
-        // Mark the tasks that stay behind as redelivered, because the next owner may deliver them
-        // from now on.
+        // Mark the sent tasks as redelivered in this node's copy. The next owner may deliver them
+        // from now on, so a delivery from here after an aborted hand-off could be a duplicate.
         read.piece.ids().for_each(|id| copy.states().mark(id));
         self.held.omit(&mut read.piece);
         let permit = context
@@ -150,8 +154,8 @@ impl Transfer {
         context.send(self.to, message);
     }
 
-    /// Tells the next owner that more tasks will follow, so that new tasks neither overtake these
-    /// nor take their room.
+    /// Tells the next owner how many tasks and bytes this hand-off brings. That owner then reserves
+    /// room for them, and keeps newly pushed tasks from overtaking them.
     pub(super) fn announce(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
         if self.is_sent || self.is_announced || !context.knows_backlogs(self.to) {
             return;
@@ -170,7 +174,8 @@ impl Transfer {
         );
     }
 
-    /// The next owner acks a piece. Returns whether the transfer was waiting for this ack.
+    /// Handles the next owner's ack of piece `seq`, which frees room in the send window. Returns
+    /// `false` if no such piece was unacked.
     pub(super) fn handle_ack(&mut self, context: &mut Context, seq: PieceSeq) -> bool {
         let Some(piece) = self.unacked.remove(&seq) else {
             return false;
@@ -178,16 +183,17 @@ impl Transfer {
         context.windows.ack(piece.permit, context.now);
         (self.acked, self.progress_at) = (self.acked + piece.amount, context.now);
         self.must_park |= context.parked.is_needed(&context.mesh);
-        // Resend from the first unacked piece if this ack has skipped it. Acks come in order, so
-        // that piece will get none.
+        // If an earlier piece is still unacked, resend from that piece on. Acks come in order, so
+        // its ack will never arrive.
         if self.unacked.range(..seq).next().is_some() {
             self.rewind(context);
         }
         true
     }
 
-    /// Repeats the unacked pieces if their acks are overdue. Meanwhile, asks the next owner which
-    /// tasks are finished.
+    /// Schedules a resend of the unacked pieces if their acks are overdue. While pieces are
+    /// unacked, also asks the next owner which tasks it has finished, because dropping those makes
+    /// room on full disks.
     pub(super) fn check(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
         let (to, now) = (self.to, context.now);
         self.progress_at = self
@@ -215,7 +221,8 @@ impl Transfer {
         }
     }
 
-    /// Goes back to the first unacked piece, because messages may be lost.
+    /// Moves the hand-off back to its first unacked piece, so that sending continues from there.
+    /// Called when pieces or their acks may have been lost.
     pub(super) fn rewind(&mut self, context: &mut Context) {
         (self.is_announced, self.held) = (false, Held::default());
         while let Some((_, piece)) = self.unacked.pop_last() {
@@ -224,7 +231,8 @@ impl Transfer {
         }
     }
 
-    /// Forgets some acked tasks. Returns whether these were the last.
+    /// Removes one step's worth of handed-off tasks from this node's copy, after the next owner has
+    /// acked all pieces. Returns whether all handed-off tasks are now removed.
     pub(super) fn forget_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> bool {
         assert!(!context.owns(copy.name()), "an owner forgets no task");
         invariant("tasks stay until all pieces are acked", || self.is_acked());

@@ -13,16 +13,18 @@ use crate::queues::copy::{State, Store};
 use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{ReportedTask, TaskId};
 
-/// How many bytes of a queue's tasks a worker has at a time. With more, other workers would have to
-/// wait for them, and a client with too many unread bytes is disconnected.
+/// The most bytes of one queue's tasks that a worker may have in flight. With more, one worker
+/// would hoard tasks that others could run, and it could be disconnected for having too many unread
+/// bytes.
 const MAX_BYTES: usize = 64 << 20;
 
-/// The demands of a task on its worker.
+/// The properties of a task that decide whether a worker can accept it: its size, and whether it
+/// must run alone.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) bytes: usize,
-    /// A worker has crashed while it had this task, so the task must run alone. Another crash then
-    /// shows that it is the cause, and harms no other task.
+    /// A worker has crashed while it had this task, so the task must be its next worker's only
+    /// task. Another crash then shows that this task is the cause, and harms no other task.
     pub(super) is_suspect: bool,
 }
 
@@ -39,25 +41,30 @@ impl Load {
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     pub(super) credit: u32,
-    /// The worker's tasks, each with the number of its delivery.
+    /// The tasks in flight at this worker, each with the sequence number that the owner gave its
+    /// delivery.
     tasks: HashMap<TaskId, (DeliverySeq, Load), FixedState>,
-    /// The redelivery marks with which the worker has reported progress on its tasks.
+    /// For each task on which the worker has reported progress, the redelivery mark (the attempt
+    /// number) that it has named.
     marks: HashMap<TaskId, u8, FixedState>,
     /// The bytes of all the worker's tasks.
     bytes: usize,
     /// How many of the worker's tasks are suspected of crashing workers.
     suspects: usize,
-    /// A task that must run alone waits for this worker, so the worker gets no other task until it
-    /// is idle.
+    /// The worker gets no new tasks until it is idle, so that it can then run a task alone that is
+    /// suspected of crashing workers.
     is_draining: bool,
-    /// A new session to the worker's node has begun. Tasks that are missing in the next
-    /// registration were lost with the old session.
+    /// A new session to the worker's node has begun since the worker last registered. If its next
+    /// registration omits a delivered task, that task was lost with the old session, and is not
+    /// just in transit.
     pub(super) is_link_new: bool,
-    /// The pool's count of deliveries when this worker got its last task.
+    /// The value of the pool's delivery counter when this worker last got a task. Among equally
+    /// busy workers, the one with the lowest value is next.
     picked: u64,
-    /// The worker wants the messages of a topic to stay together.
+    /// The worker has asked that all messages of one topic go to the same worker of its group.
     sticky: bool,
-    /// The worker does not report outcomes, so a task is done when it is written to the worker.
+    /// The worker does not ack tasks, so a task counts as done once it is written to the worker's
+    /// socket.
     pub(super) silent: bool,
     /// The worker has had a task for too long, and has not reported anything since.
     is_late: bool,
@@ -74,7 +81,8 @@ impl Worker {
         }
     }
 
-    /// The worker's tasks, each with the number of its delivery.
+    /// The tasks in flight at this worker, each with the sequence number that the owner gave its
+    /// delivery.
     pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, DeliverySeq)> {
         self.tasks.iter().map(|(id, (number, _))| (*id, *number))
     }
@@ -92,12 +100,14 @@ impl Worker {
         self.tasks.len()
     }
 
-    /// The number of the delivery with which the worker got a task, if it has the task.
+    /// The sequence number of the delivery that gave task `id` to this worker, or `None` if the
+    /// worker does not have the task.
     pub(super) fn number(&self, id: TaskId) -> Option<DeliverySeq> {
         self.tasks.get(&id).map(|(number, _)| *number)
     }
 
-    /// Whether the worker has a task, and has reported it with `mark` if that is set.
+    /// Whether the worker has task `id`. If `mark` is set, the worker's reports of progress must
+    /// also have named that redelivery mark (attempt number).
     pub(super) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
         self.tasks.contains_key(&id) && mark.is_none_or(|it| self.mark(id) == Some(it))
     }
@@ -134,7 +144,8 @@ impl Worker {
         }
     }
 
-    /// Whether the worker takes another task. A single task may have any size.
+    /// Whether the worker can accept a task with this `load` now. An idle worker accepts a task of
+    /// any size.
     pub(super) fn takes(&self, load: Load) -> bool {
         let shares = !load.is_suspect && !self.is_for_suspects();
         let has_room = self.tasks.is_empty() || shares && self.bytes + load.bytes <= MAX_BYTES;
@@ -149,9 +160,9 @@ impl Worker {
         self.is_late
     }
 
-    /// Whether the worker seems stuck: it has reported nothing since a task timed out, or the owner
-    /// has taken back all its tasks. The second test is needed because a new registration or a new
-    /// owner resets `is_late`.
+    /// Whether this worker, whose id is `me`, seems stuck. It does if it has reported nothing since
+    /// a task timed out (`is_late`), or if it only has tasks that `store` no longer assigns to it.
+    /// The second test is needed because a new registration or a new owner resets `is_late`.
     pub(super) fn is_hung(&self, me: WorkerId, store: &Store) -> bool {
         let is_own = |id: &TaskId| match store.state(*id) {
             Some(State::Given(by, _)) => by.is_none_or(|it| it == me),
@@ -165,23 +176,26 @@ impl Worker {
     }
 }
 
-/// The workers that an owner can choose from.
+/// The workers to which the owner can deliver the tasks of one queue.
 ///
-/// **Invariant:** `free` has exactly the workers with credit left, each at its current rank.
+/// **Invariant:** `free` contains exactly the workers with credit left, and their sort keys there
+/// are up to date.
 #[derive(Debug, Default)]
 pub(in crate::queues::owner) struct WorkerPool {
     workers: BTreeMap<WorkerId, Worker>,
-    /// Workers with credit left, ordered by the number of their tasks and the time since the last
-    /// one.
+    /// The workers with credit left. Those with the fewest tasks come first, and among them the
+    /// worker that has waited longest for a task.
     free: BTreeSet<Rank>,
-    /// How many workers want the messages of a topic to stay together.
+    /// How many workers have asked that all messages of one topic go to the same worker.
     sticky: usize,
     /// How many deliveries this pool has made.
     picked: u64,
-    /// Increases when a worker is added, removed, becomes late or is on time again.
+    /// Increases when a worker is added or removed, lets a task time out, or reports again after
+    /// that. A group's topics must then be assigned to workers anew.
     version: u64,
-    /// The workers with credit left that have changed since the last delivery. It is only filled
-    /// for a group that keeps each topic at one member.
+    /// The workers that may be able to take a message again, because they have changed since the
+    /// last search for a deliverable message and have credit left. Only filled for a group that
+    /// delivers each topic to one worker.
     changed: BTreeSet<WorkerId>,
 }
 
@@ -190,7 +204,8 @@ impl WorkerPool {
         self.workers.is_empty()
     }
 
-    /// A number that changes when a worker is added or removed, becomes late, or is on time again.
+    /// A number that changes when a worker is added or removed, lets a task time out, or reports
+    /// again after that. A cached assignment of topics to workers is valid while it stays the same.
     pub(super) fn version(&self) -> u64 {
         self.version
     }
@@ -240,7 +255,8 @@ impl WorkerPool {
         Some(worker)
     }
 
-    /// Changes a worker, and its rank with it.
+    /// Applies `change` to a worker, and updates the worker's position in the order in which free
+    /// workers get tasks.
     pub(super) fn change(&mut self, worker_id: &WorkerId, change: impl FnOnce(&mut Worker)) {
         if let Some(worker) = self.workers.get_mut(worker_id) {
             self.free.remove(&rank(*worker_id, worker));
@@ -297,15 +313,17 @@ impl WorkerPool {
             worker.picked = picked;
             worker.give(id, number, load);
         });
-        // Do not list the worker as changed, which would cause a new search of its topics. With one
-        // more task, it cannot take a message that did not fit before.
+        // Undo the entry in `changed` that the call above has made, to avoid a needless search for
+        // messages for this worker. With one more task, the worker cannot accept any message that
+        // it could not accept before.
         if was_settled {
             self.changed.remove(worker_id);
         }
     }
 
-    /// A worker has done these tasks. That counts against the workers that have failed them, unless
-    /// this worker was failing, too, which suggests a common cause.
+    /// Notes that worker `by` has done these tasks. For each worker that has failed them before,
+    /// this counts as evidence that it is broken. It does not count if `by` was failing until now,
+    /// too, because that suggests a common cause.
     pub(super) fn note_done(&mut self, by: &WorkerId, store: &Store, tasks: &[TaskId]) {
         let Some(worker) = self.workers.get_mut(by) else {
             return;
@@ -326,7 +344,8 @@ impl WorkerPool {
         }
     }
 
-    /// A worker has failed a task. Returns whether it is to blame: it is broken, and others work.
+    /// Notes that worker `by` has failed a task. Returns whether the worker is to blame rather than
+    /// the task: it keeps failing tasks that others can do, and a healthy worker exists.
     pub(super) fn note_failure(&mut self, by: &WorkerId, now: Time) -> bool {
         let Some(worker) = self.workers.get_mut(by) else {
             return false;
@@ -342,7 +361,8 @@ impl WorkerPool {
         self.healthy(since).count() >= failing.count().max(1)
     }
 
-    /// An outage has ended, so no worker is to blame for its failures.
+    /// Discards the evidence that single workers are broken. Called after an outage, in which the
+    /// workers have failed their tasks for a common cause.
     pub(super) fn excuse_all(&mut self, now: Time) {
         let workers = self.workers.values_mut();
         workers.for_each(|it| it.record.excuse(now));
@@ -354,8 +374,9 @@ impl WorkerPool {
     }
 }
 
-/// A worker's rank for the next task. Workers that do not ack simply take turns, because their
-/// tasks are only in transit and say nothing about their load.
+/// The sort key that decides which free worker gets the next task: fewest tasks first, then longest
+/// wait. Workers that do not ack count as having no tasks, and so take turns, because the owner
+/// cannot see how busy they are.
 fn rank(worker_id: WorkerId, worker: &Worker) -> Rank {
     let load = if worker.silent { 0 } else { worker.tasks.len() };
     Rank {

@@ -13,7 +13,7 @@ use crate::mesh::Instance;
 use crate::wire::queues::{Carried, TaskId};
 use crate::workers::{Outbound, OutboundStats};
 
-/// How many bytes of waiting tasks are encoded for one write.
+/// Waiting tasks are encoded until this many bytes are ready for one write to the worker's socket.
 const WRITE_BYTES: usize = 32 << 10;
 
 /// The tasks and errors that wait to be written to one worker.
@@ -22,21 +22,22 @@ const WRITE_BYTES: usize = 32 << 10;
 /// size of the bodies in `waiting`.
 #[derive(Debug, Default)]
 pub(in crate::queues::worker) struct Backlog {
-    /// Tasks that are not encoded yet, so that they can still be marked as redelivered, or returned
-    /// to their owner.
+    /// The tasks that wait to be written to the worker. They are encoded only just before the
+    /// write, so that they can still be marked as redelivered, or returned to their queue's owner.
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
     out: Outbound,
-    /// Too many bytes wait for the worker, so it gets no tasks until it has read most of them.
+    /// Too many bytes wait to be written to the worker. It gets no new tasks until they have fallen
+    /// to half the limit.
     is_full: bool,
 }
 
 #[derive(Debug)]
 struct Waiting {
     task: Carried,
-    /// The owner that gave the task.
+    /// The queue owner that sent the task to this node.
     owner: Instance,
-    /// Whether the task is written without its id, because the worker does not ack.
+    /// Whether the task is written to the worker without its id, because the worker does not ack.
     is_plain: bool,
 }
 
@@ -45,8 +46,8 @@ impl Backlog {
         self.is_full
     }
 
-    /// Notes whether the backlog has reached its limit. It is called before new tasks are added, so
-    /// a single task may have any size.
+    /// Flags the backlog as full if at least `limit` bytes wait for the worker. This is called
+    /// before new tasks are added, so that even a task larger than the limit is accepted.
     pub(super) fn check(&mut self, limit: usize) {
         self.is_full |= self.unread() >= limit;
     }
@@ -63,13 +64,14 @@ impl Backlog {
         stats
     }
 
-    /// Adds a task to those that wait to be written. Returns whether the backlog was empty, so that
-    /// the driver must be woken.
+    /// Adds a task to those that wait to be written to the worker. Returns `true` if the backlog
+    /// was empty, in which case the caller must wake the driver.
     pub(super) fn enqueue(&mut self, task: Carried, owner: Instance) -> bool {
         self.push(task, owner, false)
     }
 
-    /// Like [`Self::enqueue`], for a task that is written without its id.
+    /// Queues a task for a worker that does not ack, and so gets the task without its id. Returns
+    /// `true` if the backlog was empty, in which case the caller must wake the driver.
     pub(super) fn enqueue_plain(&mut self, task: Carried, owner: Instance) -> bool {
         self.push(task, owner, true)
     }
@@ -85,7 +87,7 @@ impl Backlog {
         wakes
     }
 
-    /// The tasks that need no ack, and are not fully written yet.
+    /// The tasks that the worker need not ack, and that are not yet fully written to its socket.
     pub(super) fn unwritten(&self, silent: &Silent) -> HashSet<TaskId> {
         let waiting = self.waiting.iter().filter(|it| it.is_plain);
         waiting
@@ -94,15 +96,17 @@ impl Backlog {
             .collect()
     }
 
-    /// Takes back the waiting tasks of a queue that need no ack, for another worker. Returns `None`
-    /// if the client has caught up, or they were already recalled.
+    /// Removes the tasks of `queue` that wait for a worker that does not ack, so that another
+    /// worker can get them. Returns their ids. Returns `None` if no such task waits, or if the
+    /// worker has read no task since the last recall for this queue.
     pub(super) fn recall(
         &mut self,
         silent: &mut Silent,
         tasks: &Tasks,
         queue: &Bytes,
     ) -> Option<Vec<TaskId>> {
-        // Leave the client at least one task, because its write shows when the client reads again.
+        // Encode one task if none is being written, so that it stays with the worker. When that
+        // write completes, this node knows that the worker reads again and can get new tasks.
         if silent.unwritten().next().is_none() {
             self.encode(silent, 1);
         }
@@ -119,21 +123,23 @@ impl Backlog {
         Some(recalled)
     }
 
-    /// Adds an error. Returns whether the driver must be notified.
+    /// Queues an error message for the worker. Returns whether the driver must be notified that
+    /// there is something to write.
     pub(super) fn enqueue_error(&mut self, [code, text, id]: [&str; 3]) -> bool {
         let frames = [b"$zmesh.error", code.as_bytes(), text.as_bytes()];
         self.out.push(&frames, &last_frame(id.as_bytes()))
     }
 
-    /// Marks the unwritten tasks as redelivered, if `is_in_doubt` holds for the owner that gave
-    /// them.
+    /// Marks the tasks that wait to be written to the worker as redelivered, if `is_in_doubt`
+    /// returns true for the queue owner that sent them.
     pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
         for Waiting { task, .. } in self.waiting.iter_mut().filter(|it| is_in_doubt(it.owner)) {
             mark_unwritten(tasks, task);
         }
     }
 
-    /// The next bytes to write: whole messages.
+    /// Takes the next whole messages to write to the worker's socket. A full backlog accepts tasks
+    /// again once at most half of `limit` bytes remain.
     pub(super) fn take_bytes(&mut self, silent: &mut Silent, limit: usize) -> Option<Bytes> {
         self.encode(silent, WRITE_BYTES);
         let segment = self.out.pop()?;
@@ -142,7 +148,8 @@ impl Backlog {
         Some(segment)
     }
 
-    /// Encodes waiting tasks until this many bytes are ready.
+    /// Encodes waiting tasks as ZMTP messages, until at least `bytes` are ready to be written to
+    /// the worker.
     fn encode(&mut self, silent: &mut Silent, bytes: usize) {
         while self.out.bytes() < bytes
             && let Some(Waiting { task, is_plain, .. }) = self.waiting.pop_front()

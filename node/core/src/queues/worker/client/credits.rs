@@ -1,5 +1,5 @@
-//! The queues that a worker takes tasks of, and the last deliveries that it has received from their
-//! owners.
+//! A worker's credit for each queue, and the sequence number of the last delivery of tasks that it
+//! has received from each queue's owner.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -9,25 +9,28 @@ use super::in_flight::Tasks;
 use crate::mesh::Instance;
 use crate::queues::sequences::DeliverySeq;
 
-/// How many queues one worker may work for. Further ones are refused.
+/// How many queues one worker may work for. Its registration for another queue is refused.
 const MAX_QUEUES: usize = 1000;
 
-/// For how many owners of a queue the last delivery is remembered.
+/// For how many successive owners of a queue this node remembers the sequence number of their last
+/// delivery to a worker.
 const MAX_OWNERS: usize = 8;
 
-/// The queues of one worker.
+/// The queues that one worker works for, with its credit for each.
 ///
-/// **Invariant:** the worker has a credit for at most [`MAX_QUEUES`] queues. The last sequence
-/// numbers of a queue stay while the worker has a credit for it, or one of its tasks.
+/// **Invariant:** the worker has a credit for at most [`MAX_QUEUES`] queues. The sequence numbers
+/// of a queue's last deliveries are remembered while the worker has a credit for that queue, or a
+/// task from it.
 #[derive(Debug, Default)]
 pub(in crate::queues::worker) struct Credits {
     /// Credit by queue.
     credits: BTreeMap<Bytes, u32>,
-    /// The groups in which the worker wants the messages of each topic together.
+    /// The groups in which this worker has asked that all messages of a topic go to the same
+    /// worker.
     sticky: BTreeSet<Bytes>,
-    /// For each queue, the last owners that gave the worker tasks, and the last sequence number
-    /// from each. An owner that was declared dead by mistake returns, and must learn which
-    /// deliveries have arrived.
+    /// For each queue: its recent owners, each with the sequence number of its last delivery of
+    /// tasks to this worker. Former owners are included, because one that was wrongly declared dead
+    /// can return. It must then learn which of its deliveries have arrived.
     last_seqs: BTreeMap<Bytes, Vec<(Instance, DeliverySeq)>>,
 }
 
@@ -44,8 +47,8 @@ impl Credits {
         self.credits.get(queue).copied()
     }
 
-    /// Sets the worker's credit for a queue. Returns whether the credit has changed, or why it is
-    /// refused.
+    /// Sets the worker's credit for a queue. Returns whether the credit has changed, or an error
+    /// text if the worker has too many queues.
     pub(super) fn set(&mut self, queue: &Bytes, credit: u32) -> Result<bool, String> {
         if self.get(queue).is_none() && self.credits.len() >= MAX_QUEUES {
             return Err(format!("a worker has at most {MAX_QUEUES} queues"));
@@ -57,8 +60,8 @@ impl Credits {
         self.sticky.contains(queue)
     }
 
-    /// Sets whether the worker wants a group's messages of one topic together. Returns whether this
-    /// is a change.
+    /// Sets whether the worker asks its group to give all messages of a topic to the same worker.
+    /// Returns whether the setting has changed.
     pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
         match sticky {
             true => self.sticky.insert(queue.clone()),
@@ -66,7 +69,8 @@ impl Credits {
         }
     }
 
-    /// Notes the number of the last delivery that has arrived from an owner of this queue.
+    /// Records `seq` as the sequence number of the last delivery of `queue`'s tasks from `owner` to
+    /// this worker.
     pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: DeliverySeq) {
         let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
         last_seqs.retain(|(of, _)| *of != owner);
@@ -76,8 +80,8 @@ impl Credits {
         last_seqs.push((owner, seq));
     }
 
-    /// The number of the last delivery that has arrived from an owner of this queue, or 0 if none
-    /// has.
+    /// The sequence number of the last delivery of `queue`'s tasks from `owner` to this worker, or
+    /// 0 if none has arrived.
     pub(in crate::queues::worker) fn last_seq(
         &self,
         queue: &Bytes,
@@ -88,7 +92,7 @@ impl Credits {
         last.map_or(DeliverySeq::ZERO, |(_, seq)| *seq)
     }
 
-    /// Unregisters from a queue. Returns whether the worker was registered.
+    /// Removes the worker's credit for a queue. Returns whether it had one.
     pub(super) fn leave(&mut self, queue: &Bytes, tasks: &Tasks) -> bool {
         self.sticky.remove(queue);
         if self.last_seqs.len() > 2 * MAX_QUEUES {

@@ -1,4 +1,4 @@
-//! A node's record of a task that one of its clients has.
+//! The state of a task that is assigned to a worker of this node.
 
 use std::collections::HashMap;
 
@@ -10,37 +10,45 @@ use crate::queues::sequences::ArrivalSeq;
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
 use crate::wire::queues::{Carried, TaskId};
 
-/// The tasks of one client.
+/// The unfinished tasks that are assigned to one worker's connection.
 pub(super) type Tasks = HashMap<TaskId, InFlight, FixedState>;
 
-/// A task that a client has.
+/// A task that is assigned to a worker of this node, and has no outcome yet.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) queue: Bytes,
-    /// The place of the task among all tasks that have arrived for this client.
+    /// The task's position in the order in which tasks have arrived for this worker, over all
+    /// queues.
     pub(super) number: ArrivalSeq,
-    /// How many deliveries of the task the client has yet to report. A held-back delivery does not
-    /// count.
+    /// How many times the worker has been given this task without reporting an outcome yet. A
+    /// delivery that this node still holds back from the worker does not count.
     pub(super) times: u32,
-    /// The redelivery marks with which the client has got this task, one bit for each.
+    /// The redelivery marks with which the worker has got this task, as a bit set. A mark is a
+    /// small number that tells the deliveries of a task apart.
     marks: u128,
-    /// The redelivery marks of the jobs that have exceeded the time limit, one bit for each.
+    /// The deliveries of this task that have exceeded the queue's `time-limit`, as a bit set
+    /// indexed by redelivery mark.
     expired: u128,
-    /// When the task's `time` last started: with its delivery, or with a report.
+    /// When the task's timeout (the queue's setting `time`) last started: at the delivery, or when
+    /// the worker made progress.
     pub(super) at: Time,
-    /// When the task came from the owner. If it was held back, when it was passed on to the client.
+    /// When the task arrived from the queue's owner. If this node holds the task back at first, the
+    /// time is reset when the worker gets the task.
     pub(super) given_at: Time,
-    /// The client has had the task for too long and has asked for other tasks, so the task no
-    /// longer uses credit.
+    /// Whether the task no longer uses the worker's credit, because it has timed out and the worker
+    /// has since asked for more tasks.
     pub(super) is_late: bool,
     /// A delivery of the task is held back from the client, so that a task suspected of crashing
     /// workers runs alone.
     pub(super) is_held: bool,
-    /// The redelivery mark in the client's last report of progress.
+    /// The redelivery mark in the worker's last report that this task is still running. It tells
+    /// which delivery the worker is running.
     pub(super) reported: Option<u8>,
-    /// When the client first reported progress with the mark in `reported`.
+    /// When the worker first reported the current delivery of this task as running. This node
+    /// measures the queue's `time-limit` from then.
     pub(super) began_at: Time,
-    /// The owner has yet to learn of the last report of progress.
+    /// Whether the worker's last report that this task is still running has yet to be sent to the
+    /// queue's owner.
     pub(super) is_unsent: bool,
 }
 
@@ -62,7 +70,8 @@ impl InFlight {
         }
     }
 
-    /// When the task exceeds the `time` of its queue.
+    /// When the task times out unless its worker makes progress. `time` is the timeout that its
+    /// queue's rule sets.
     pub(super) fn late_at(&self, time: Time) -> Time {
         self.at
             + self
@@ -72,8 +81,8 @@ impl InFlight {
 
     pub(super) fn note_mark(&mut self, mark: u8) {
         self.marks |= bit(mark);
-        // Make the redelivery mark valid again if it had expired, because a retried dead letter
-        // reuses its marks.
+        // Forget that an earlier delivery with this redelivery mark has exceeded the time limit. A
+        // dead letter that is retried reuses its marks, and its new delivery has not expired.
         self.expired &= !bit(mark);
     }
 
@@ -91,8 +100,8 @@ impl InFlight {
     }
 }
 
-/// Marks an unwritten task as redelivered, and notes the mark, because the client's reports will
-/// have it.
+/// Marks a task as redelivered before it is written to the worker. Also records the new redelivery
+/// mark in `tasks`, so that the worker's reports, which repeat the mark, match the task.
 pub(super) fn mark_unwritten(tasks: &mut Tasks, task: &mut Carried) {
     task.mark();
     if let Some(in_flight) = tasks.get_mut(&task.id) {

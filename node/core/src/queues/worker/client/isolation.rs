@@ -1,12 +1,13 @@
-//! A *suspect* is a task that a worker had when it crashed. The next worker gets it alone, so that
-//! another crash shows that this task is the cause.
+//! Lets a task run alone if it is suspected of crashing workers. Such a *suspect* is a task that a
+//! worker had when that worker crashed. If the next worker crashes with only this task, the task is
+//! the cause.
 //!
-//! An owner can only isolate a task within one queue. So the worker's node holds a suspect back
-//! until the worker's tasks of all queues are done, and holds later tasks back until the suspect is
-//! done.
+//! A queue's owner can only keep the tasks of that queue away from the worker. So the worker's node
+//! holds a suspect back until the worker's tasks of all queues are done, and holds later tasks back
+//! until the suspect is done.
 //!
-//! A worker may keep a task until it gets others, so tasks are only held back briefly. The wait
-//! doubles with each redelivery of the suspect, until it is long enough to find the guilty task.
+//! A worker may not finish a task until it gets others, so tasks are only held back for a limited
+//! time. That time doubles with each redelivery of the suspect, until the suspect does run alone.
 //! During a long wait, the tasks of other queues go to other workers.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -27,35 +28,39 @@ use crate::wire::queues::{Carried, FailureKind, Standing, TaskId};
 /// **Invariant:** held tasks keep their order, and while there are any, new tasks are held, too.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
-    /// The held-back tasks in order, each with the owner that gave it.
+    /// The tasks that are held back from the worker, oldest first, each with the queue owner that
+    /// sent it.
     held: VecDeque<(Carried, Instance)>,
-    /// The suspect task that the worker is running, and for how long it may hold other tasks back.
+    /// The running task that is suspected of crashing workers, and for how long other tasks may be
+    /// held back so that it runs alone.
     suspect: Option<(TaskId, Time)>,
-    /// Set when a suspect task has held other tasks back for too long. The worker then takes only
-    /// tasks of this queue, which is the suspect's.
+    /// If set, the only queue from which the worker takes tasks. It is the queue of a task that is
+    /// suspected of crashing workers and must run alone. It is set once other tasks have waited too
+    /// long for that task.
     only: Option<Bytes>,
 }
 
 impl Isolation {
-    /// Whether tasks are held back or queues are excluded, so that each tick must check this
-    /// worker.
+    /// Whether tasks are held back from the worker, or the worker is limited to one queue, so that
+    /// a task suspected of crashing workers runs alone. Each tick must then check this worker.
     pub(super) fn is_active(&self) -> bool {
         !self.held.is_empty() || self.only.is_some()
     }
 
-    /// Whether the worker takes no tasks of a queue because a suspect task of another queue must
-    /// run alone.
+    /// Whether the worker takes no tasks of `queue` now, because a task of another queue is
+    /// suspected of crashing workers and must run alone.
     pub(super) fn excludes(&self, queue: &Bytes) -> bool {
         self.only.as_ref().is_some_and(|it| it != queue)
     }
 
-    /// Whether a new task must be held back until [`Isolation::take_held`] returns it.
+    /// Whether a new task must be held back from the worker. That is so if it or a running task is
+    /// suspected of crashing workers and must run alone, or if earlier tasks are held back.
     pub(super) fn holds(&self, task: &Carried) -> bool {
         task.standing == Standing::Alone || self.suspect.is_some() || !self.held.is_empty()
     }
 
-    /// Holds a task back from the worker. If the worker `had` it, this replaces an earlier delivery
-    /// that is still held.
+    /// Holds a task back from the worker. `had` tells that the same task was already assigned to
+    /// this worker. Any held-back earlier delivery of the task is then dropped.
     pub(super) fn hold(&mut self, task: Carried, owner: Instance, had: bool) {
         if had {
             self.cancel(task.id);
@@ -68,16 +73,17 @@ impl Isolation {
         self.held.retain(|(it, _)| it.id != id);
     }
 
-    /// Marks the held-back tasks as redelivered, if `is_in_doubt` holds for the owner that gave
-    /// them.
+    /// Marks the tasks that are held back from the worker as redelivered, if `is_in_doubt` returns
+    /// true for the queue owner that sent them.
     pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
         for (task, _) in self.held.iter_mut().filter(|it| is_in_doubt(it.1)) {
             mark_unwritten(tasks, task);
         }
     }
 
-    /// Takes the next held-back task, if the worker may get it now. Held-back tasks do not wait for
-    /// a running task that has timed out.
+    /// Takes the next task that is held back from the worker, unless it must still wait so that a
+    /// task suspected of crashing workers runs alone. A running task that has timed out makes no
+    /// task wait.
     pub(super) fn take_held(
         &mut self,
         context: &Context,
@@ -111,9 +117,10 @@ impl Isolation {
         self.held.pop_front()
     }
 
-    /// If a suspect task has held other tasks back for too long, returns them to their owners, and
-    /// excludes other queues until the suspect has ended. Returns whether the excluded queues have
-    /// changed.
+    /// Limits how long tasks wait behind a suspect: a task that must run alone because it may crash
+    /// workers. Tasks that have waited too long go back to their queues' owners. The worker is then
+    /// restricted to the suspect's queue until the suspect has ended. Returns whether that
+    /// restriction has changed.
     pub(super) fn review(
         &mut self,
         context: &mut Context,
@@ -131,8 +138,8 @@ impl Isolation {
         true
     }
 
-    /// Returns held-back tasks to their owners as undelivered, if `is_meant` holds for their id and
-    /// queue.
+    /// Returns tasks that this node holds back from the worker to their queues' owners, as
+    /// undelivered. `is_meant` selects the tasks by id and queue.
     pub(super) fn return_held(
         &mut self,
         context: &mut Context,
@@ -147,8 +154,8 @@ impl Isolation {
                 return true;
             };
             in_flight.is_held = false;
-            // Return the task to its owner only if the worker is not running an earlier delivery of
-            // it.
+            // Return the task to its queue's owner, unless the worker is still running an earlier
+            // delivery of the task. In that case, the worker will report the outcome.
             if in_flight.times == 0 {
                 let ids = returned.entry(in_flight.queue.clone()).or_default();
                 ids.push(task.id);
@@ -162,7 +169,8 @@ impl Isolation {
         }
     }
 
-    /// The suspect task and its queue, if other tasks have waited too long for it.
+    /// The id and queue of the task that must run alone because it may crash workers. `None` unless
+    /// other tasks have been held back too long for it.
     fn long_wait(&self, tasks: &Tasks, now: Time) -> Option<(TaskId, Bytes)> {
         let cause = self.cause()?;
         let mut held = self.held.iter().map(|(task, _)| task.id);
@@ -173,7 +181,8 @@ impl Isolation {
         (is_long || self.only.as_ref() == Some(queue)).then(|| (cause, queue.clone()))
     }
 
-    /// The suspect task that the worker is running, or that waits to run alone.
+    /// The task for which others are held back, because it is suspected of crashing workers. It is
+    /// either running, or waits to run alone.
     fn cause(&self) -> Option<TaskId> {
         let next = self.held.front().map(|(task, _)| task.id);
         self.suspect.map(|(id, _)| id).or(next)

@@ -1,5 +1,6 @@
-//! The progress of this node's workers. A report restarts the time of the tasks that the worker has
-//! received later, in all its queues, because it may do them in turn.
+//! Tells the queues' owners that a worker makes progress, so that its tasks do not time out. A
+//! report about one task also restarts the timeouts of all tasks that the worker has received
+//! later, from any queue, because the worker may do them one after another.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +14,19 @@ use crate::queues::sequences::ArrivalSeq;
 use crate::queues::timers::MAX_PROGRESS_INTERVAL;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
-/// How many times within a queue's `time` the owners are told of a worker's progress. The interval
-/// is at most [`MAX_PROGRESS_INTERVAL`].
+/// How many times within a task's timeout (the queue's setting `time`) a worker's progress may be
+/// sent to the queues' owners. The interval is at most [`MAX_PROGRESS_INTERVAL`].
 const PER_TASK_TIME: u32 = 10;
 
-/// The progress of a worker that is not yet sent to the queues' owners.
+/// Collects a worker's reports about tasks, to restart the tasks' timeouts in batches.
 ///
-/// **Invariant:** whenever this node restarts the time of a task, it tells the task's owner, too.
+/// **Invariant:** whenever this node restarts the timeout of a task, it also tells the owner of the
+/// task's queue.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The earliest task with an unsent report. The time of this task and of all later tasks will
-    /// restart.
+    /// The earliest task, in order of arrival, that the worker has reported on since its progress
+    /// was last sent to the queues' owners. The next sending restarts the timeouts of this task and
+    /// all later ones.
     since: Option<ArrivalSeq>,
     next_at: Time,
 }
@@ -33,20 +36,21 @@ pub(super) struct Progress {
 type Restarted = (Vec<ReportedTask>, Vec<TaskId>);
 
 impl Progress {
-    /// Whether the owners may be notified again.
+    /// Whether enough time has passed to send the worker's progress to the queues' owners again.
     pub(super) fn is_due(&self, now: Time) -> bool {
         now >= self.next_at
     }
 
-    /// Notes a report about the task with this number. Returns whether it is the first unsent
-    /// report.
+    /// Records that the worker has reported on the task that arrived as `number`. Returns whether
+    /// this is its first report since its progress was last sent to the queues' owners.
     pub(super) fn note(&mut self, number: ArrivalSeq) -> bool {
         let before = self.since;
         self.since = Some(before.map_or(number, |it| it.min(number)));
         before.is_none()
     }
 
-    /// Sends the collected progress to the owners, and sets the earliest time for the next message.
+    /// Restarts the timeouts of the tasks that the worker has reported on and of those behind them,
+    /// and tells the queues' owners. Sets the earliest time for doing so again.
     pub(super) fn flush(
         &mut self,
         context: &mut Context,
@@ -63,8 +67,8 @@ impl Progress {
         }
     }
 
-    /// Restarts the time of the earliest reported task and of all later tasks. Returns them by
-    /// queue.
+    /// Restarts the timeout of the earliest task that the worker has reported on since the last
+    /// call, and of all tasks that arrived after it. Returns these tasks by queue.
     fn restart(&mut self, tasks: &mut Tasks, now: Time) -> BTreeMap<Bytes, Restarted> {
         let mut queues: BTreeMap<Bytes, Restarted> = BTreeMap::new();
         let Some(since) = self.since.take() else {

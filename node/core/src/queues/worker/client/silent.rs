@@ -1,7 +1,10 @@
-//! Silent workers: PULL sockets, and group members without a credit. They do not report outcomes,
-//! so a task is done when the driver reports it as written. For most PULL sockets, the driver waits
-//! for a receipt first. Silent workers are never disconnected for being slow, because the operating
-//! system would discard the written tasks that it still holds.
+//! Silent workers, which do not report the outcomes of tasks: PULL sockets, and clients that join a
+//! group without a credit.
+//!
+//! Their task is done when the driver reports it as written to the socket. For most PULL sockets,
+//! the driver first waits until the client's side has confirmed the arrival. Silent workers are
+//! never disconnected for being slow, because the operating system would discard the tasks that are
+//! still in its socket buffer.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,19 +12,22 @@ use bytes::Bytes;
 
 use crate::wire::queues::TaskId;
 
-/// The tasks that a client gets without reporting their outcomes.
+/// Tracks the tasks of a worker that does not ack, such as a PULL socket. Such a task is done once
+/// it is written to the socket.
 ///
-/// **Invariant:** a task is unwritten until its last byte has been written.
+/// **Invariant:** a task stays in `unwritten` until its last byte has been written.
 #[derive(Debug, Default)]
 pub(in crate::queues::worker) struct Silent {
     queues: BTreeSet<Bytes>,
-    /// Bytes that were taken for writing, and bytes that have been written.
+    /// How many bytes the driver has taken to write to this worker's socket. `written` counts those
+    /// that it has written.
     taken: u64,
     written: u64,
-    /// The encoded tasks, each with its end in bytes since the connection began.
+    /// The tasks that are encoded but not yet fully written to the socket. Each has the offset of
+    /// its end in all bytes that the queues send over this connection.
     unwritten: VecDeque<(u64, TaskId)>,
-    /// The queues whose owners have taken tasks back. The client gets no more tasks of these queues
-    /// until it reads again.
+    /// The queues whose owners have taken tasks back from this worker, because it was slow. It gets
+    /// no more tasks of these queues until it reads from its socket again.
     recalled: BTreeSet<Bytes>,
 }
 
@@ -38,33 +44,37 @@ impl Silent {
         self.queues.contains(queue)
     }
 
-    /// The client does not report tasks of this queue.
+    /// Records that the worker does not ack the tasks of `queue`, so they are done once they are
+    /// written to its socket.
     pub(super) fn begin(&mut self, queue: Bytes) {
         self.queues.insert(queue);
     }
 
-    /// The client reports tasks of this queue from now on, or gets none.
+    /// Removes `queue` from the queues whose tasks the worker does not ack. Either the worker acks
+    /// them from now on, or it has left the queue.
     pub(super) fn end(&mut self, queue: &Bytes) {
         self.queues.remove(queue);
     }
 
-    /// Notes an encoded task, which is fully written when the `waiting` bytes have been written.
+    /// Records where a newly encoded task ends in the output for the worker's socket. `waiting` is
+    /// the number of bytes that the driver has yet to take, including this task.
     pub(super) fn give(&mut self, id: TaskId, waiting: usize) {
         self.unwritten.push_back((self.taken + waiting as u64, id));
     }
 
-    /// The encoded tasks that were not written.
+    /// The tasks that are encoded, but not yet fully written to the worker's socket.
     pub(super) fn unwritten(&self) -> impl Iterator<Item = TaskId> {
         self.unwritten.iter().map(|(_, id)| *id)
     }
 
-    /// Notes that an owner takes the tasks of a queue back. Returns `false` if the client has
-    /// caught up, or they were already recalled.
+    /// Records that the owner of `queue` takes its tasks back from this slow worker. Returns
+    /// `false` if no task is being written to the worker any more, or if the recall is already
+    /// recorded.
     pub(super) fn recall(&mut self, queue: &Bytes) -> bool {
         !self.unwritten.is_empty() && self.recalled.insert(queue.clone())
     }
 
-    /// Counts bytes that are about to be written.
+    /// Counts bytes that the driver has taken to write to the worker's socket.
     pub(super) fn take(&mut self, bytes: usize) {
         self.taken += bytes as u64;
     }

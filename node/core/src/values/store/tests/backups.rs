@@ -1,4 +1,4 @@
-//! The contents of a backup, and the values that a restore replaces.
+//! Tests what a backup contains, and which values a restore replaces.
 
 use super::*;
 use crate::wire::Stamp;
@@ -16,7 +16,8 @@ fn a_backup_has_no_hidden_entries() {
     }
     let (name, partitions) = (TOPICS[0].as_bytes(), values.take_rows(clocks, NOW).0);
     assert_eq!(partitions[&partition()].topics[name].entries.len(), 3);
-    // A stale file has the rows of a disk.
+    // Also restore from raw disk rows, which a node saves to a file when its disk is outdated. They
+    // include overwritten messages, which the restore must leave out.
     let stale = crate::disk::Rows {
         partitions,
         ..Default::default()

@@ -1,10 +1,11 @@
-//! The laws of the merge, for copies that have got the same ids and keys from different owners.
+//! Property tests for merging copies of last values: the result must not depend on the order of
+//! merges, even if several owners have stored the same message.
 
 use super::*;
 use crate::mesh::mix;
 use crate::wire::Stamp;
 
-/// Random numbers below a limit.
+/// Returns a seeded generator. Each call yields a random number below its argument.
 fn dice(seed: u64) -> impl FnMut(u64) -> u64 {
     let mut count = seed << 32;
     move |below| {
@@ -22,19 +23,19 @@ fn meeting<'a>(keep: u32, others: impl IntoIterator<Item = &'a Store>) -> Store 
     values
 }
 
-/// What can happen to the messages of a history.
+/// The faults to inject into a randomly generated sequence of writes.
 #[derive(Clone, Copy)]
 struct Faults {
-    /// Publishers repeat their keys through any origin.
+    /// Publishers resend earlier messages with the same idempotency key, through any node.
     resends: bool,
-    /// Owners raise stamps beyond those of later messages.
+    /// An owner may raise a message's stamp above the stamps of messages that are published later.
     raises: bool,
-    /// Nodes evict everything.
+    /// At random moments, a node evicts all its values.
     evictions: bool,
 }
 
-/// The copies of three nodes, which store this many messages and deletions of one topic. A record
-/// can go to several nodes, and the nodes merge at random moments.
+/// Simulates `messages` random writes and deletions of one topic at three nodes, and returns their
+/// stores. A write can reach several nodes, and the nodes merge their copies at random moments.
 fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
     let (mut nodes, mut random) = ([(); 3].map(|()| apart(keep)), dice(seed));
     for step in 1..=messages {
@@ -66,7 +67,8 @@ fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
     nodes
 }
 
-/// A topic retains 16 overwritten entries, so histories of 17 messages lose none.
+/// Each run has only 17 writes. A topic retains its value and 16 overwritten messages, so no
+/// message is dropped before the merges.
 #[test]
 fn the_merge_is_commutative_associative_and_idempotent() {
     for seed in 0..1000 {
@@ -108,7 +110,8 @@ fn copies_converge_whatever_they_have_cut() {
                 .iter_mut()
                 .for_each(|it| expire_history(it, NOW + DAY));
         }
-        // Each node offers its copy to the owner, and gets the result as a replica.
+        // Exchange the copies as a mesh would: the owner merges each node's copy, and that node
+        // merges the result.
         let [mut owner, mut one, mut other] = nodes;
         for _ in 0..2 {
             for node in [&mut one, &mut other] {
@@ -124,7 +127,8 @@ fn copies_converge_whatever_they_have_cut() {
     }
 }
 
-/// Keys are repeated at any time, on three sides. Any record can go to several owners.
+/// Three nodes are cut off from each other, and merge at random moments. Publishers resend messages
+/// at any time, and each attempt can be stored at several nodes.
 #[test]
 fn attempts_with_one_key_are_one_value_with_the_lowest_stamp_in_any_order_of_merges() {
     let value = |key: u64| (!key.is_multiple_of(4)).then(|| key.to_string());
@@ -157,7 +161,8 @@ fn attempts_with_one_key_are_one_value_with_the_lowest_stamp_in_any_order_of_mer
     }
 }
 
-/// Any attempt can arrive after later values, on either side. Some values are deletions.
+/// A resend can arrive after newer values, on either side of a network partition. After the merge,
+/// the topic must have its last three messages, except those that were deleted.
 #[test]
 fn late_attempts_leave_no_gap_in_a_history() {
     for seed in 0..1000 {

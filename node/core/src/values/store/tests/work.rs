@@ -1,4 +1,5 @@
-//! The work of one step does not grow with the store.
+//! Tests that a search, a disk batch or a step of cleanup takes limited work, however many topics
+//! are stored.
 
 use super::*;
 use crate::disk::Clocks;
@@ -23,7 +24,7 @@ fn filled(rule: TopicRule) -> Store {
     values
 }
 
-/// The topics of the next batch, by name.
+/// Takes the next batch of changes for the disk, and returns the names of its topics.
 fn next_batch(values: &mut Store) -> BTreeSet<Bytes> {
     let rows = values.take_rows(Clocks::new(DAY), NOW).0.into_values();
     rows.flat_map(|it| it.topics.into_keys()).collect()

@@ -17,7 +17,8 @@ fn message(queue: &Bytes) -> Grouped {
     }
 }
 
-/// Advances the time from second `from` to second `to`, with a check at each tick.
+/// Advances the time from second `from` to second `to`, and runs the timers of the queues every 100
+/// ms.
 fn pass(queues: &mut Queues, from: u64, to: u64) {
     (10 * from..=10 * to).for_each(|tenth| queues.handle_timeout(Time::from_millis(100 * tenth)));
 }
@@ -85,8 +86,8 @@ fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
     // Let time pass, because a new owner waits for hand-offs before it delivers.
     pass(&mut queues, 0, 10);
     assert_eq!(busy(&queues), Some(1));
-    // Send an `Unseen` report without the task, as if the earlier report that returned the task had
-    // been lost.
+    // Let the worker's node report that it cannot pass tasks to the worker (`Unseen`), but list no
+    // task. This simulates the loss of an earlier report, which returned the task to the owner.
     let unseen = Message::Failed {
         queue: queue.clone(),
         worker: (node, client),

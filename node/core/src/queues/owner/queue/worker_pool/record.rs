@@ -3,8 +3,9 @@
 use crate::mesh::Time;
 use crate::queues::timers::BROKEN_WORKER_REPORTED_FOR;
 
-/// A worker is broken when others have done this many of the tasks that it has failed in a row.
-/// With fewer, tasks that fail by chance would often look the same.
+/// A worker counts as broken when other workers have done this many of the tasks that it has failed
+/// since its last success. With a lower number, random failures would often make a healthy worker
+/// look broken.
 const MIN_DONE_ELSEWHERE: u32 = 5;
 
 /// The successes and failures of one worker, as one owner has seen them.
@@ -39,9 +40,9 @@ impl Record {
             .is_some_and(|it| it.done_elsewhere >= MIN_DONE_ELSEWHERE)
     }
 
-    /// Whether the worker seems healthy: it is not failing, and has done a task or was registered
-    /// before the failures began at `since`. A newer worker may be one that crashes with every
-    /// task.
+    /// Whether the worker seems healthy. It must have no failure since its last success. It must
+    /// also have done a task, or have registered by `since`, when tasks began to fail. A newer
+    /// worker may be one that crashes and restarts with every task.
     pub(in crate::queues::owner::queue) fn is_trusted(&self, since: Time) -> bool {
         !self.is_failing() && (self.has_done || self.registered_at <= since)
     }
@@ -67,15 +68,17 @@ impl Record {
         self.failing.get_or_insert(first).last_at = now;
     }
 
-    /// Another worker has done a task that this worker had failed. `failed_at` is the task's first
-    /// failure.
+    /// Counts a task that this worker has failed and another worker has then done, as evidence that
+    /// this worker is broken. Ignores a task whose first failure (`failed_at`) was before this
+    /// worker's current run of failures.
     pub(super) fn note_done_elsewhere(&mut self, failed_at: Time) {
         if let Some(failing) = self.failing.as_mut().filter(|it| it.since <= failed_at) {
             failing.done_elsewhere = failing.done_elsewhere.saturating_add(1);
         }
     }
 
-    /// Stops counting the worker's failures so far against it, because an outage has caused them.
+    /// Discards the evidence that this worker is broken, because its failures so far were part of a
+    /// general outage of the queue's workers.
     pub(super) fn excuse(&mut self, now: Time) {
         if let Some(failing) = &mut self.failing {
             (failing.since, failing.done_elsewhere) = (now, 0);
