@@ -7,8 +7,8 @@ use crate::mesh::ClientId;
 use crate::names::groups;
 use crate::output::PublishError;
 
-/// Confirms to a client that it has joined the group `name`, and that all nodes know this. If
-/// `is_new` is set, the answer also says whether the group is `new` or `continued`.
+/// Confirms to a client that it has joined the group `name`, and that all nodes know this. Unless
+/// `is_new` is `None`, the answer also says whether the group has existed before.
 pub(crate) fn notify_joined(
     replies: &mut Replies,
     client: ClientId,

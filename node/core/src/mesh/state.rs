@@ -85,9 +85,9 @@ impl PeerState {
         Self { standing, ..self }
     }
 
-    /// Returns this state, marked as replaced by a restart if gossip listed the peer in the
-    /// `former` state and no longer does. `Mesh` forgets a replaced process, but the session to
-    /// that process can last longer, and needs gossip's last report about it.
+    /// Compares this state with the peer's `former` state. If gossip has stopped listing the peer,
+    /// a restart has replaced its process. The result then keeps gossip's last report, which the
+    /// session to that process still needs.
     pub(crate) fn after(self, former: Self) -> Self {
         let last = former
             .standing

@@ -23,9 +23,9 @@ const TRACE_TOPIC: &[u8] = b"$zmesh.trace ";
 const ACKED_TOPIC: &[u8] = b"$zmesh.once ";
 const ACKED_DIGITS: usize = 32;
 
-/// Separates the idempotency key from the topic in an acked message that an edge has also put into
-/// its outbox. The uplink then does not forward the message a second time. Other acked messages
-/// have a space there.
+/// In the first frame of an acked message, a space separates the idempotency key from the topic.
+/// This byte replaces the space if the message is in an edge's outbox, so that the uplink does not
+/// send it twice.
 const STORED: u8 = b'+';
 
 /// The length of the header before the topic in a trace message: [`TRACE_TOPIC`], 16 digits of the

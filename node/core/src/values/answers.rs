@@ -34,8 +34,8 @@ struct Answer {
     /// the new owner.
     hurried: PartitionSet,
     refused: PartitionSet,
-    /// The partitions that the next message allows the new owner to take over; `None` if no message
-    /// is due.
+    /// The partitions that this node will grant in its next answer to the new owner's claim. `None`
+    /// if no answer is due.
     granted: Option<PartitionSet>,
 }
 

@@ -50,7 +50,8 @@ pub(super) fn read(
     None
 }
 
-/// Adds a backup's topics to the store, but only those in the `readable` partitions.
+/// Adds a backup's topics to the store. It skips the topics outside `readable`, which has the
+/// partitions that this node is ready to serve.
 pub(super) fn add(
     values: &mut Store,
     readable: &PartitionSet,

@@ -17,6 +17,16 @@ use crate::mesh::Instance;
 use crate::settings::QueuePolicy;
 use crate::wire::{MessageSeq, PartitionId, Stamp, StreamId};
 
+/// The first number of a [`Message::Flush`] that a node sends outside the end of its drain. That
+/// last flush is numbered by the version of the subscriptions, which never gets this high.
+pub(crate) const FIRST_FLUSH: u64 = 1 << 63;
+
+/// Reads the counter by which a named client's nodes share whether the client lacks last values.
+/// Each change raises the counter by one, so that the latest state wins.
+pub(crate) fn means_behind(counter: u64) -> bool {
+    counter % 2 == 1
+}
+
 /// A message between two nodes about subscriptions or published messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {

@@ -123,8 +123,8 @@ impl Requests {
         ))
     }
 
-    /// Finishes the requests of an uplink session at a draining node of the hub. Returns whether
-    /// the session is still open.
+    /// Exchanges the remaining replies with a hub node that drains, while new requests go to
+    /// another hub node. Returns whether the uplink session to the draining node is still open.
     pub(super) fn finish(
         &mut self,
         context: &mut Context<'_>,

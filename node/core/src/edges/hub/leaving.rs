@@ -59,8 +59,9 @@ impl Hub {
         }
     }
 
-    /// Whether this draining node need not wait for its edges any longer. Each edge sends its new
-    /// work to another node of the hub or cannot move, or the wait has timed out.
+    /// Whether this draining node may stop waiting for its edges. It waits until they send their
+    /// new work to other hub nodes, or until a time limit. It does not wait for edges without
+    /// another node.
     pub(in crate::edges) fn have_edges_moved(&self, now: Time) -> bool {
         let mut awaited = self
             .connections

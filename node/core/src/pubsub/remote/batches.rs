@@ -56,8 +56,8 @@ struct Waiting {
     stamps: Trailing<Stamp>,
     kind: Kind,
     tally: Tally,
-    /// The peer's policy for subscriber queues by which a slow link may drop this batch. `None` if
-    /// it must not be dropped.
+    /// If the link is too slow, this batch is dropped as the peer's subscriber queues would drop
+    /// it: by this policy. `None` if the batch must not be dropped.
     policy: Option<Rc<Policy>>,
     cost: usize,
     /// The unsent parts of a large batch.

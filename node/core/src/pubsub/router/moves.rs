@@ -8,11 +8,7 @@ use crate::output::Output;
 use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
-
-/// The id of the first flush that [`Router::request_flush`] sends. A draining node also sends a
-/// flush, whose id is the version of its subscriptions. No version gets this high, so the ids
-/// cannot collide.
-const FIRST_FLUSH: u64 = 1 << 63;
+use crate::wire::pubsub::FIRST_FLUSH;
 
 impl Router {
     /// Prepares this leaving node for the move of its edges' subscriptions to other nodes. From now

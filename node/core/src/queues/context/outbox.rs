@@ -45,8 +45,8 @@ pub(in crate::queues) struct Outbox {
     /// Unsent acks to the owners of queues. Each has the number of the last change that this node
     /// has stored in its replica of the queue.
     replicated: Acks<ChangeSeq>,
-    /// Unsent acks to pushers' nodes. Each has the number of that node's last task that this owner
-    /// has committed in the queue.
+    /// The unsent acks, for each pusher's node and queue. An ack has the sequence number of the
+    /// last committed task.
     committed: Acks<u64>,
     /// Tasks that the owner has sent to a worker, and that may not have reached their worker's node
     /// yet.

@@ -4,7 +4,7 @@
 
 use super::Progress;
 use crate::mesh::Instance;
-use crate::wire::pubsub::{OriginStream, Position};
+use crate::wire::pubsub::{OriginStream, Position, means_behind};
 use crate::wire::{MessageSeq, PartitionId, StreamId, StreamKind};
 
 /// The id of a counter that a named client's nodes share. The counter is odd while the client lacks
@@ -85,7 +85,7 @@ impl Progress {
     pub(crate) fn set_behind(&mut self, is_behind: bool) {
         self.is_behind = is_behind;
         let last = self.marked(BEHIND);
-        if (last % 2 == 1) != is_behind {
+        if means_behind(last) != is_behind {
             self.mark(BEHIND, last.saturating_add(1));
         }
     }
@@ -93,7 +93,7 @@ impl Progress {
     /// Takes on the duty to resend dropped last values, if another node has reported that the
     /// client lacks some. Returns whether this duty is new to this node.
     pub(crate) fn take_over_missed(&mut self) -> bool {
-        let is_reported = self.marked(BEHIND) % 2 == 1;
+        let is_reported = means_behind(self.marked(BEHIND));
         !std::mem::replace(&mut self.is_behind, is_reported) && is_reported
     }
 
