@@ -147,6 +147,8 @@ pub struct Watcher {
 pub struct Change {
     /// When it has arrived.
     pub at: Time,
+    /// The longest time that it can have waited in the queue of a subscriber that did not read.
+    pub waited: Time,
     /// Its topic.
     pub topic: String,
     /// Its write. Deletions look alike, and have none.

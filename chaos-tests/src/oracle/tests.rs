@@ -254,6 +254,21 @@ fn a_subscriber_may_get_the_deletion_of_a_lost_value_only_until_its_resend() {
 }
 
 #[test]
+fn a_slow_subscriber_may_read_a_resend_that_was_queued_during_an_outage() {
+    let history = |resent: Value, waited, ids: &[u32]| {
+        let change = |id| json!({"at": at(40), "waited": at(waited), "topic": "a", "value": id});
+        let history = json!({
+            "writes": [{"sent": with(acked(10), json!({"resent": resent}))}, {"sent": acked(12)}],
+            "watchers": [{"changes": Vec::from_iter(ids.iter().map(change))}],
+        });
+        with(history, fault("Outage", true))
+    };
+    check(history(at(25), 20, &[1, 0, 1]), &[], &[Kind::OldValue]);
+    check(history(at(25), 5, &[1, 0]), &[Kind::OldValue], &[]);
+    check(history(Value::Null, 20, &[1, 0]), &[Kind::OldValue], &[]);
+}
+
+#[test]
 fn a_finished_task_may_time_out_only_while_its_report_waits_behind_others() {
     let history = |others, again| {
         let mut all = vec![task(&[(11, false)]); others];

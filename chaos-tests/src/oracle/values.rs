@@ -78,8 +78,8 @@ impl<'a> Topic<'a> {
     }
 
     /// Returns `None` unless the `found` value is older than the `known` write. Otherwise, returns
-    /// whether the manual allows that.
-    fn compare(&self, found: Option<Id>, known: Id, now: Time) -> Option<bool> {
+    /// whether the manual allows that. The node has handed the value out between `since` and `now`.
+    fn compare(&self, found: Option<Id>, known: Id, [since, now]: [Time; 2]) -> Option<bool> {
         let sources = match found {
             Some(id) => vec![id],
             None => self.deletions(now).collect(),
@@ -88,13 +88,15 @@ impl<'a> Topic<'a> {
         sources.iter().all(is_older).then(|| {
             self.lost.get(&known).is_some_and(|at| *at <= now)
                 || (self.history).with_edges(|it| it.may_lose(&self.write(known).1.sent, now))
-                || sources.iter().any(|it| self.may_win(*it, known, now))
+                || sources
+                    .iter()
+                    .any(|it| self.may_win(*it, known, [since, now]))
         })
     }
 
     /// Whether an earlier write may replace a later one. While nodes are apart, only clocks decide,
     /// and a resend counts as new until they meet.
-    fn may_win(&self, earlier: Id, later: Id, now: Time) -> bool {
+    fn may_win(&self, earlier: Id, later: Id, [since, now]: [Time; 2]) -> bool {
         let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
         let (earlier, later) = (&earlier.1.sent, &later.1.sent);
         let end = history.arrival(earlier.last_attempt().max(later.last_attempt()));
@@ -102,7 +104,7 @@ impl<'a> Topic<'a> {
         let is_close = earlier
             .acked
             .is_none_or(|at| later.at <= at + history.clock_error);
-        let is_unknown = had(APART) && now <= end || history.was_promise_broken(earlier.at, now);
+        let is_unknown = had(APART) && since <= end || history.was_promise_broken(earlier.at, now);
         had(APART) && (is_close || had(&[Clock]))
             || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
             || history.with_edges(|it| it.may_win(earlier, later, now))
@@ -130,7 +132,7 @@ impl<'a> Topic<'a> {
         let missing = due.filter_map(|(id, write)| {
             let is_hidden =
                 || edges.is_some_and(|it| it.was_way_split(&write.sent, get.node, get.ended));
-            Some((self.compare(found, id, get.ended)? || is_hidden(), id))
+            Some((self.compare(found, id, [get.ended; 2])? || is_hidden(), id))
         });
         if let Some((is_allowed, id)) = missing.min() {
             let is_allowed = is_allowed || self.history.had(&[Cut], get.at, get.ended);
@@ -145,14 +147,16 @@ impl<'a> Topic<'a> {
     fn check_changes(&self, watcher: &Watcher, verdict: &mut Verdict) {
         let (history, mut seen, mut last) = (self.history, BTreeSet::new(), None);
         let has_history = watcher.histories.iter().any(|it| self.name.starts_with(it));
-        for Change { at, value, .. } in watcher.changes.iter().filter(|it| it.topic == self.name) {
-            let is_apart = || history.had(APART, *at, *at);
+        for change in watcher.changes.iter().filter(|it| it.topic == self.name) {
+            let Change { at, value, .. } = change;
+            let since = at.saturating_sub(change.waited);
+            let is_apart = || history.had(APART, since, *at);
             let is_restored = || is_apart() || self.lost.values().any(|it| it <= at);
             let is_new = |id: Id| {
                 let sent = &self.write(id).1.sent;
                 sent.acked.is_none_or(|at| at >= watcher.from) || sent.resent.is_some()
             };
-            let back = last.and_then(|it| self.compare(*value, it, *at));
+            let back = last.and_then(|it| self.compare(*value, it, [since, *at]));
             let is_lost = |id| {
                 let sent = &self.write(id).1.sent;
                 self.is_lost_until_resend(id, *at)
@@ -166,7 +170,10 @@ impl<'a> Topic<'a> {
                 _ if history.edges.is_some() => None,
                 Some(id) if seen.contains(&id) => {
                     let sent = &self.write(id).1.sent;
-                    Some(is_restored() || sent.resent.is_some() && self.may_win(id, id, *at))
+                    Some(
+                        is_restored()
+                            || sent.resent.is_some() && self.may_win(id, id, [since, *at]),
+                    )
                 }
                 None if seen.is_empty() && !self.deletions(*at).any(is_new) => Some(is_restored()),
                 _ => None,

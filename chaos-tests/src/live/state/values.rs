@@ -206,6 +206,7 @@ fn id_of(body: &str) -> Id {
 
 fn change(topic: &str, value: Option<Id>) -> Change {
     Change {
+        waited: Time::ZERO,
         at: now(),
         topic: topic.into(),
         value,

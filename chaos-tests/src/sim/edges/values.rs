@@ -95,7 +95,12 @@ impl Role for Subscriber {
         let index = self.indexes[usize::from(is_local(topic))];
         let (at, topic) = (client.now(), scoped(topic, client.mesh));
         let watcher = &mut client.ledger.history.watchers[index];
-        watcher.changes.push(Change { at, topic, value });
+        watcher.changes.push(Change {
+            at,
+            topic,
+            value,
+            ..Change::default()
+        });
         Some(())
     }
 

@@ -133,6 +133,8 @@ pub struct Reader {
     /// Whether any node keeps more than one message of a topic.
     has_history: bool,
     read_at: Option<Time>,
+    /// Since when the node has had messages that a slow subscriber has not read.
+    unread_since: Option<Time>,
 }
 
 impl Program for Reader {
@@ -156,11 +158,16 @@ impl Program for Reader {
 
     fn wake(&mut self, now: Time) {
         self.read_at.get_or_insert(now + self.pace);
+        if !self.pace.is_zero() {
+            self.unread_since.get_or_insert(now);
+        }
     }
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
-        node.take_all(|message, node| node.outside.watch.changed(node.at(), message));
+        let since = self.unread_since.take().unwrap_or(node.now);
+        let waited = node.now.saturating_sub(since);
+        node.take_all(|message, node| node.outside.watch.changed(node.at(), message, waited));
     }
 
     fn wind_down(&mut self, now: Time) {
@@ -196,6 +203,7 @@ impl World {
             pace,
             has_history,
             read_at: None,
+            unread_since: None,
         };
         self.open_program(at, Box::new(reader));
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{ClientAt, Watch, unsent};
 use crate::oracle::{Change, Id, Watcher, Write};
+use crate::sim::Time;
 use crate::sim::patterns::values::KEPT;
 use crate::sim::tags::Tag;
 
@@ -27,8 +28,12 @@ impl Watch {
             _ if body.is_empty() => None,
             _ => return None,
         };
-        let at = self.now;
-        Some(Change { at, topic, value })
+        Some(Change {
+            at: self.now,
+            waited: Time::ZERO,
+            topic,
+            value,
+        })
     }
 
     /// Records a subscriber of all values. Topics with these prefixes have a `keep` above 1.
@@ -43,11 +48,14 @@ impl Watch {
         });
     }
 
-    /// Records a received value or deletion. Returns `None` if that is invalid.
-    pub fn changed(&mut self, client: ClientAt, message: &[Bytes]) -> Option<()> {
+    /// Records a received value or deletion, which has `waited` at most this long for the
+    /// subscriber to read. Returns `None` if the message is invalid.
+    pub fn changed(&mut self, client: ClientAt, message: &[Bytes], waited: Time) -> Option<()> {
         let (change, index) = (self.change_of(message)?, self.connection(client).watcher?);
         self.trace(|| format!("{client:?} gets {:?} on {}", change.value, change.topic));
-        self.history.watchers[index].changes.push(change);
+        self.history.watchers[index]
+            .changes
+            .push(Change { waited, ..change });
         Some(())
     }
 }
