@@ -65,7 +65,7 @@ mod tests {
         for (path, compiled) in [
             ("core::command::MAX_CREDIT", command::MAX_CREDIT.into()),
             (
-                "core::names::groups::ABSENCE",
+                "core::names::timers::ABSENCE",
                 millis(names::groups::ABSENCE),
             ),
             (
