@@ -127,8 +127,9 @@ impl Store {
     ) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
         let listed = other.topics.chunk_by(|one, other| one.name == other.name);
-        // If `other` lists a topic twice, it has overwritten messages from a network partition.
-        // Then retain such messages and idempotency keys here, too, so a merge can undo resends.
+        // A topic that is listed twice has an extra entry for old messages that `other` retained
+        // during a network partition. Retain old messages here too, so that a merge can restore a
+        // message that a resend has overwritten.
         if listed.clone().any(|it| it.len() > 1) {
             self.note_split(now);
         }

@@ -46,7 +46,8 @@ pub(crate) struct Profile {
     /// hub. These are whole names, never shortened to prefixes. Names beyond the list's size limit
     /// are left out.
     pub(crate) unconfirmed: Prefixes,
-    /// How far the hub's clock was ahead of the edge's at the last measurement, in nanoseconds.
+    /// How far the hub's clock is ahead of the edge's, in nanoseconds. It is updated only when a
+    /// measurement differs by 50 ms or more.
     pub(crate) offset: Option<i64>,
     /// Whether the values that the edge had before its first contact with the hub have been queued
     /// for the hub.
