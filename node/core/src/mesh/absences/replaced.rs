@@ -44,8 +44,14 @@ impl Absences {
         let covered = self
             .away()
             .filter(|it| it.fate.is_covered() && !it.fate.is_witnessed);
-        let covered = covered.filter(|it| it.fate.successor != Some(Stored::Intact));
-        unseen.extend(covered.map(|it| it.name().to_owned()));
+        let (intact, doubtful): (Vec<_>, Vec<_>) =
+            covered.partition(|it| it.fate.successor == Some(Stored::Intact));
+        unseen.extend(doubtful.iter().map(|it| it.name().to_owned()));
+        // A member in its first run also has a new folder. If a restarted peer has missed it, the
+        // member answers that it has never stopped, which can arrive after the warning has begun.
+        let is_cleared = |name: &str| {
+            intact.iter().any(|it| it.name() == name) && doubtful.iter().all(|it| it.name() != name)
+        };
         for it in self.live().map(|it| &it.record) {
             let is_back = it.statement.version > 0 && unseen.remove(it.name());
             if is_back && it.statement.stored == Stored::New {
@@ -55,9 +61,33 @@ impl Absences {
             }
         }
         named.retain(|process, warning| {
-            warning.take_if(|it| it.1 <= now);
+            warning.take_if(|it| it.1 <= now || is_cleared(&it.0));
             warning.is_some() || self.processes.contains_key(process)
         });
         self.replaced = Replaced { unseen, named };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Process;
+    use super::*;
+
+    #[test]
+    fn the_warning_ends_if_the_member_has_never_stopped() {
+        for (successor, warnings) in [(Stored::Intact, 0), (Stored::New, 1)] {
+            let mut absences = Absences::default();
+            let [mut remembered, mut running] = [1, 2].map(|it| Process::of(Instance(it)));
+            remembered.away = Some((Time::ZERO, Time::ZERO));
+            remembered.record.fate.cover();
+            running.record.statement.version = 1;
+            running.record.statement.stored = Stored::New;
+            absences.processes = [(Instance(1), remembered), (Instance(2), running)].into();
+            absences.review_replaced(Time::ZERO);
+            let remembered = absences.processes.get_mut(&Instance(1)).unwrap();
+            remembered.record.fate.successor = Some(successor);
+            absences.review_replaced(Time::ZERO);
+            assert_eq!(absences.replaced().len(), warnings);
+        }
     }
 }
