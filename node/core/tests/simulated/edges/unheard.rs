@@ -1,7 +1,10 @@
 //! If only one side of an uplink knows a group, the operator learns that it misses messages.
 
+use std::sync::Arc;
+
 use zmesh_core::pubsub::DropReason::InterestUnknown;
 use zmesh_core::queues::Operation;
+use zmesh_core::settings::ClientRule;
 
 use super::messages::join;
 use super::{A, HUB, World};
@@ -153,4 +156,24 @@ fn a_shortened_topic_from_the_disk_counts_only_for_a_new_group() {
         world.pass(5);
         assert_eq!(missed(&world, edge), u64::from(is_new));
     }
+}
+
+#[test]
+fn a_forbidden_topic_and_a_value_without_a_known_rule_stay_at_the_edge() {
+    let mut world = World::apart(&[1, 1]);
+    let rule = ClientRule {
+        publish: Some(vec!["v".into()]),
+        ..ClientRule::default()
+    };
+    world.rule = Some(Arc::new(rule));
+    let member = join(&mut world, HUB);
+    world.ask(A, "$zmesh.publish 1 v1 x");
+    world.connect(A, HUB);
+    world.pass(4);
+    assert_eq!(
+        world.ask(A, "$zmesh.publish 2 sale x"),
+        ["$zmesh.published 2 0"]
+    );
+    assert!(world.receive(member).is_empty());
+    assert!(world.get(HUB, "v").is_empty());
 }
