@@ -87,6 +87,9 @@ struct Sim {
     /// Give each run a backlog that takes a minute to move, and at most five nodes
     #[arg(long, conflicts_with_all = ["trial", "edges", "partial"])]
     backlog: bool,
+    /// Let a cut of two minutes be the only fault, while few nodes have members of each group
+    #[arg(long, conflicts_with_all = ["trial", "edges", "partial", "backlog"])]
+    long_cut: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -162,6 +165,14 @@ fn with_backlog(drawn: &Plan) -> Plan {
     }
 }
 
+fn with_long_cut(drawn: &Plan) -> Plan {
+    let mut plan = Plan::calm(drawn.seed, drawn.nodes);
+    (plan.is_traced, plan.traces_links) = (drawn.is_traced, drawn.traces_links);
+    (plan.groups.members, plan.groups.silent) = (1, 0.0);
+    plan.groups.long_cut = Some(Duration::from_secs(120));
+    plan
+}
+
 impl Sim {
     fn run(&self) -> ExitCode {
         match self.seed {
@@ -179,6 +190,7 @@ impl Sim {
                 swarm::run(plan, tables)
             },
             _ if self.backlog => |plan, tables| swarm::run(with_backlog(&plan), tables),
+            _ if self.long_cut => |plan, tables| swarm::run(with_long_cut(&plan), tables),
             _ => swarm::run,
         }
     }
@@ -190,6 +202,8 @@ impl Sim {
             plan = edges::plan_of(&plan);
         } else if self.backlog {
             plan = with_backlog(&plan);
+        } else if self.long_cut {
+            plan = with_long_cut(&plan);
         }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
@@ -225,6 +239,7 @@ impl Sim {
         let verb = match self {
             Self { edges: true, .. } => " sim --edges ",
             Self { backlog: true, .. } => " sim --backlog ",
+            Self { long_cut: true, .. } => " sim --long-cut ",
             _ => " sim ",
         };
         let found = search(what, |line| println!("{}", line.replacen(" sim ", verb, 1)));
