@@ -13,7 +13,7 @@ use chaos_tests::oracle;
 use chaos_tests::overload::{self, OverloadArgs};
 use chaos_tests::performance::{self, PerformanceArgs};
 use chaos_tests::power::{self, PowerArgs};
-use chaos_tests::sim::plan::{BACKLOG_NODES, Plan};
+use chaos_tests::sim::plan::{BACKLOG_NODES, Fault, Plan};
 use chaos_tests::sim::search::{Runner, Search, search};
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::{edges, swarm, trial};
@@ -90,6 +90,9 @@ struct Sim {
     /// Let a cut of two minutes be the only fault, while few nodes have members of each group
     #[arg(long, conflicts_with_all = ["trial", "edges", "partial", "backlog"])]
     long_cut: bool,
+    /// Let the only fault be an owner without a disk that is cut off and then lost
+    #[arg(long, conflicts_with_all = ["trial", "edges", "partial", "backlog", "long_cut"])]
+    lost_owner: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -173,6 +176,20 @@ fn with_long_cut(drawn: &Plan) -> Plan {
     plan
 }
 
+fn with_lost_owner(drawn: &Plan) -> Plan {
+    let mut plan = Plan::calm(drawn.seed, drawn.nodes).within_promise();
+    (plan.is_traced, plan.traces_links) = (drawn.is_traced, drawn.traces_links);
+    plan.last_fault = Some(Fault::CutThenLose);
+    // A calm round gives the partitions their replicas. The cut must outlast the wait of acks for
+    // subscribers behind it. Writes are rare, so that few of them hide a loss.
+    (plan.rounds, plan.trouble) = (2, Duration::from_secs(30));
+    (plan.writes.writers, plan.writes.repeats) = (1, 0.0);
+    (plan.writes.every, plan.writes.timeout) = (Duration::from_secs(2), Duration::from_secs(60));
+    plan.publish_every = Duration::from_secs(1);
+    (plan.requests.requesters, plan.groups.members) = (0, 0);
+    plan
+}
+
 impl Sim {
     fn run(&self) -> ExitCode {
         match self.seed {
@@ -191,6 +208,7 @@ impl Sim {
             },
             _ if self.backlog => |plan, tables| swarm::run(with_backlog(&plan), tables),
             _ if self.long_cut => |plan, tables| swarm::run(with_long_cut(&plan), tables),
+            _ if self.lost_owner => |plan, tables| swarm::run(with_lost_owner(&plan), tables),
             _ => swarm::run,
         }
     }
@@ -204,6 +222,8 @@ impl Sim {
             plan = with_backlog(&plan);
         } else if self.long_cut {
             plan = with_long_cut(&plan);
+        } else if self.lost_owner {
+            plan = with_lost_owner(&plan);
         }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
@@ -240,6 +260,9 @@ impl Sim {
             Self { edges: true, .. } => " sim --edges ",
             Self { backlog: true, .. } => " sim --backlog ",
             Self { long_cut: true, .. } => " sim --long-cut ",
+            Self {
+                lost_owner: true, ..
+            } => " sim --lost-owner ",
             _ => " sim ",
         };
         let found = search(what, |line| println!("{}", line.replacen(" sim ", verb, 1)));
