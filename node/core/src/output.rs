@@ -118,7 +118,7 @@ pub enum Output {
     /// The driver must connect to the server program of the named tunnel. The last field identifies
     /// the client's TCP connection, so that the driver can detect a tunnel that leads into itself.
     DialTunnel(TunnelId, String, String),
-    /// A ROUTER socket that works for the named service still owes the reply to an abandoned
+    /// A ROUTER socket that works for the named service has not yet replied to an abandoned
     /// request. It gets no requests until then, because its late reply would be taken for the next
     /// one's.
     RouterBlocked(Bytes),

@@ -180,7 +180,7 @@ impl InFlight {
         }
     }
 
-    /// Once all living interested nodes have a record, tells whoever waits for that: a local
+    /// Once all living interested nodes have a record, notifies the waiting sender: a local
     /// publisher that asked for an ack, or the origin that sent the record to this owner.
     fn answer_if_due(&mut self, context: &mut Context, flight: &Flight) {
         let Some((last, stage)) = flight.advance() else {

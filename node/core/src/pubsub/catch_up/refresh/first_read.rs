@@ -1,5 +1,5 @@
 //! Compares the last values that a new subscription has read with those that this node's other
-//! subscribers have. Whoever has the older value of a topic is noted as having missed the newer
+//! subscribers have. A subscriber with the older value of a topic counts as missing the newer
 //! one, and gets it later.
 
 use std::collections::BTreeSet;
