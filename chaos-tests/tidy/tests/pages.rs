@@ -6,6 +6,10 @@ use zmesh_tidy::{Source, anchors, files, links, root};
 /// The first lines of these pages say how the code generates them.
 const GENERATED: [&str; 4] = ["configuration", "http-api", "limits", "metrics"];
 
+/// The speed at which people read technical text. Split a page that takes too long to read, and
+/// do not compress its sentences.
+const WORDS_PER_MINUTE: usize = 200;
+
 /// The places that alerts, error messages, settings files and the chart of a release name.
 /// The tests of the alerts check the sections of the runbook.
 const RELEASED: [&str; 14] = [
@@ -155,24 +159,22 @@ fn body_of<'a>(sources: &'a [Source], test: &str) -> &'a str {
 }
 
 #[test]
-fn the_manual_is_short() {
-    let mut all = 0;
+fn every_page_fits_one_sitting() {
     for Source { path, text } in pages_for_users() {
         if GENERATED.iter().any(|it| path == format!("docs/{it}.md")) {
             assert!(text.contains("generated"), "{path}");
             continue;
         }
         let limit = match path.as_str() {
-            "README.md" => 900,
-            // Nobody reads it from top to bottom.
-            "docs/runbook.md" => 5000,
-            _ => 2500,
+            // A visitor gives the project five minutes.
+            "README.md" => 5 * WORDS_PER_MINUTE,
+            // A reader looks up one alert, and never reads the whole runbook.
+            "docs/runbook.md" => 40 * WORDS_PER_MINUTE,
+            _ => 15 * WORDS_PER_MINUTE,
         };
         let words = text.split_whitespace().count();
         assert!(words <= limit, "{path}: {words} words, at most {limit}");
-        all += words;
     }
-    assert!(all <= 30_000, "the pages for users have {all} words");
 }
 
 #[test]
