@@ -179,11 +179,16 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
 
-  # PyPI must list this workflow as a trusted publisher of zmesh-node and pyzmesh. Then set the
-  # variable in the repository.
+  # PyPI must list this workflow as a trusted publisher of zmesh-node and pyzmesh. It accepts only
+  # one new project for a workflow and an environment, so each project has its own environment.
   pypi:
     if: vars.PUBLISH_TO_PYPI == 'true'
     needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        project: [zmesh-node, pyzmesh]
+    environment: pypi-${{ matrix.project }}
     runs-on: ubuntu-24.04
     permissions:
       id-token: write
@@ -193,7 +198,9 @@ jobs:
           pattern: dist*
           merge-multiple: true
           path: all
-      - run: mkdir dist && mv all/*.whl dist
+      - run: mkdir dist && mv all/"${PROJECT//-/_}"-*.whl dist
+        env:
+          PROJECT: ${{ matrix.project }}
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   # Each crate must list this workflow as a trusted publisher. Then set the variable.
