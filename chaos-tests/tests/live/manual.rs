@@ -273,7 +273,7 @@ fn the_subscribers_go_on() {
                 "[b'USER.17.a', b'WORD']",
             ),
             (
-                desk.python("docs/work-queues.md", 1),
+                desk.python("docs/groups.md", 0),
                 "ORDER.new",
                 "[b'ORDER.new', b'WORD']",
             ),
