@@ -253,7 +253,7 @@ impl Command {
             },
             other => Err(format!(
                 "{} is not a command: a DEALER socket can send $zmesh.request, request-within, \
-                 request-all, get, get-topic, serve, unserve, fail-request, publish, \
+                 request-all, get, get-topic, read, serve, unserve, fail-request, publish, \
                  publish-keyed, subscribe, unsubscribe, push, push-later, push-keyed, \
                  push-tracked, cancel, resume, work, unwork, working, done, failed, retry, reject, \
                  notices or sync",

@@ -19,6 +19,7 @@ pub use self::format::{FormatError, Write};
 use crate::mesh::{Evidence, Stored, Time};
 use crate::names::groups::GROUP;
 use crate::wire::queues::Attempts;
+use crate::wire::values::{Ancestry, Fingerprint};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 /// The version of the storage format that this release writes to disks. Data with a higher version
@@ -210,6 +211,10 @@ pub(crate) struct SeenRow {
     /// A field that only earlier releases set. When it is read, it has the same meaning as the
     /// field `forgotten`. This release writes 0.
     pub(crate) converted: Stamp,
+    /// The writes from which the copy descends. A disk appends them to the other fields, and a
+    /// backup omits them.
+    #[serde(skip)]
+    pub(crate) ancestry: Ancestry,
 }
 
 /// The sort key of a topic's message: its stamp, its origin, and the sequence number that the
@@ -239,6 +244,10 @@ pub(crate) struct EntryRow {
     /// the other fields.
     #[serde(skip)]
     pub(crate) shown: Option<usize>,
+    /// Identifies all messages of the topic up to this row. A disk appends it to `shown`, and a
+    /// backup omits it.
+    #[serde(skip)]
+    pub(crate) fingerprint: Fingerprint,
 }
 
 /// The idempotency keys of the tasks and values that have arrived since the previous write to the

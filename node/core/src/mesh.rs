@@ -95,6 +95,8 @@ pub struct Mesh {
     received_at: Time,
     coverage: Coverage,
     incomplete_since: Option<Time>,
+    /// For the latest process whose data counts as lost: a time, and how long it was away then.
+    loss: Option<(Time, Time)>,
     has_own_disk: bool,
     is_disk_lost: bool,
     knows_disks: bool,
@@ -122,6 +124,7 @@ impl Mesh {
             received_at: Time::ZERO,
             coverage: Coverage::Complete,
             incomplete_since: None,
+            loss: None,
             has_own_disk: false,
             is_disk_lost: false,
             knows_disks: false,
@@ -394,6 +397,19 @@ impl Mesh {
     /// Since when data may be missing at the live nodes; `None` while they have all data.
     pub(crate) fn incomplete_since(&self) -> Option<Time> {
         self.incomplete_since
+    }
+
+    /// How long ago the last process disappeared that may have had the last copy of some data, and
+    /// that the mesh no longer waits for.
+    pub(crate) fn age_of_loss(&self, now: Time) -> Option<Time> {
+        self.loss.map(|(at, age)| age + now.saturating_sub(at))
+    }
+
+    /// Notes that the mesh continues without the data of a process that has been away for `age`.
+    fn note_loss(&mut self, age: Time, now: Time) {
+        if self.age_of_loss(now).is_none_or(|it| age < it) {
+            (self.loss, self.is_changed) = (Some((now, age)), true);
+        }
     }
 
     fn set_coverage(&mut self, coverage: Coverage, now: Time) {

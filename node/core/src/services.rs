@@ -28,6 +28,7 @@ mod links;
 mod majordomo;
 mod management;
 mod pools;
+mod reads;
 mod reply;
 mod rights;
 mod shares;
@@ -48,6 +49,7 @@ pub(crate) use self::forwarding::Forwarding;
 use self::gets::Gets;
 use self::majordomo::Majordomo;
 use self::pools::Pools;
+use self::reads::Reads;
 pub use self::stats::{ServiceStats, Stats, Step, WorkerStats};
 pub(crate) use self::verbs::NO_PROXY;
 use self::verbs::Sender;
@@ -58,7 +60,7 @@ use crate::output::Output;
 use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
 use crate::wire::PartitionSet;
 use crate::wire::services::{Fence, Message, Waiting};
-use crate::wire::values::Page;
+use crate::wire::values::{Found, Page};
 use crate::workers::ReplyQueue;
 
 /// The request/reply state machine of a node. It acts as the requester's node, as the owner of
@@ -71,6 +73,7 @@ pub struct Services {
     workers: Workers,
     majordomo: Majordomo,
     gets: Gets,
+    reads: Reads,
 }
 
 impl Services {
@@ -83,6 +86,7 @@ impl Services {
             workers: Workers::default(),
             majordomo: Majordomo::default(),
             gets: Gets::default(),
+            reads: Reads::default(),
         }
     }
 
@@ -105,6 +109,12 @@ impl Services {
         self.gets.handle_page(&mut self.context, from, page, stale);
     }
 
+    /// Handles an owner's answer to the follower's read with this number.
+    pub(crate) fn handle_found(&mut self, number: u64, found: Found, now: Time) {
+        self.context.now = now;
+        self.reads.handle_found(&mut self.context, number, found);
+    }
+
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.context.outputs.pop_front()
@@ -118,6 +128,7 @@ impl Services {
             self.workers.next_deadline(),
             self.majordomo.next_deadline(),
             self.gets.next_deadline(),
+            self.reads.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -131,6 +142,7 @@ impl Services {
         self.workers.handle_timeout(&mut self.context);
         self.pools.handle_timeout(&mut self.context);
         self.gets.handle_timeout(&mut self.context);
+        self.reads.handle_timeout(&mut self.context);
         self.dispatch_local();
     }
 
@@ -156,6 +168,7 @@ impl Services {
         self.workers.handle_topology(&mut self.context);
         self.pools.handle_topology(&mut self.context);
         self.gets.handle_topology(&mut self.context);
+        self.reads.reroute(&mut self.context, None);
         self.dispatch_local();
     }
 
@@ -210,6 +223,7 @@ impl Services {
         });
         context.send(peer, Message::TellRegistrations);
         self.workers.release_again(context, peer);
+        self.reads.reroute(context, Some(peer));
         self.report_interruption(peer);
         self.recover_waiting(peer);
         self.dispatch_local();
@@ -365,6 +379,7 @@ impl Services {
         }
         self.asks.forget(client);
         self.gets.forget(client);
+        self.reads.forget(client);
         self.workers.lose(&mut self.context, client);
         self.dispatch_local();
     }
@@ -375,6 +390,7 @@ impl Services {
         self.context.now = now;
         self.workers.handle_read(&mut self.context, client);
         self.gets.handle_read(&mut self.context, client);
+        self.reads.handle_room(&mut self.context, client);
         self.dispatch_local();
     }
 

@@ -24,6 +24,7 @@
 //! Copies are merged, never replaced (`copies`), and each copy reaches the owner (`offers`). Copies
 //! wait for their turn (`transfers`), and move through a `window` for each node (`sending`). A disk
 //! is one more copy (`stored`), and acks wait for it (`syncs`). `timers` lists the effects of time.
+//! Followers continue from a cursor (`reads`).
 
 mod answers;
 mod backup;
@@ -45,6 +46,7 @@ mod parked;
 mod pieces;
 mod progress;
 pub(crate) mod protection;
+mod reads;
 mod refusals;
 mod replicas;
 mod replication;
@@ -78,6 +80,7 @@ use self::offers::Offers;
 use self::owner::Owner;
 use self::parked::Endings;
 use self::pieces::Incoming;
+use self::reads::Reads;
 use self::replicas::Replicas;
 use self::room::Room;
 use self::stamping::Arrival;
@@ -106,6 +109,7 @@ pub struct LastValues {
     offers: Offers,
     incoming: Incoming,
     fetches: Fetches,
+    reads: Reads,
     room: Room,
     readings: Readings,
     windows: BTreeMap<Instance, Window>,
@@ -153,6 +157,7 @@ impl LastValues {
             offers: Offers::default(),
             incoming: Incoming::default(),
             fetches: Fetches::default(),
+            reads: Reads::default(),
             room: Room::default(),
             readings: Readings::default(),
             windows: BTreeMap::new(),
@@ -202,6 +207,7 @@ impl LastValues {
 
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
+        self.wake_reads();
         self.send_copies();
         self.owner.flush(&mut self.context, &self.copies);
         let restored = || self.copies.values_mut().take_restored();

@@ -115,9 +115,9 @@ impl Core {
             Inner::Restored(it) => router.handle_restored(&it),
             Inner::Fetch(node, fetch) => values.fetch(node, fetch, now),
             Inner::Page(to, page) => router.handle_page(to, *page, now),
-            Inner::Got(from, page, stale) => {
-                services.handle_page(from, &page, &stale, now);
-            }
+            Inner::Got(from, page, stale) => services.handle_page(from, &page, &stale, now),
+            Inner::Read(node, read) => values.send_read(node, *read, now),
+            Inner::Found(id, found) => services.handle_found(id, found, now),
         }
     }
 }

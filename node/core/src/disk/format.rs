@@ -7,7 +7,9 @@ use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
+use super::{
+    BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope, SeenRow,
+};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 /// The first byte of the header row's database key. Each kind of row has such a byte, and 0 is
@@ -20,6 +22,10 @@ const SEEN: u8 = 5;
 const ENTRY: u8 = 6;
 const RECENT: u8 = 7;
 const HORIZON: u8 = 8;
+
+/// Stands in a row for `EntryRow::shown` if no row is hidden. Version 0.2.1 reads it as a number of
+/// rows that no topic reaches.
+const ALL_SHOWN: usize = (1 << 21) - 1;
 
 /// One change to the key-value table in which a disk or a backup stores its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,7 +132,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
     fn partitions(&mut self, all: &BTreeMap<PartitionId, PartitionRows>) -> Result<(), E> {
         for (partition, rows) in all.iter().filter(|it| !it.1.keeps_seen) {
             self.key(SEEN, None, &[partition.get().into()])
-                .set(rows.seen.as_ref())?;
+                .set(rows.seen.as_ref().map(|it| (it, &it.ancestry)).as_ref())?;
         }
         // Sort the topics like their database keys, so that the writes to one database page follow
         // each other.
@@ -137,10 +143,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             self.key(ENTRY, Some(name), &[]).erase_below(&end)?;
             for (rank, entry) in &topic.entries {
                 self.key(ENTRY, Some(name), &numbers(*rank));
-                match entry.shown {
-                    Some(shown) => self.set(Some(&(entry, shown)))?,
-                    None => self.set(Some(entry))?,
-                }
+                let shown = entry.shown.unwrap_or(ALL_SHOWN);
+                self.set(Some(&(entry, shown, entry.fingerprint)))?;
             }
         }
         Ok(())
@@ -214,7 +218,10 @@ impl Rows {
             SEEN => {
                 let partition = u16::try_from(key.try_get_u64()?).map(PartitionId::new);
                 let partition = partition.map_err(|_| FormatError::Malformed)?;
-                self.partitions.entry(partition).or_default().seen = Some(decode(value)?);
+                let (row, rest) = decode_start(value)?;
+                let ancestry = decode_padded(rest, 2)?;
+                self.partitions.entry(partition).or_default().seen =
+                    Some(SeenRow { ancestry, ..row });
             }
             ENTRY => {
                 let name = take_name(&mut key)?;
@@ -227,13 +234,21 @@ impl Rows {
                 let topics = &mut self.partitions.entry(partition).or_default().topics;
                 let topic = topics.entry(Bytes::copy_from_slice(name)).or_default();
                 let (row, rest) = decode_start(value)?;
-                let shown = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+                let (shown, fingerprint) = decode_padded(rest, 2)?;
+                let shown = (!rest.is_empty() && shown != ALL_SHOWN).then_some(shown);
                 if topic.entries.is_empty() {
                     // Save memory by reserving room for just one value. Most topics have only one,
                     // and `push` would allocate room for four.
                     topic.entries.reserve_exact(1);
                 }
-                topic.entries.push((rank, EntryRow { shown, ..row }));
+                topic.entries.push((
+                    rank,
+                    EntryRow {
+                        shown,
+                        fingerprint,
+                        ..row
+                    },
+                ));
             }
             RECENT => drop(self.recent.insert(key.try_get_u64()?, decode(value)?)),
             _ => return Err(FormatError::Malformed),
@@ -304,6 +319,8 @@ mod tests {
                 // format, which would lose it.
                 let topics = rows.partitions.values_mut().flat_map(|it| it.topics.values_mut());
                 topics.for_each(super::super::TopicRows::remove_hidden);
+                let seen = rows.partitions.values_mut().flat_map(|it| &mut it.seen);
+                seen.for_each(|it| it.ancestry = Default::default());
                 (rows.header.extension, rows.horizons) = Default::default();
                 prop_assert_eq!(Rows::from_bytes(&rows.to_bytes()), Ok(rows));
             }

@@ -47,10 +47,13 @@ impl TopicRows {
     }
 
     /// Removes the overwritten values that were stored in case a merge restores them. The backup
-    /// format could not tell them from current values.
+    /// format could not tell them from current values. Also removes the fingerprints, which a
+    /// backup omits.
     pub(crate) fn remove_hidden(&mut self) {
         self.entries.drain(..self.hidden());
-        self.entries.iter_mut().for_each(|it| it.1.shown = None);
+        for (_, row) in &mut self.entries {
+            (row.shown, row.fingerprint) = Default::default();
+        }
     }
 }
 

@@ -248,7 +248,7 @@ impl Absences {
     /// Decides whether data of the absent or just returned process `id` may be missing. If so, adds
     /// its name to `awaited`, or to `unmerged` if the data is on its way to the owners. Also adds
     /// the name to `disks` if the data is on an absent or lost disk.
-    fn judge(&mut self, mesh: &Mesh, id: Instance, now: Time) {
+    fn judge(&mut self, mesh: &mut Mesh, id: Instance, now: Time) {
         let one = &self.processes[&id];
         let (is_away, record) = (one.away.is_some(), &one.record);
         let had_last_copies = is_away && self.had_last_copies(record);
@@ -278,6 +278,8 @@ impl Absences {
             self.unmerged.insert(name());
         } else if one.was_awaited {
             self.awaited.insert(name());
+        } else if !stops && (is_lost || had_last_copies && !is_back) {
+            mesh.note_loss(one.age(now), now);
         }
         if is_away && one.was_awaited && one.shared.is_none() {
             one.share(&mut self.changes);

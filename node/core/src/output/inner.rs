@@ -6,7 +6,7 @@ use super::errors::{InquiryError, PublishError, PushError};
 use crate::mesh::{ClientId, Instance};
 use crate::wire::pubsub::{RecordAck, Restored};
 use crate::wire::queues::Verdict;
-use crate::wire::values::{Fetch, Page, Record};
+use crate::wire::values::{Fetch, Found, Page, Read, Record};
 use crate::wire::{Header, MessageSeq, PartitionId, PartitionSet, Stamp, StreamId};
 
 /// A message from one part of the core to another.
@@ -81,6 +81,10 @@ pub enum Inner {
     Elsewhere(StreamId),
     /// Asks the given node for last values. A node can also ask itself.
     Fetch(Instance, Fetch),
+    /// `services` → `values`: asks the given node for a topic's messages after a cursor.
+    Read(Instance, Box<Read>),
+    /// `values` → `services`: an owner has answered the read from a cursor with this id.
+    Found(u64, Found),
     /// Sends a page of last values to the given node.
     Page(Instance, Box<Page>),
     /// The given node has sent a page of last values for a client's `$zmesh.get`. The set names the

@@ -59,6 +59,10 @@ impl Services {
                 None => context.refuse(client, &Wrong::plain(NO_FAILED_REQUEST.into())),
             },
             Some(Verb::Get(get)) => self.gets.begin(context, client, get),
+            Some(Verb::Read(read)) => {
+                self.reads
+                    .begin(context, &mut self.gets.orders, client, read)
+            }
             Some(Verb::Serve { service, credit }) => {
                 workers.serve(context, client, service, credit);
             }
@@ -115,6 +119,7 @@ impl Services {
             Ok(Verb::Request(request) | Verb::RequestAll(request)) => request.reply,
             Err(wrong) => wrong.reply,
             Ok(Verb::Get(get)) => get.reply,
+            Ok(Verb::Read(read)) => read.reply,
             Ok(Verb::Serve { .. } | Verb::Unserve { .. }) => Reply::PLAIN,
         };
         context.refuse(client, &Wrong { reply, text });

@@ -32,6 +32,11 @@ impl Forwarding {
         }
     }
 
+    /// Whether a topic or service is configured to stay in this edge.
+    pub(super) fn is_local(&self, name: &[u8]) -> bool {
+        self.local.covers(name)
+    }
+
     /// Whether the uplink is down, and `service` is one whose requests this edge may forward to the
     /// hub.
     pub(super) fn misses_hub(&self, service: &[u8]) -> bool {

@@ -25,8 +25,8 @@ use crate::wire::{PartitionId, PartitionSet};
 /// nodes.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
-const MISSING: &str = "some values may be missing, because their nodes are down or cut off: bring \
-                       them back, run `zmesh accept-loss`, or wait for up to ten minutes";
+pub(super) const MISSING: &str = "some values may be missing, because their nodes are down or cut \
+     off: bring them back, run `zmesh accept-loss`, or wait for up to ten minutes";
 
 /// How many `$zmesh.get` commands can be unfinished at this node. This limits memory, because each
 /// can await a page of values from every node.
@@ -36,9 +36,9 @@ const MOST_OPEN: usize = 1000;
 /// answers cannot use up the node's limit, and block the gets of others.
 const MOST_OF_CLIENT: usize = 100;
 
-/// A `$zmesh.get` fetches more last values only while fewer bytes than this wait to be written to
-/// its client.
-const READ_AHEAD_BYTES: usize = 256 << 10;
+/// A get or a follower's read fetches more last values only while fewer bytes than this wait to be
+/// written to its client.
+pub(super) const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A client's request for last values.
 #[derive(Clone, Debug, PartialEq, Eq)]

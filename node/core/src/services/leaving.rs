@@ -64,6 +64,7 @@ impl Services {
     pub fn handle_withdrawal(&mut self) {
         self.asks.is_withdrawn = true;
         self.gets.is_withdrawn = true;
+        self.reads.handle_withdrawal(&mut self.context);
     }
 
     /// Whether this node has no request/reply work left for other nodes: no request is at its

@@ -35,6 +35,10 @@ impl Context {
                 self.deny(client, &get.reply, Right::Subscribe, &get.prefix);
                 None
             }
+            Verb::Read(read) if !rule.allows(Right::Subscribe, &read.topic) => {
+                self.deny(client, &read.reply, Right::Subscribe, &read.topic);
+                None
+            }
             Verb::Serve { service, .. } | Verb::Unserve { service }
                 if !rule.allows(Right::Serve, &service) =>
             {

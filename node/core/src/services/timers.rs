@@ -114,6 +114,14 @@ pub(super) const SLOW_REQUEST_AFTER: Time = Time::from_millis(300);
 /// `READ_TICK` (250 ms).
 pub(super) const GET_TIMEOUT: Time = Time::from_secs(5);
 
+/// A follower's read (`$zmesh.read`) waits this long for a new message, and is then answered
+/// without one. So a follower can tell a quiet topic from a silent node.
+pub(super) const READ_WAIT: Time = Time::from_secs(4);
+
+/// A follower's read fails with `timeout` if the topic's owner has not served it in this time. A
+/// read that a node has refused is repeated at the next `READ_TICK` (250 ms).
+pub(super) const READ_TIMEOUT: Time = READ_WAIT.saturating_add(GET_TIMEOUT);
+
 // Periods for the statistics of services, and for the findings about failing services
 
 /// Rates of requests and failures are measured over a sliding window of this length.

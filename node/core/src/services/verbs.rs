@@ -7,6 +7,7 @@ use zmesh_zmtp::parts::Parts;
 
 use super::gets::Get;
 use super::majordomo::WorkerCommand;
+use super::reads::Read;
 use super::reply::{Form, Reply};
 use crate::command::{
     ClientFormat, Command, Header, MAX_NAME_BYTES, Side, Version, WorkerFormat, wrong_service_name,
@@ -40,6 +41,8 @@ pub(super) enum Verb {
     Fail { id: Bytes, reason: Bytes },
     /// The client reads last values.
     Get(Get),
+    /// The client reads a topic's messages after a cursor.
+    Read(Read),
     /// The client offers a service, with this credit.
     Serve { service: Bytes, credit: u32 },
     /// The client no longer offers a service.
@@ -144,7 +147,7 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
             otherwise: Some(Box::new(otherwise)),
             ..request
         })),
-        (Err(_), numbered) | (_, numbered @ Ok(Verb::Get(_))) => numbered,
+        (Err(_), numbered) | (_, numbered @ Ok(Verb::Get(_) | Verb::Read(_))) => numbered,
         (plain, _) => plain,
     }
 }
@@ -209,6 +212,9 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
     }
     if !is_command {
         return request(reply, first, message.from(1));
+    }
+    if first == "$zmesh.read" {
+        return Read::parse(message, reply).map(Verb::Read);
     }
     if reply.delimiter && !is_for_req_sockets(&first) {
         let text = format!(

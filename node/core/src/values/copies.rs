@@ -1,27 +1,25 @@
 //! This node's copies of partitions: their logs and values, and whether it is owner or replica.
 
+mod sweeping;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::budget::Budget;
 use super::context::Context;
 use super::log::{Added, Log, Mark};
-use super::ownership::Ownership;
+use super::ownership::{Ownership, Wakeups};
 use super::pieces::{Snapshot, Whole};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
-use super::store::{FirstAttempt, Store};
+use super::store::{FirstAttempt, Precedence, Store};
 use crate::invariants::invariant;
 use crate::memory::PartitionMap;
-use crate::mesh::{Coverage, Instance, Time};
+use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::pubsub::MISSED;
-use crate::wire::values::{Basis, End, LastRecord, Message, Part, Stamped};
+use crate::wire::values::{Basis, End, LastRecord, Message, Part, Stamped, Version};
 use crate::wire::{LogSeq, OfferSeq, PartitionId, PartitionSet, Term};
-
-/// The partitions are divided into this many slices. Each tick searches one for expired topics.
-const SLICES: u16 = 64;
 
 /// Which topics of a copy are sent.
 #[derive(Clone, Copy, Debug)]
@@ -46,8 +44,7 @@ pub(super) struct Copies {
     /// The partitions with records that are not yet delivered to all subscribers, or whose delivery
     /// is not yet reported to the replica.
     busy: PartitionSet,
-    /// Which of the [`SLICES`] groups of partitions was last chosen for a search for expired
-    /// topics.
+    /// The slice of the partitions that was last chosen for a search for expired topics.
     slice: u16,
     own_records: u64,
 }
@@ -65,6 +62,10 @@ impl Copies {
 
     pub(super) fn ownership(&self) -> &Ownership {
         &self.ownership
+    }
+
+    pub(super) fn wakeups_mut(&mut self) -> &mut Wakeups {
+        &mut self.ownership.wakeups
     }
 
     pub(super) fn own_records(&self) -> u64 {
@@ -256,6 +257,14 @@ impl Copies {
                 stamp,
             });
         }
+        if let Some(term) = self
+            .ownership
+            .term(partition)
+            .filter(|_| log.stored > stored)
+        {
+            let version = Version::new(context.me, term, log.stored);
+            self.values.note_version(partition, version);
+        }
         log.drop_finished();
         is_behind
     }
@@ -313,6 +322,8 @@ impl Copies {
         self.values.store(&logged.record, stamped.stamp, now);
         log.append(stamped);
         log.note_stored();
+        let version = Version::new(from, log.term, log.last);
+        self.values.note_version(partition, version);
         self.busy.insert(partition);
         true
     }
@@ -402,16 +413,26 @@ impl Copies {
     /// them. With `takes_log`, the received log also replaces this node's log.
     pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
         let (partition, now) = (whole.partition, context.now);
-        let is_changed = self.values.merge(partition, whole.contents, now);
         // As an owner that stays with its own log, ignore the unpublished records in the received
         // log. Their origins will resend them.
         if !takes_log && !whole.is_replica {
-            return is_changed;
+            return self.values.merge(partition, whole.contents, now);
         }
+        let End {
+            term, last, stored, ..
+        } = whole.end;
+        let version = (last > stored).then(|| Version::new(whole.from, term, last));
+        let precedence = Precedence::Theirs(version);
+        let is_changed = self
+            .values
+            .merge_with(partition, whole.contents, precedence, now);
         for Stamped { stamp, logged } in &whole.records {
-            if logged.first > whole.end.stored {
+            if logged.first > stored {
                 self.values.store(&logged.record, *stamp, now);
             }
+        }
+        if let Some(version) = version {
+            self.values.note_version(partition, version);
         }
         if takes_log {
             invariant("no copy replaces the log of an owner", || {
@@ -450,44 +471,6 @@ impl Copies {
         if let Some(log) = self.logs.remove(&partition) {
             self.ownership.fence(partition, log.term);
             self.values.forget(partition);
-        }
-    }
-
-    /// While nodes are apart, makes the store retain idempotency keys and overwritten values. The
-    /// later merge needs them to undo writes that were only resends.
-    pub(super) fn check_split(&mut self, context: &Context) {
-        // Check whether nodes are apart. A peer that has withdrawn as unreachable does not count:
-        // it owns nothing, and still sends its copies.
-        if context.mesh.may_hide_clients() || context.mesh.coverage() != Coverage::Complete {
-            self.values.note_split(context.now);
-        }
-    }
-
-    /// Removes expired values and old tombstones of deleted topics, as far as the budget allows.
-    pub(super) fn sweep(&mut self, context: &mut Context, budget: &mut Budget) {
-        let expired = self.values.sweep(budget, context.now);
-        // Make the subscribers' nodes reread these partitions, so that they notice the expiry.
-        for partition in expired.and(self.ownership.owned()).iter() {
-            context.output(Inner::Merged(partition));
-        }
-    }
-
-    /// Chooses the next partitions for [`Copies::sweep`] to search for expired topics. In those,
-    /// forgets the sequence numbers of origins that have long gone.
-    pub(super) fn plan_sweep(&mut self, context: &mut Context) {
-        let now = context.now;
-        self.check_split(context);
-        self.values.plan_notifying(now);
-        self.slice = (self.slice + 1) % SLICES;
-        let partitions = self.logs.keys();
-        let searched = partitions.filter(|partition| partition.get() % SLICES == self.slice);
-        for partition in searched.collect::<Vec<PartitionId>>() {
-            self.values.plan_search(partition);
-            self.values
-                .forget_origins(partition, |it| context.is_long_gone(it), now);
-            if let Some(log) = self.logs.get_mut(&partition) {
-                log.forget_origins(|origin| context.is_long_gone(origin));
-            }
         }
     }
 }

@@ -74,6 +74,8 @@ impl LastValues {
             Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
             Message::Offered(number) => claims.handle_offered(from, number),
             Message::Park => offers.require_parking(),
+            Message::Read(read) => self.handle_read(from, read),
+            Message::Found(id, found) => context.output(Inner::Found(id, found)),
         }
     }
 

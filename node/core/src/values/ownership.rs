@@ -36,6 +36,31 @@ pub(super) struct Ownership {
     /// For each peer, the partitions that this node last reminded it to claim, each with this
     /// node's term as their owner.
     reminders: BTreeMap<Instance, Vec<(PartitionId, Term)>>,
+    pub(super) wakeups: Wakeups,
+}
+
+/// Notes when a partition that followers wait for gets new messages or another owner.
+#[derive(Debug, Default)]
+pub(super) struct Wakeups {
+    watched: PartitionSet,
+    woken: Vec<PartitionId>,
+}
+
+impl Wakeups {
+    /// Makes [`Wakeups::pop`] return the partition once, after its next change.
+    pub(super) fn watch(&mut self, partition: PartitionId) {
+        self.watched.insert(partition);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<PartitionId> {
+        self.woken.pop()
+    }
+
+    fn wake(&mut self, partition: PartitionId) {
+        if self.watched.remove(partition) {
+            self.woken.push(partition);
+        }
+    }
 }
 
 impl Ownership {
@@ -68,6 +93,7 @@ impl Ownership {
 
     pub(super) fn acquire(&mut self, partition: PartitionId, term: Term) {
         self.owned.insert(partition);
+        self.wakeups.wake(partition);
         if self.lacking.contains(partition) {
             self.withheld.insert(partition);
         }
@@ -78,6 +104,7 @@ impl Ownership {
     /// owner.
     pub(super) fn release(&mut self, partition: PartitionId) -> Option<Term> {
         self.withheld.remove(partition);
+        self.wakeups.wake(partition);
         self.unannounced.remove(partition);
         self.owned.remove(partition).then(|| self.terms[&partition])
     }
@@ -125,6 +152,7 @@ impl Ownership {
     /// whether subscribers may have missed values, so that their nodes must reread the partition.
     pub(super) fn note_published(&mut self, partition: PartitionId) -> bool {
         assert!(self.owned.contains(partition), "only an owner publishes");
+        self.wakeups.wake(partition);
         if !self.lacking.contains(partition) {
             self.withheld.remove(partition);
         }

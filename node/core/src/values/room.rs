@@ -229,6 +229,7 @@ mod tests {
             silent_ms: 0,
             forgotten: Stamp::new(1),
             entries: Vec::new(),
+            fingerprint: Default::default(),
         };
         Whole {
             from: Instance(from),

@@ -6,8 +6,10 @@
 mod backup;
 mod batches;
 mod changed;
+mod cursors;
 mod digest;
 mod expiry;
+mod fingerprints;
 mod forgetting;
 mod index;
 mod keys;
@@ -24,6 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
 
+pub(super) use self::cursors::Unread;
+pub(super) use self::fingerprints::Precedence;
 use self::index::Index;
 use self::keys::{Attempt, Keys};
 pub(super) use self::rows::topic_entries;
@@ -40,7 +44,7 @@ use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
 use crate::wire::pubsub::Restored;
-use crate::wire::values::{Id, Record};
+use crate::wire::values::{Ancestry, Id, Record};
 use crate::wire::{MessageSeq, PartitionId, PartitionSet, Stamp};
 
 fn clock(now: Time) -> Time {
@@ -95,6 +99,7 @@ struct PartitionCopy {
     /// For each origin, all sequence numbers up to the highest one stored in this partition. They
     /// identify records that were seen before, but do not decide which value wins a merge.
     numbers: Ids,
+    ancestry: Ancestry,
     /// The highest stamp that this node has seen or assigned in this partition.
     latest: Stamp,
     /// The highest stamp of the deleted, evicted or expired topics whose tombstones were dropped.
@@ -465,12 +470,17 @@ impl PartitionCopy {
                 topic.forget();
             }
             let (length, was_last) = (Length { keep, hidden }, is_last(topic));
+            let mut is_new = !run.may_be_seen;
             if run.may_be_seen || run.stamp <= topic.stamp() {
-                topic.insert(entries, length);
+                is_new |= topic.insert(entries, length);
             } else {
                 for (at, entry) in (first..).zip(entries) {
                     topic.push(entry, Some(at) == deletion, length);
                 }
+            }
+            if is_new {
+                let count = run.spans.len() as u64;
+                topic.fingerprint = topic.fingerprint.with((run.origin, run.number), count);
             }
             if is_last(topic) && !was_last {
                 topic.touched = match topic.messages() {

@@ -52,6 +52,7 @@ impl LastValues {
             self.readings
                 .check(context, copies.values_mut().clock_mut());
         }
+        self.check_reads();
         self.do_chores();
     }
 }

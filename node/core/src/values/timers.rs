@@ -23,7 +23,8 @@
 //! - `pubsub`: the origin resends a record that is not done after 5 s. An acked write that is not
 //!   done after 30 s fails, although it may still be stored. A reader that has got no page for 2 s
 //!   asks again.
-//! - `services`: a get that makes no progress for 5 s fails.
+//! - `services`: a get that makes no progress for 5 s fails. A follower's read waits for news
+//!   for 4 s, and fails after 9 s.
 //! - `copies`: a resend with the same idempotency key changes nothing for 2 minutes. Keys stay
 //!   longer while nodes are apart.
 //! - `mesh`: after a pause or a cut, an owner serves no reader until its peers agree, or for 2 s.

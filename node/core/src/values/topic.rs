@@ -9,7 +9,7 @@ use crate::copies::STAND_IN;
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
-use crate::wire::values::{Id, StoredEntry, TopicEntries};
+use crate::wire::values::{Fingerprint, Id, StoredEntry, TopicEntries};
 use crate::wire::{MessageSeq, Stamp};
 
 /// The estimated memory overhead of each stored message, in addition to its length.
@@ -99,6 +99,8 @@ pub(super) struct Topic {
     /// The stamp of the topic's last evicted or expired message, or 0. A message with a lower stamp
     /// can no longer become the topic's value.
     pub(super) forgotten: Stamp,
+    /// Identifies all messages that the topic has ever had, including the removed ones.
+    pub(super) fingerprint: Fingerprint,
     /// When the topic's last message arrived, or when its messages were evicted or expired.
     pub(super) touched: Time,
     /// The topic's sort key in the eviction order: a copy of `touched`, the time of its last write.
@@ -125,6 +127,7 @@ pub(super) struct Outline {
     /// The stamp of the topic's newest message, if it has any.
     pub(super) last: Option<Stamp>,
     pub(super) forgotten: Stamp,
+    pub(super) fingerprint: Fingerprint,
     pub(super) edits: u32,
 }
 
@@ -139,6 +142,7 @@ impl Topic {
             hidden: Vec::new(),
             bytes: 0,
             forgotten: Stamp::ZERO,
+            fingerprint: Fingerprint::EMPTY,
             touched: Time::ZERO,
             listed: Time::ZERO,
             edits: 0,
@@ -150,6 +154,7 @@ impl Topic {
             entries: self.hidden.len() + self.entries.len(),
             last: self.entries.back().map(|it| it.stamp),
             forgotten: self.forgotten,
+            fingerprint: self.fingerprint,
             edits: self.edits,
         }
     }
@@ -223,12 +228,18 @@ impl Topic {
     }
 
     /// Inserts `entries` among the topic's entries, sorted by stamp, and applies the limits in
-    /// `length`. Entries that the topic already has are ignored.
-    pub(super) fn insert(&mut self, entries: impl Iterator<Item = Entry>, mut length: Length) {
+    /// `length`. Entries that the topic already has are ignored. Returns whether readers now get
+    /// one of the new entries.
+    pub(super) fn insert(
+        &mut self,
+        entries: impl Iterator<Item = Entry>,
+        mut length: Length,
+    ) -> bool {
         let known = BTreeSet::from_iter(self.all().map(Entry::id));
         let new = entries.filter(|it| !known.contains(&it.id()));
         length.hidden = length.hidden.max(self.hidden());
         self.set(self.all().cloned().chain(new).collect(), length);
+        self.entries.iter().any(|it| !known.contains(&it.id()))
     }
 
     /// Replaces the topic's entries with the newest of `entries`, up to the limits in `length`. All

@@ -2,17 +2,25 @@
 
 mod contents;
 mod fetch_id;
+mod history;
 mod page;
+mod read;
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 
 pub use self::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 pub use self::fetch_id::{FetchId, FetchKind};
+pub use self::history::{Ancestry, Appended, Fingerprint, Version};
 pub(crate) use self::page::RETIRED;
 pub use self::page::{LastHeard, Page};
+pub(crate) use self::read::{CURSOR_BYTES, CursorText, READ_PROTOCOL};
+pub use self::read::{Cursor, Found, Read, Start};
 use super::batch::Header;
 use super::partitions::PartitionSet;
-use super::{Body, Frame, Retired};
+use super::{Body, Flag, Frame, Retired};
 use crate::mesh::Instance;
 use crate::wire::{
     LogSeq, MessageSeq, OfferSeq, PartitionId, ReplicationSeq, Stamp, SyncSeq, Term,
@@ -94,8 +102,7 @@ pub struct Stamped {
 }
 
 /// One of the pieces in which a node sends its copy of a partition's last values to another node.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[bincode(decode_context = "Frame")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// The partition.
     pub partition: PartitionId,
@@ -113,6 +120,45 @@ pub struct Part {
     /// the copy's end.
     pub end: Option<End>,
 }
+
+impl Encode for Part {
+    fn encode<E: Encoder>(&self, to: &mut E) -> Result<(), EncodeError> {
+        (self.partition, self.index, self.offer).encode(to)?;
+        (&self.contents, &self.unfinished, &self.end).encode(to)?;
+        let ancestry = &self.contents.ancestry.0;
+        let mut fingerprints = self.contents.topics.iter().map(|it| it.fingerprint.0);
+        if *ancestry == Ancestry::default()
+            && fingerprints.clone().all(|it| it == Fingerprint::EMPTY)
+        {
+            return Ok(());
+        }
+        (true, ancestry).encode(to)?;
+        fingerprints.try_for_each(|it| it.encode(to))
+    }
+}
+
+impl Decode<Frame> for Part {
+    fn decode<D: Decoder<Context = Frame>>(from: &mut D) -> Result<Self, DecodeError> {
+        let (partition, index, offer, contents, unfinished, end) = Decode::decode(from)?;
+        let mut part = Self {
+            partition,
+            index,
+            offer,
+            contents,
+            unfinished,
+            end,
+        };
+        if Flag::decode(from)?.0 {
+            part.contents.ancestry.0 = Decode::decode(from)?;
+            for topic in &mut part.contents.topics {
+                topic.fingerprint.0 = Decode::decode(from)?;
+            }
+        }
+        Ok(part)
+    }
+}
+
+bincode::impl_borrow_decode_with_context!(Part, Frame);
 
 /// Says which data a [`Message::Delta`] leaves out of a partition's copy. The receiving node must
 /// already have that data.
@@ -286,6 +332,10 @@ pub enum Message {
     /// Answers the [`Message::Sync`] with this number: the answering node has written the received
     /// last values to its disk, except for those of these partitions.
     SyncedExcept(SyncSeq, PartitionSet),
+    /// Follower's node → owner: asks for a topic's messages after a cursor.
+    Read(Read),
+    /// Owner → follower's node: answers the [`Message::Read`] with this id.
+    Found(u64, Found),
 }
 
 /// A request for the last values of topics with a prefix.
@@ -319,6 +369,7 @@ impl Message {
             | Self::Hurry(_)
             | Self::Search(..)
             | Self::Searched(..)
+            | Self::Read(_)
             | Self::Fetch(_) => true,
             Self::Begin { .. }
             | Self::Replicate(_)
@@ -339,6 +390,7 @@ impl Message {
             | Self::Delta(..)
             | Self::Granted(..)
             | Self::SyncedExcept(..)
+            | Self::Found(..)
             | Self::Park => false,
         }
     }
@@ -355,7 +407,11 @@ impl Message {
         };
         let entries = topics.iter().flat_map(|it| &it.entries);
         let records = stamped.iter().map(|it| &it.logged.record.body);
-        entries.map(|it| &it.message).chain(records)
+        let page = match self {
+            Self::Found(_, Found::Page(page)) => Some(page),
+            _ => None,
+        };
+        entries.map(|it| &it.message).chain(records).chain(page)
     }
 }
 

@@ -22,7 +22,7 @@ impl Store {
         now: Time,
     ) -> bool {
         theirs.entries.retain(|it| !topic::is_deletion(&it.message));
-        theirs.forgotten = Stamp::ZERO;
+        (theirs.forgotten, theirs.fingerprint) = Default::default();
         let (name, last) = (theirs.name.clone(), theirs.entries.last().map(Entry::from));
         let Some(last) = last else {
             outcomes.finished += 1;

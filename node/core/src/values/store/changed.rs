@@ -106,8 +106,9 @@ impl Changed {
         // `keep` works on a full disk. The stamp of the dropped messages (`forgotten`) can wait for
         // the topic's next row, because the remaining messages have later stamps.
         let is_trimmed = after.last == before.last && after.entries < before.entries;
-        let is_appended =
-            after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
+        let is_appended = after.edits == before.edits
+            && (after.forgotten == before.forgotten || is_trimmed)
+            && (after.fingerprint == before.fingerprint || after.last > before.last);
         let topics = &mut self.changes_of(partition).topics;
         match topics.get_mut(&topic.name) {
             // Drop the pending change of a topic that is removed before it was ever written.

@@ -17,7 +17,7 @@ impl Store {
         for topic in copy.flat_map(|it| it.topics.values()) {
             let counts = [topic.name.len(), topic.hidden(), topic.entries().len()];
             put(&mut bytes, counts.map(|it| it as u64));
-            put(&mut bytes, [topic.forgotten.get()]);
+            put(&mut bytes, [topic.forgotten.get(), topic.fingerprint.0]);
             bytes.extend_from_slice(&topic.name);
             for it in topic.all() {
                 put(

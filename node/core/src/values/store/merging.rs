@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::batches::row_bytes;
+use super::fingerprints::{History, Kinship, Precedence};
 use super::keys::Attempt;
 use super::{PartitionCopy, Store, clock, has_expired, keep_in};
 use crate::mesh::Time;
@@ -18,7 +19,7 @@ use crate::values::clock::nanos;
 use crate::values::timers::AGE_ERROR;
 use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
 use crate::wire::pubsub::Restored;
-use crate::wire::values::{Contents, FinishedIds, Id, Key, TopicEntries};
+use crate::wire::values::{Appended, Contents, FinishedIds, Id, Key, TopicEntries};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 /// The messages that a merge has recognized as a publisher's resends. Maps the id of each resend to
@@ -73,6 +74,7 @@ impl Store {
             topics: topics.flat_map(|it| export(it, now)).collect(),
             finished: copy.highest(now),
             forgotten: copy.forgotten,
+            ancestry: Appended(copy.ancestry.clone()),
             ..Contents::default()
         }
     }
@@ -104,8 +106,19 @@ impl Store {
     /// Merges `other` into this node's copy of the partition. Returns whether this node's copy has
     /// changed.
     pub(crate) fn merge(&mut self, partition: PartitionId, other: Contents, now: Time) -> bool {
+        self.merge_with(partition, other, Precedence::Own, now)
+    }
+
+    /// Like [`Store::merge`], with a choice of the copy whose cursors stay valid if only one can.
+    pub(in crate::values) fn merge_with(
+        &mut self,
+        partition: PartitionId,
+        other: Contents,
+        precedence: Precedence,
+        now: Time,
+    ) -> bool {
         let bytes = other.topics.iter().map(row_bytes).sum();
-        let is_new = self.merge_copy(partition, other, now);
+        let is_new = self.merge_copy(partition, other, precedence, now);
         if is_new {
             self.index.note_numbers(partition);
         }
@@ -123,6 +136,7 @@ impl Store {
         &mut self,
         partition: PartitionId,
         mut other: Contents,
+        precedence: Precedence,
         now: Time,
     ) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
@@ -136,6 +150,8 @@ impl Store {
         let (resends, mut is_new) = self.merge_keys(partition, &other.keys, now);
         let copy = self.copies.get_or_default(partition);
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
+        let kinship = Kinship::of(&copy.ancestry, &other.ancestry.0, precedence);
+        is_new |= copy.ancestry.merge(&other.ancestry.0);
         // Find the local topics with a message that has turned out to be a publisher's resend. They
         // are merged below even if `other` lacks them, so that the resend gets the stamp of its
         // original.
@@ -147,36 +163,9 @@ impl Store {
             .filter(is_hit);
         let hit: Vec<TopicEntries> = hit.map(|it| without_entries(&it.name)).collect();
         for parts in listed.chain(hit.chunks(1)) {
-            let theirs = &parts[parts.len() - 1];
-            if let Some(last) = theirs.entries.last() {
-                // Estimate the current time of the shared clock that stamps values: the value's
-                // stamp plus its age. After a restart, the node has no other trace of that clock.
-                let age = nanos(Time::from_millis(theirs.silent_ms));
-                self.stamps.estimate(last.stamp.saturating_add(age), now);
-            }
-            let rule = self.rules.rule_of(&theirs.name);
-            let keep_for = rule.and_then(|it| it.keep_for);
-            let length = Length {
-                keep: keep_in(rule),
-                hidden: self.index.room_to_hide(self.keys.are_held()),
-            };
-            is_new |= self
-                .index
-                .change(partition, &mut copy.topics, &theirs.name, |topic| {
-                    let shown = shown_resends(topic, theirs, &resends);
-                    let is_changed = merge_topic(topic, parts, &resends, length, keep_for, now);
-                    let undone = shown.into_iter().filter_map(|it| restored(topic, it?));
-                    self.restored.extend(undone);
-                    is_changed
-                });
-            copy.latest = copy.latest.max(theirs.forgotten);
-            for entry in &theirs.entries {
-                copy.latest = copy.latest.max(entry.stamp);
-                let at = since(theirs.silent_ms, now);
-                copy.numbers
-                    .insert(entry.origin, 1..=entry.number.get(), at);
-            }
+            is_new |= self.merge_listed(partition, parts, &resends, kinship, now);
         }
+        let copy = self.copies.get_or_default(partition);
         for it in other.finished {
             let at = since(it.age_ms, now);
             is_new |= copy.numbers.insert(it.origin, 1..=it.last.get(), at);
@@ -186,6 +175,52 @@ impl Store {
         (copy.merged_at, copy.is_lasting) = (now, false);
         if self.rules.notifies_any() {
             copy.search_at(clock(now));
+        }
+        is_new
+    }
+
+    /// Merges one topic of another copy, which lists it as `parts`. Returns whether the topic has
+    /// changed.
+    fn merge_listed(
+        &mut self,
+        partition: PartitionId,
+        parts: &[TopicEntries],
+        resends: &Resends,
+        kinship: Kinship,
+        now: Time,
+    ) -> bool {
+        let copy = self.copies.get_or_default(partition);
+        let theirs = &parts[parts.len() - 1];
+        if let Some(last) = theirs.entries.last() {
+            // Estimate the current time of the shared clock that stamps values: the value's
+            // stamp plus its age. After a restart, the node has no other trace of that clock.
+            let age = nanos(Time::from_millis(theirs.silent_ms));
+            self.stamps.estimate(last.stamp.saturating_add(age), now);
+        }
+        let rule = self.rules.rule_of(&theirs.name);
+        let keep_for = rule.and_then(|it| it.keep_for);
+        let length = Length {
+            keep: keep_in(rule),
+            hidden: self.index.room_to_hide(self.keys.are_held()),
+        };
+        let is_new = self
+            .index
+            .change(partition, &mut copy.topics, &theirs.name, |topic| {
+                let shown = shown_resends(topic, theirs, resends);
+                let (own, other) = (History::of(topic), History::of_parts(parts));
+                let is_changed = merge_topic(topic, parts, resends, length, keep_for, now);
+                topic.fingerprint =
+                    kinship.merged(&own, &other, topic, |it| resends.contains_key(it));
+                let undone = shown.into_iter().filter_map(|it| restored(topic, it?));
+                self.restored.extend(undone);
+                is_changed || topic.fingerprint != own.fingerprint
+            });
+        copy.latest = copy.latest.max(theirs.forgotten);
+        for entry in &theirs.entries {
+            copy.latest = copy.latest.max(entry.stamp);
+            let at = since(theirs.silent_ms, now);
+            copy.numbers
+                .insert(entry.origin, 1..=entry.number.get(), at);
         }
         is_new
     }
@@ -240,6 +275,7 @@ fn export(topic: &Topic, now: Time) -> impl Iterator<Item = TopicEntries> {
         silent_ms: age_ms(topic.touched, now),
         forgotten: topic.forgotten,
         entries: topic.all().cloned().map(Into::into).collect(),
+        fingerprint: Appended(topic.fingerprint),
     };
     parts(all, topic.hidden())
 }
@@ -380,5 +416,6 @@ fn without_entries(name: &[u8]) -> TopicEntries {
         silent_ms: 0,
         forgotten: Stamp::ZERO,
         entries: Vec::new(),
+        fingerprint: Appended::default(),
     }
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::merging::parts;
-use super::{PartitionCopy, Store, clock};
+use super::{PartitionCopy, Precedence, Store, clock};
 use crate::disk::{
     Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, SeenRow, TopicRows, millis,
 };
 use crate::mesh::{Instance, Time};
 use crate::values::topic::{self, Topic};
-use crate::wire::values::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
+use crate::wire::values::{Appended, Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
 impl Store {
@@ -86,12 +86,13 @@ impl Store {
                 keys,
                 ..contents(rows, clocks)
             },
+            Precedence::Own,
             now,
         );
         self.index.changed = changed;
         self.keys.new = new_keys;
         if let Some(arrived) = arrived {
-            self.merge(partition, arrived, now);
+            self.merge_with(partition, arrived, Precedence::Theirs(None), now);
             let copy = self.copies.get_or_default(partition);
             copy.latest = copy.latest.max(latest);
         }
@@ -129,6 +130,7 @@ impl PartitionCopy {
             ids: ids.collect(),
             forgotten: self.forgotten,
             converted: Stamp::ZERO,
+            ancestry: self.ancestry.clone(),
         }
     }
 }
@@ -149,6 +151,7 @@ pub(super) fn topic_rows(
         ),
         message,
         shown: (topic.hidden() > 0).then(|| topic.entries().len()),
+        fingerprint: topic.fingerprint,
     };
     let rank = |it: &topic::Entry| (it.stamp, it.origin.0, it.number);
     let Some(first) = topic.all().next() else {
@@ -156,7 +159,13 @@ pub(super) fn topic_rows(
         return TopicRows { stay_from, entries };
     };
     let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
-    let mut entries = Vec::from_iter(new.map(|it| (rank(it), row(Some(it.message.clone())))));
+    // Give each row the fingerprint up to its own message, because a batch can end after any row.
+    let mut rest = topic.fingerprint;
+    let mut entries = Vec::from_iter(new.map(|it| {
+        let mut row = row(Some(it.message.clone()));
+        (row.fingerprint, rest) = (rest, rest.without(it.id()));
+        (rank(it), row)
+    }));
     entries.reverse();
     let stay_from = written.map(|_| rank(first));
     TopicRows { stay_from, entries }
@@ -176,6 +185,7 @@ pub(in crate::values) fn topic_entries(
     });
     let (forgotten, touched_at) =
         last.map_or((Stamp::ZERO, (0, 0)), |it| (it.forgotten, it.touched_at));
+    let fingerprint = Appended(last.map(|it| it.fingerprint).unwrap_or_default());
     let entries = rows.entries.into_iter();
     let entries = entries.filter_map(|((stamp, origin, number), row)| {
         let (origin, message) = (Instance(origin), row.message?.into());
@@ -194,6 +204,7 @@ pub(in crate::values) fn topic_entries(
         },
         forgotten,
         entries: entries.collect(),
+        fingerprint,
     };
     topic::detach(&mut topic);
     topic
@@ -219,5 +230,6 @@ fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {
         keys: Vec::new(),
         forgotten: seen.forgotten,
         converted: seen.converted,
+        ancestry: Appended(seen.ancestry),
     }
 }

@@ -3,6 +3,7 @@
 
 use bincode::{Decode, Encode};
 
+use super::{Ancestry, Appended, Fingerprint};
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame, MessageSeq, Stamp};
 
@@ -26,6 +27,8 @@ pub struct Contents {
     /// A field from earlier releases, in which this release sends 0. A received stamp means the
     /// same as `forgotten`: the copy may no longer know of deletions up to that stamp.
     pub converted: Stamp,
+    /// The writes from which this copy descends. Only the first piece of a copy has them.
+    pub ancestry: Appended<Ancestry>,
 }
 
 /// The stored messages and deletions of one topic with last values, as nodes send them to each
@@ -42,6 +45,8 @@ pub struct TopicEntries {
     pub forgotten: Stamp,
     /// The topic's stored messages and deletions, oldest first.
     pub entries: Vec<StoredEntry>,
+    /// Identifies all messages that the topic has ever had in this copy.
+    pub fingerprint: Appended<Fingerprint>,
 }
 
 /// One stored message of a topic with last values. The message is either a value, or a deletion of

@@ -1,0 +1,208 @@
+//! Answers reads from a cursor at the topic's owner, and holds them back until there is news.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{MORE, frames, put_header};
+
+use super::LastValues;
+use super::owner::hurry_replica;
+use super::store::Unread;
+use super::topic::Entry;
+use crate::mesh::{Coverage, Instance, Time};
+use crate::output::Inner;
+use crate::wire::values::{CURSOR_BYTES, Cursor, CursorText, Found, Message, Read, Start};
+use crate::wire::{PartitionId, Stamp};
+
+/// The size of a page for a follower, unless its only message is larger.
+const PAGE_BYTES: usize = 256 << 10;
+
+/// An answer up to this size is sent even if the follower's node has reserved no memory for it.
+const SHORT_BYTES: usize = 4 << 10;
+
+/// About the bytes that a message adds to a page beside its own: its cursor, and its frame count.
+const ITEM_BYTES: usize = CURSOR_BYTES + 6;
+
+/// How many reads of all nodes can wait at one owner. Further ones are repeated by their nodes.
+const MOST_WAITING: usize = 200_000;
+
+/// The reads from a cursor that this node holds back, by partition.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    waiting: BTreeMap<PartitionId, Vec<Waiting>>,
+    count: usize,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    from: Instance,
+    read: Read,
+    until: Time,
+}
+
+impl LastValues {
+    /// Asks this node or a peer for a topic's messages after a cursor.
+    pub(crate) fn send_read(&mut self, node: Instance, read: Read, now: Time) {
+        self.context.now = now;
+        match node == self.context.me {
+            true => self.handle_read(node, read),
+            false => self.context.send(node, Message::Read(read)),
+        }
+    }
+
+    pub(super) fn handle_read(&mut self, from: Instance, read: Read) {
+        self.activate();
+        let partition = PartitionId::of_topic(&read.topic);
+        let until = self.context.now + Time::from_millis(read.wait_ms.into());
+        let is_readable = self.prepare_reads(partition);
+        self.serve_read(partition, is_readable, Waiting { from, read, until });
+    }
+
+    /// Answers the waiting reads of the partitions that have changed.
+    pub(super) fn wake_reads(&mut self) {
+        while let Some(partition) = self.copies.wakeups_mut().pop() {
+            self.retry_reads(partition);
+        }
+    }
+
+    /// Answers the reads that have waited long enough. After a loss of data, also renews the epochs
+    /// of partitions without reads, because this node may restart before their followers return.
+    pub(super) fn check_reads(&mut self) {
+        let lost = self.last_loss();
+        let mut due = Vec::from_iter(self.reads.waiting.keys().copied());
+        if lost > Stamp::ZERO {
+            let is_void = |it| (Stamp::OLDEST..=lost).contains(&self.copies.values().epoch(it));
+            due.extend(self.owned().iter().filter(|it| is_void(*it)));
+        }
+        due.into_iter().for_each(|it| self.retry_reads(it));
+    }
+
+    /// When the last node disappeared whose data counts as lost, or 0 if there is none.
+    fn last_loss(&self) -> Stamp {
+        let (now, clock) = (self.context.now, self.copies.values().clock());
+        let age = self.context.mesh.age_of_loss(now);
+        age.map_or(Stamp::ZERO, |it| clock.read(now).before(it))
+    }
+
+    fn retry_reads(&mut self, partition: PartitionId) {
+        let all = self.reads.waiting.remove(&partition).unwrap_or_default();
+        self.reads.count -= all.len();
+        let is_readable = self.prepare_reads(partition);
+        for waiting in all {
+            self.serve_read(partition, is_readable, waiting);
+        }
+    }
+
+    /// Gives a partition an epoch if it needs one, and hurries the copies that its followers wait
+    /// for. Returns whether they can read now.
+    fn prepare_reads(&mut self, partition: PartitionId) -> bool {
+        let lost = self.last_loss();
+        let (context, copies) = (&mut self.context, &mut self.copies);
+        if !copies.owns(partition) {
+            if context.mine.contains(partition) {
+                self.claims.hurry(context, std::iter::once(partition));
+            }
+            return false;
+        }
+        let mesh = &context.mesh;
+        if self.is_restoring || mesh.was_away() || mesh.coverage() != Coverage::Complete {
+            return false;
+        }
+        let is_lacking = copies.ownership().lacking().contains(partition);
+        if copies.values().epoch(partition) <= lost && !is_lacking {
+            copies.values_mut().renew_epoch(partition, context.now);
+            copies.note_merged(partition, false);
+            self.owner
+                .replicate_topics(context, copies, &mut self.replicas, partition, &[]);
+        }
+        let is_withheld = copies.ownership().withheld().contains(partition);
+        if is_withheld {
+            hurry_replica(context, copies.log(partition), partition);
+        }
+        !is_withheld
+    }
+
+    /// Answers a read, or lets it wait for the next change of its partition.
+    fn serve_read(&mut self, partition: PartitionId, is_readable: bool, waiting: Waiting) {
+        let (context, read) = (&mut self.context, &waiting.read);
+        let may_wait = context.now < waiting.until;
+        let found = if is_readable {
+            let values = self.copies.values_mut();
+            let unread = values.unread(partition, &read.topic, read.start, context.now);
+            let has_news = unread.is_gap || unread.messages.clone().next().is_some();
+            let waits = may_wait && !has_news && matches!(read.start, Start::At(_));
+            (!waits).then(|| answer(read, unread))
+        } else if context.mesh.coverage() == Coverage::Partial {
+            (!may_wait).then_some(Found::Missing)
+        } else {
+            (!may_wait || !context.mine.contains(partition)).then_some(Found::Elsewhere)
+        };
+        match found.or((self.reads.count >= MOST_WAITING).then_some(Found::Elsewhere)) {
+            Some(it) if waiting.from == context.me => context.output(Inner::Found(read.id, it)),
+            Some(it) => context.send(waiting.from, Message::Found(read.id, it)),
+            None => {
+                self.reads.count += 1;
+                self.reads
+                    .waiting
+                    .entry(partition)
+                    .or_default()
+                    .push(waiting);
+                self.copies.wakeups_mut().watch(partition);
+            }
+        }
+    }
+}
+
+/// The answer to `read` with as many unread messages as fit into a page, or with a gap.
+fn answer<'a>(
+    read: &Read,
+    unread: Unread<impl Iterator<Item = (Cursor, &'a Entry)> + Clone>,
+) -> Found {
+    let (mut count, mut bytes, mut next) = (0, 0, unread.cursor);
+    for (cursor, entry) in unread.messages.clone().take_while(|_| !unread.is_gap) {
+        let total = bytes + ITEM_BYTES + entry.message.len();
+        if total > SHORT_BYTES && !read.has_room {
+            return Found::Large;
+        }
+        if total > PAGE_BYTES && count > 0 {
+            break;
+        }
+        (count, bytes, next) = (count + 1, total, cursor);
+    }
+    let (text, mut page) = (CursorText::of(&read.topic), Frames::default());
+    page.bytes.reserve(bytes + 2 * ITEM_BYTES);
+    page.add(if unread.is_gap { b"gap" } else { b"ok" });
+    page.add(&text.write(next));
+    let mut digits = (0, String::new());
+    for (cursor, Entry { message, .. }) in unread.messages.take(count) {
+        let length = frames(message, 0..message.len()).count();
+        if digits.0 != length {
+            digits = (length, length.to_string());
+        }
+        page.add(&text.write(cursor));
+        page.add(digits.1.as_bytes());
+        frames(message, 0..message.len()).for_each(|(_, body)| page.add(&message[body]));
+    }
+    Found::Page(page.finish().into())
+}
+
+/// Builds a ZMTP message frame by frame.
+#[derive(Default)]
+struct Frames {
+    bytes: Vec<u8>,
+    /// Where the last frame begins.
+    last: usize,
+}
+
+impl Frames {
+    fn add(&mut self, body: &[u8]) {
+        self.last = self.bytes.len();
+        put_header(&mut self.bytes, true, body.len());
+        self.bytes.extend_from_slice(body);
+    }
+
+    fn finish(mut self) -> Bytes {
+        self.bytes[self.last] &= !MORE;
+        self.bytes.into()
+    }
+}

@@ -1,0 +1,155 @@
+//! Finds the fingerprint of a topic after a merge of two copies.
+//!
+//! A fingerprint may stay only if the merge has added no message, not even a removed one. In doubt,
+//! the topic gets a new fingerprint, and its followers get a gap.
+
+use std::collections::BTreeSet;
+
+use foldhash::HashMap;
+
+use crate::values::topic::{Entry, Topic};
+use crate::wire::Stamp;
+use crate::wire::values::{Ancestry, Fingerprint, Id, TopicEntries, Version};
+
+/// Whose fingerprint a merge prefers, if both copies have had the same messages but an earlier
+/// merge has given them different fingerprints. Followers have those of the owner.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::values) enum Precedence {
+    Own,
+    /// The received copy is the owner's. The version is that of the unstored records in its log,
+    /// if there are any.
+    Theirs(Option<Version>),
+}
+
+/// Which of two merging copies of a partition has had all writes of the other.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Kinship {
+    own_covers: bool,
+    theirs_covers: bool,
+    prefers_theirs: bool,
+}
+
+/// The facts about one copy of a topic that decide the fingerprint after a merge.
+pub(super) struct History {
+    pub(super) fingerprint: Fingerprint,
+    /// The ids of the stored messages, newest first, including the overwritten ones.
+    ids: Vec<Id>,
+    /// How many of the stored messages are not overwritten.
+    shown: usize,
+    /// The highest stamp that the topic has had; 0 if the copy does not know the topic.
+    stamp: Stamp,
+}
+
+impl Kinship {
+    pub(super) fn of(own: &Ancestry, theirs: &Ancestry, precedence: Precedence) -> Self {
+        let mut with_log = theirs.clone();
+        if let Precedence::Theirs(Some(version)) = precedence {
+            with_log.note(version.at(Stamp::MAX));
+        }
+        Self {
+            own_covers: own.covers(theirs),
+            theirs_covers: with_log.covers(own),
+            prefers_theirs: matches!(precedence, Precedence::Theirs(_)),
+        }
+    }
+
+    /// The fingerprint of `merged`, the topic that has resulted from the copies `own` and `theirs`.
+    /// `is_resend` selects the ids that the merge has replaced by those of first attempts.
+    pub(super) fn merged(
+        self,
+        own: &History,
+        theirs: &History,
+        merged: &Topic,
+        is_resend: impl Fn(&Id) -> bool,
+    ) -> Fingerprint {
+        if theirs.fingerprint == Fingerprint::EMPTY {
+            // The other copy has no fingerprint. Derive one from the last message, so that two
+            // nodes which load the same topic from old disks agree.
+            let last = theirs.ids.first().map(|it| Fingerprint::EMPTY.with(*it, 1));
+            let last = last.unwrap_or(Fingerprint(theirs.stamp.get()));
+            let is_same = own.continued_to(merged) == Some(own.fingerprint);
+            return match is_same && merged.entries().len() <= own.shown {
+                true => own.fingerprint,
+                false => own.fingerprint.scrambled(last),
+            };
+        }
+        if [Fingerprint::EMPTY, theirs.fingerprint].contains(&own.fingerprint) {
+            return theirs.fingerprint;
+        }
+        let has_resends = own.ids.iter().chain(&theirs.ids).any(is_resend);
+        let mut bases = [
+            self.own_covers.then_some(own),
+            self.theirs_covers.then_some(theirs),
+        ];
+        if self.prefers_theirs {
+            bases.reverse();
+        }
+        (own.united_with(theirs).filter(|_| !has_resends))
+            .or_else(|| {
+                bases
+                    .iter()
+                    .flatten()
+                    .find_map(|it| it.continued_to(merged))
+            })
+            .unwrap_or(own.fingerprint.scrambled(theirs.fingerprint))
+    }
+}
+
+impl History {
+    pub(super) fn of(topic: &Topic) -> Self {
+        Self {
+            fingerprint: topic.fingerprint,
+            ids: topic.all().rev().map(Entry::id).collect(),
+            shown: topic.entries().len(),
+            stamp: topic.stamp(),
+        }
+    }
+
+    /// The history of a received topic: `parts` has its overwritten messages, if any, and then its
+    /// current ones.
+    pub(super) fn of_parts(parts: &[TopicEntries]) -> Self {
+        let current = &parts[parts.len() - 1];
+        let entries = parts.iter().flat_map(|it| &it.entries).rev();
+        let last = current.entries.last().map_or(Stamp::ZERO, |it| it.stamp);
+        Self {
+            fingerprint: current.fingerprint.0,
+            ids: entries.map(|it| (it.origin, it.number)).collect(),
+            shown: current.entries.len(),
+            stamp: last.max(current.forgotten),
+        }
+    }
+
+    /// The topic's present fingerprint, and then the fingerprint before each stored message.
+    fn backwards(&self) -> impl Iterator<Item = Fingerprint> {
+        let mut ids = self.ids.iter();
+        std::iter::successors(Some(self.fingerprint), move |it| {
+            Some(it.without(*ids.next()?))
+        })
+    }
+
+    /// The exact fingerprint of the messages of both histories, if both still store all their
+    /// messages since a common state.
+    fn united_with(&self, other: &Self) -> Option<Fingerprint> {
+        let places: HashMap<Fingerprint, usize> = self.backwards().zip(0..).collect();
+        let mut their_places = other.backwards().enumerate();
+        let (theirs, own) = their_places.find_map(|(at, it)| Some((at, *places.get(&it)?)))?;
+        let known = BTreeSet::from_iter(&self.ids[..own]);
+        let new = other.ids[..theirs].iter().filter(|it| !known.contains(it));
+        Some(new.fold(self.fingerprint, |sum, it| sum.with(*it, 1)))
+    }
+
+    /// The fingerprint of `merged`, if its messages are those of this history, possibly followed by
+    /// newer ones.
+    fn continued_to(&self, merged: &Topic) -> Option<Fingerprint> {
+        let ids = merged.entries().iter().rev().map(Entry::id);
+        if self.shown == 0 || merged.entries().is_empty() {
+            return (merged.stamp() <= self.stamp).then_some(self.fingerprint);
+        }
+        let newer = ids.clone().position(|it| it == self.ids[0])?;
+        let mut pairs = ids.clone().skip(newer).zip(&self.ids[..self.shown]);
+        let sum = ids
+            .take(newer)
+            .fold(self.fingerprint, |sum, it| sum.with(it, 1));
+        pairs.all(|(one, other)| one == *other).then_some(sum)
+    }
+}
