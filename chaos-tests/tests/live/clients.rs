@@ -1,5 +1,6 @@
 //! Runs the suites in Python: the scenarios of the three clients, a short test of ordinary
-//! operation, a full mesh, the findings, and edges. The first two use the examples of zmesh-client.
+//! operation, a full mesh, the findings, edges, and the guides of the manual. The first two use
+//! the examples of zmesh-client.
 
 use std::path::Path;
 use std::process::Command;
@@ -75,4 +76,29 @@ fn a_failed_suite_names_the_faults_that_it_did_not_inject() {
     let mut pytest = module("pytest");
     pytest.env("TEST_ZMESH", options::program());
     passes(pytest.args(["-p", "no:cacheprovider", "test_diagnosis.py"]));
+}
+
+#[test]
+fn the_tutorial_prints_what_its_page_shows() {
+    passes(suite("guides").arg("docs/tutorial.md"));
+}
+
+#[test]
+fn each_recipe_prints_what_its_page_shows() {
+    passes(suite("guides").arg("docs/recipes.md"));
+}
+
+#[test]
+fn the_django_example_prints_what_its_page_shows() {
+    passes(suite("guides").arg("docs/django.md"));
+}
+
+#[test]
+fn the_edge_walkthrough_prints_what_its_page_shows() {
+    passes(suite("guides").arg("docs/edge-walkthrough.md"));
+}
+
+#[test]
+fn planned_maintenance_prints_what_its_page_shows() {
+    passes(suite("guides").arg("docs/maintenance.md"));
 }

@@ -180,6 +180,10 @@ fn every_program_of_the_manual_has_a_test() {
     let pages = pages.filter(|it| it.path == "README.md" || it.path.starts_with("docs/"));
     let mut count = 0;
     for page in pages {
+        // That suite runs all blocks of its page.
+        if include_str!("clients.rs").contains(&format!("suite(\"guides\").arg({:?})", page.path)) {
+            continue;
+        }
         for language in ["python", "rust", "js"] {
             for index in 0..blocks(&page.text, language).count() {
                 let call = match language {
