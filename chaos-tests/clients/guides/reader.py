@@ -9,7 +9,7 @@ from pathlib import Path
 
 from lab import Lab, until
 
-from .screen import EXAMPLE_PID, Screen
+from .screen import Screen
 
 BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 # The installation, which needs the network, and a crontab.
@@ -70,7 +70,7 @@ class Reader:
             self._read(terminal, lines[1:])
 
     def _start(self, terminal: str, command: str) -> Screen:
-        command = EXAMPLE_PID.sub(lambda it: self._screens["mesh"].pids[it[0]], command)
+        command = re.sub(r"\bPID\d\b", lambda it: self._screens["mesh"].pids[it[0]], command)
         process = self._lab.start(terminal, ["sh", "-c", command], {"PATH": self._path})
         # After a fault, a worker can get a task again, and a subscriber a last value.
         self._screens[terminal] = Screen(process, may_repeat=terminal != MAIN)

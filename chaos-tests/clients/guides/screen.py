@@ -6,7 +6,7 @@ from lab import Process
 
 OMISSION = "…"
 # Pages give the nodes these process ids.
-EXAMPLE_PID = re.compile(r"\b4100\d\b")
+EXAMPLE_PID = re.compile(r"\b4100(\d)\b")
 # The id of a task or a request, and a duration.
 VARYING = re.compile(r"\b[0-9a-f]{16}(-[0-9a-f]+){2}|\b[\d.]+ ?[mµ]?s\b")
 
@@ -17,7 +17,7 @@ def _normalized(line: str) -> str:
 
 def _pattern(shown: str) -> re.Pattern[str]:
     pattern = re.escape(_normalized(shown)).replace(OMISSION, ".*")
-    return re.compile(EXAMPLE_PID.sub(r"(?P<pid\g<0>>\\d+)", pattern))
+    return re.compile(EXAMPLE_PID.sub(r"(?P<PID\1>\\d+)", pattern))
 
 
 class Screen:
@@ -26,7 +26,7 @@ class Screen:
     def __init__(self, process: Process, may_repeat: bool) -> None:
         self.process = process
         self.shown: list[str] = []
-        # The real process id for each one that the page shows.
+        # The real process ids, by their placeholders such as PID1.
         self.pids: dict[str, str] = {}
         self._may_repeat = may_repeat
 
@@ -53,7 +53,7 @@ class Screen:
     def _take(self, output: list[str], pattern: re.Pattern[str], skips: bool) -> bool:
         for index, line in enumerate(output if skips else output[:1]):
             if found := pattern.fullmatch(line):
-                self.pids |= {k.removeprefix("pid"): v for k, v in found.groupdict().items()}
+                self.pids |= found.groupdict()
                 del output[: index + 1]
                 return True
         return False
