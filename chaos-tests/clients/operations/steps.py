@@ -107,7 +107,7 @@ def full_queue(site: Site) -> str:
 
 
 def failing_jobs(site: Site) -> str:
-    """docs/work-queues.md: a broken worker, a bad batch and an outage, one after the other."""
+    """docs/failing-jobs.md: a broken worker, a bad batch and an outage, one after the other."""
     mailer, start = site.start_mailer(), site.history.mark()
 
     def mails(kind: str, mark: int = start) -> list[Operation]:

@@ -12,11 +12,12 @@ const WORDS_PER_MINUTE: usize = 200;
 
 /// The places that alerts, error messages, settings files and the chart of a release name.
 /// The tests of the alerts check the sections of the runbook.
-const RELEASED: [&str; 14] = [
+const RELEASED: [&str; 16] = [
     "configuration.md",
     "disks.md",
     "edges.md",
     "from-plain-zeromq.md",
+    "groups.md",
     "limits.md",
     "operations.md#add-volumes",
     "operations.md#give-a-running-mesh-a-key",
@@ -26,16 +27,12 @@ const RELEASED: [&str; 14] = [
     "runbook.md",
     "security.md#replace-a-key",
     "three-hosts.md",
+    "tunnels.md",
     "work-queues.md",
 ];
 
 /// A released runbook names these pages, too. They only link to others, so the index omits them.
-const REDIRECTS: [&str; 4] = [
-    "delivery.md",
-    "groups.md",
-    "managing-services.md",
-    "tunnels.md",
-];
+const REDIRECTS: [&str; 2] = ["delivery.md", "managing-services.md"];
 
 fn pages_for_users() -> Vec<Source> {
     let is_for_users = |path: &str| {

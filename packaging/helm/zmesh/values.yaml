@@ -11,7 +11,7 @@ imagePullSecrets: []
 
 # Name of a Secret with the item mesh.key_secret, a file that `zmesh key mesh` has made. Without
 # it, every program that reaches the nodes can use the mesh. If the mesh is already running, see
-# "Give a running mesh a key" in docs/operations.md.
+# "Give a running mesh a key" in docs/kubernetes.md.
 keySecret: ""
 
 # Items of this Secret that are keys of the mesh. Nodes accept all of them, and use the first one.
@@ -21,7 +21,7 @@ keys: [mesh.key_secret]
 clientsSecret: ""
 
 # A volume for each node, so that tasks and last values survive the loss of all pods. For a running
-# release, see "Add volumes" in docs/operations.md.
+# release, see "Add volumes" in docs/kubernetes.md.
 persistence:
   enabled: false
   size: 8Gi

@@ -16,7 +16,7 @@
 {{- if and .Release.IsUpgrade .Values.keySecret (not (hasKey $settings "plain-nodes")) }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $nodes }}
 {{- if and $running (not (contains "\"ZMESH_KEY\"" (toJson $running.spec.template.spec.containers))) }}
-{{- fail "the running nodes have no key, so keySecret would split the mesh and lose tasks: set settings.plain-nodes=allow, as in 'Give a running mesh a key' in docs/operations.md, or settings.plain-nodes=refuse to accept that" }}
+{{- fail "the running nodes have no key, so keySecret would split the mesh and lose tasks: set settings.plain-nodes=allow, as in 'Give a running mesh a key' in docs/kubernetes.md, or settings.plain-nodes=refuse to accept that" }}
 {{- end }}
 {{- end }}
 apiVersion: apps/v1
