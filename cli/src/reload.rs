@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 30] = [
+pub(crate) const RELOADED: [&str; 32] = [
     "seed",
     "min-copies",
     "queue-size",
@@ -39,6 +39,8 @@ pub(crate) const RELOADED: [&str; 30] = [
     "tls-key",
     "uplink-key",
     "uplink-server-key",
+    "uplink-proxy-password-file",
+    "uplink-ca",
     "mute",
     "log",
 ];

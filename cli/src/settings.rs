@@ -164,15 +164,7 @@ impl Settings {
     /// Reads the files with keys and passwords.
     pub(crate) fn read_files(&mut self) -> Result<()> {
         self.key_files.read_into(&mut self.node.security)?;
-        let (own, hub) = (
-            self.key_files.uplink.as_deref(),
-            self.key_files.hub.as_deref(),
-        );
-        self.node.uplink.key = own
-            .map(security::read_secret)
-            .transpose()
-            .context("uplink-key")?;
-        self.node.uplink.server_key = hub.map(security::read_public_file).transpose()?;
+        self.key_files.read_uplink(&mut self.node.uplink)?;
         let endpoints = self.endpoints.iter().map(EndpointSetting::with_keys);
         self.node.endpoints = endpoints.collect::<Result<_>>()?;
         self.node.endpoints.extend(self.tunnels.iter().cloned());
@@ -347,7 +339,7 @@ fn flags(given: &[(&'static str, Given)]) -> Result<Vec<Origin>> {
         .iter()
         .map(|(name, given)| {
             let setting = find(name).with_context(|| format!("--{name} is not a setting"))?;
-            let location = format!("--{name} {}", given.shown());
+            let location = format!("--{name} {}", given.shown_for(setting.name));
             Ok(Origin {
                 setting,
                 given: given.clone(),

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
     TransportAdapter,
 };
-use zmesh_node::settings::{TlsStream, Trust};
+use zmesh_node::settings::{Certificates, TlsStream, Trust};
 
 use crate::address::Address;
 
@@ -24,18 +24,8 @@ static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
 
 /// Trusts the certificates in this file instead of those of the system, and uses TLS.
 pub(crate) fn trust(path: &Path) -> Result<()> {
-    let (name, found) = (
-        path.display(),
-        rustls_native_certs::load_certs_from_paths(Some(path), None),
-    );
-    if let Some(error) = found.errors.into_iter().next() {
-        return Err(error).with_context(|| format!("cannot read the certificates in {name}"));
-    }
-    ensure!(
-        !found.certs.is_empty(),
-        "{name} must have certificates in the PEM format"
-    );
-    ROOTS.get_or_init(|| Trust::new(found.certs));
+    let certificates = Certificates::read(path)?;
+    ROOTS.get_or_init(|| Trust::new(certificates));
     IS_CHOSEN.store(true, Ordering::Relaxed);
     Ok(())
 }
@@ -93,8 +83,7 @@ impl<T: Transport> Connector<T> for TlsConnector {
         };
         let mut socket = TransportAdapter::new(plain, details.current_time.clone());
         socket.set_timeout(details.timeout);
-        let trust =
-            ROOTS.get_or_init(|| Trust::new(rustls_native_certs::load_native_certs().certs));
+        let trust = ROOTS.get_or_init(|| Trust::new(Certificates::of_system()));
         let (host, config) = (details.uri.host().unwrap_or_default(), details.config);
         Ok(Some(Box::new(Encrypted {
             stream: trust.connect(host.trim_matches(['[', ']']), socket)?,

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use toml::Value;
 use zmesh_node::auth::{http_token, read_only_password};
 use zmesh_node::keys::KeyPair;
+use zmesh_node::settings::HubUrl;
 
 use super::key::write;
 use crate::exit::Outcome;
@@ -23,6 +24,7 @@ Examples:
   zmesh init --plain-clients loopback 10.0.0.5 10.0.0.6 10.0.0.7
   zmesh init --out staging --port 6000 mq1.example.com mq2.example.com
   zmesh init --edge shop51 10.0.0.5 10.0.0.6 10.0.0.7
+  zmesh init --edge shop52 --uplink-proxy http://proxy:3128 wss://example.com/zmesh-uplink/1
 
 It writes only to a new folder, and does not connect to the hosts.";
 
@@ -42,8 +44,9 @@ const HIDDEN: [&str; 4] = ["/home", "/root", "/tmp", "/var/tmp"];
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct InitArgs {
-    /// Names or IP addresses at which the hosts reach each other, or an edge reaches its hub
-    #[arg(required = true, value_name = "HOST", value_parser = host)]
+    /// Names or IP addresses at which the hosts reach each other, or an edge reaches its hub. An
+    /// edge also takes wss:// URLs
+    #[arg(required = true, value_name = "HOST", value_parser = host_or_url)]
     hosts: Vec<String>,
     /// Write the files of a new edge with this name, whose hub is on the hosts
     #[arg(long, value_name = "NAME", value_parser = edge::name, conflicts_with = "plain_clients")]
@@ -51,6 +54,8 @@ pub(crate) struct InitArgs {
     /// Public key of the edge's hub [default: mesh/mesh.key]
     #[arg(long, value_name = "FILE", requires = "edge")]
     hub_key: Option<String>,
+    #[command(flatten)]
+    route: edge::RouteArgs,
     /// The new folder [default: mesh, or the name of the edge]
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
@@ -76,6 +81,13 @@ enum PlainClients {
 
 pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
     for (index, host) in args.hosts.iter().enumerate() {
+        if is_url(host) {
+            ensure!(
+                args.edge.is_some(),
+                "only --edge takes URLs: give a host name or an IP address"
+            );
+            host.parse::<HubUrl>().map_err(anyhow::Error::msg)?;
+        }
         let mut earlier = args.hosts[..index].iter();
         let is_new = !earlier.any(|it| it.eq_ignore_ascii_case(host));
         ensure!(is_new, "{host} is listed twice: name each host once");
@@ -91,8 +103,9 @@ pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
         Some(name) => {
             let hub = read_public(args.hub_key.as_deref().unwrap_or("mesh/mesh.key"))
                 .context("an edge needs the public key of its hub: name it with --hub-key")?;
+            edge::check(&args.route)?;
             create(out, || edge::write_files(args, out, name, hub))?;
-            edge::next_steps(out, name)
+            edge::next_steps(&args.route, out, name)
         }
         None => {
             create(out, || write_files(args, out))?;
@@ -140,6 +153,18 @@ fn is_own(host: &str) -> bool {
     ip.is_ok_and(|it| it.is_loopback()) || host.eq_ignore_ascii_case("localhost")
 }
 
+fn is_url(text: &str) -> bool {
+    text.contains("://")
+}
+
+/// Leaves a URL to [`run`], because clap would repeat its password in an error.
+fn host_or_url(text: &str) -> Result<String, String> {
+    match is_url(text) {
+        true => Ok(text.into()),
+        false => host(text),
+    }
+}
+
 /// Parses a host. The result is safe in file names, TOML, YAML and shell commands.
 fn host(text: &str) -> Result<String, String> {
     let ip = text.parse::<IpAddr>().ok();
@@ -160,6 +185,7 @@ fn host(text: &str) -> Result<String, String> {
 
 fn address(host: &str, port: u16) -> String {
     match host.contains(':') {
+        true if is_url(host) => host.into(),
         true => format!("[{host}]:{port}"),
         false => format!("{host}:{port}"),
     }

@@ -74,7 +74,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 55] = [
+pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -222,6 +222,9 @@ pub(crate) const SETTINGS: [Setting; 55] = [
     uplink::UPLINK,
     uplink::KEY,
     uplink::SERVER_KEY,
+    uplink::PROXY,
+    uplink::PROXY_PASSWORD,
+    uplink::CA,
     uplink::PING,
     uplink::LOCAL,
     uplink::OVERFLOW,

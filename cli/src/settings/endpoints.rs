@@ -40,9 +40,8 @@ impl EndpointSetting {
             endpoint.key = Some(read_own_key(path).with_context(|| context("key"))?);
         }
         if let Some(path) = &self.password_file {
-            let text = security::read(path).with_context(|| context("password-file"))?;
-            security::warn_if_open(path);
-            endpoint.password = Some(text.lines().next().unwrap_or_default().into());
+            let password = security::read_password(path);
+            endpoint.password = Some(password.with_context(|| context("password-file"))?);
         }
         Ok(endpoint)
     }

@@ -49,7 +49,7 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
             bail!("{name} is not UTF-8 text: unset it or write it anew");
         };
         let given = Given::Text(text.to_string());
-        let location = format!("{name}={}", given.shown());
+        let location = format!("{name}={}", given.shown_for(setting.name));
         settings.push(Origin {
             setting,
             given,

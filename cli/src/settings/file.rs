@@ -75,7 +75,11 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
             }
             _ => given(value.get_ref()),
         };
-        let location = format!("{name}:{line}: {} = {}", setting.name, given.shown());
+        let location = format!(
+            "{name}:{line}: {} = {}",
+            setting.name,
+            given.shown_for(setting.name)
+        );
         settings.push((
             start,
             Origin {

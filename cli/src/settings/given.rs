@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use zmesh_node::settings::{
-    ClientRule, Endpoint, QueueRule, ServiceRule, TopicRule, WorkQueueRule,
+    ClientRule, Endpoint, HubUrl, QueueRule, ServiceRule, TopicRule, WorkQueueRule,
 };
 
 use super::endpoints::EndpointSetting;
@@ -273,6 +273,21 @@ impl Given {
         }
     }
 
+    /// Like [`Self::addresses`], but each may also be a URL `wss://host/path`.
+    pub(crate) fn hub_addresses(&self) -> Result<Vec<String>, Refusal> {
+        let Some(each) = self.each().filter(|it| it.len() <= MOST) else {
+            return self.addresses();
+        };
+        let check = |text: String| {
+            if !text.trim_start_matches("tcp://").contains(['/', '@']) {
+                return Ok(Self::Text(text).addresses()?.concat());
+            }
+            text.parse::<HubUrl>()?;
+            Ok(text)
+        };
+        each.into_iter().map(check).collect()
+    }
+
     /// A log filter: a level, or levels by module.
     pub(crate) fn log_filter(&self) -> Result<String, Refusal> {
         const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -301,6 +316,23 @@ impl Given {
             let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
             format!("must be one of {}", names.join(", "))
         })
+    }
+
+    /// Like [`Self::shown`], but hides the parts of a setting's URLs that can have a password.
+    pub(crate) fn shown_for(&self, setting: &str) -> String {
+        let urls = self
+            .each()
+            .filter(|_| matches!(setting, "uplink" | "uplink-proxy"));
+        let Some(mut urls) = urls.map(|it| it.join(",")) else {
+            return self.shown();
+        };
+        if let Some(login_end) = urls.rfind('@') {
+            urls.replace_range(..login_end, "…");
+        }
+        if let Some(query) = urls.find('?') {
+            urls.replace_range(query.., "?…");
+        }
+        Self::Text(urls).shown()
     }
 
     /// The value for an error message, shortened to fit on a line.

@@ -19,9 +19,10 @@ const WRONG_DURATION: &str = "99999d";
 const LITTLE_MEMORY: usize = 512 << 20;
 
 /// Defaults that the node chooses while it runs, unless the help text has them.
-const CHOSEN_DEFAULTS: [(&str, &str); 3] = [
+const CHOSEN_DEFAULTS: [(&str, &str); 4] = [
     ("name", "the name in `data-dir`, else the host name"),
     ("uplink-key", "a random key"),
+    ("uplink-ca", "the system's roots"),
     ("plain-clients", "`refuse` with a key, else `allow`"),
 ];
 

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
-use zmesh_node::settings::{ClientRule, NodeConfig, Right, Security, Tls, is_plain_name};
+use zmesh_node::settings::{
+    Certificates, ClientRule, NodeConfig, Password, Right, Security, Tls, Uplink, is_plain_name,
+};
 
 use super::endpoints::is_key;
 use super::given::{Given, Refusal};
@@ -14,7 +16,7 @@ use super::named::Named;
 use crate::text;
 
 /// Settings that contain paths. In a configuration file, they are relative to its folder.
-pub(crate) const PATHS: [&str; 7] = [
+pub(crate) const PATHS: [&str; 9] = [
     "key",
     "clients",
     "http-token",
@@ -22,6 +24,8 @@ pub(crate) const PATHS: [&str; 7] = [
     "tls-key",
     "uplink-key",
     "uplink-server-key",
+    "uplink-proxy-password-file",
+    "uplink-ca",
 ];
 
 /// Maximum size of a key file.
@@ -41,6 +45,8 @@ pub(crate) struct KeyFiles {
     /// The secret key of an edge, and the public key of its hub.
     pub(crate) uplink: Option<PathBuf>,
     pub(crate) hub: Option<PathBuf>,
+    pub(crate) proxy_password: Option<PathBuf>,
+    pub(crate) uplink_ca: Option<PathBuf>,
 }
 
 impl KeyFiles {
@@ -60,6 +66,18 @@ impl KeyFiles {
             (None, None) => None,
             _ => bail!("TLS needs both tls-cert and tls-key: set the other one, too"),
         };
+        Ok(())
+    }
+
+    /// Reads the files of an edge into its settings.
+    pub(crate) fn read_uplink(&self, uplink: &mut Uplink) -> Result<()> {
+        let key = self.uplink.as_deref().map(read_secret);
+        uplink.key = key.transpose().context("uplink-key")?;
+        uplink.server_key = self.hub.as_deref().map(read_public_file).transpose()?;
+        let password = self.proxy_password.as_deref().map(read_password);
+        uplink.proxy_password = password.transpose().context("uplink-proxy-password-file")?;
+        let ca = self.uplink_ca.as_deref().map(Certificates::read);
+        uplink.ca = ca.transpose().context("uplink-ca")?;
         Ok(())
     }
 }
@@ -101,6 +119,13 @@ pub(crate) fn read_public(text: &str) -> Result<PublicKey> {
 /// Reads the public key in a public or secret key file.
 pub(super) fn read_public_file(path: &Path) -> Result<PublicKey> {
     public_key(&read(path)?).with_context(|| path.display().to_string())
+}
+
+/// Reads the password in the first line of a file.
+pub(super) fn read_password(path: &Path) -> Result<Password> {
+    let text = read(path)?;
+    warn_if_open(path);
+    Ok(text.lines().next().unwrap_or_default().into())
 }
 
 /// Reads the password of the HTTP API.

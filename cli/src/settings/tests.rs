@@ -57,15 +57,16 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
     std::fs::write(&key, KeyPair::of_secret([7; 32]).secret_file()).expect("written");
     std::fs::write(&token, "0123456789abcdef").expect("written");
     std::fs::create_dir(&clients).expect("made");
-    // A certificate and its key work only together.
-    for setting in SETTINGS.iter().filter(|it| !it.name.starts_with("tls-")) {
+    // The tests with real nodes cover the settings that need certificates.
+    let needs_certificate = |name: &str| name.starts_with("tls-") || name == "uplink-ca";
+    for setting in SETTINGS.iter().filter(|it| !needs_certificate(it.name)) {
         let value = match setting.name {
             "http-origin" => "https://example.org",
             "bind" => "::1",
             "seed" | "uplink" => "10.0.0.1:5556",
             "advertise" | "http-host" => "node1.example",
-            name if name.ends_with("timeout") => "7s",
-            "uplink-ping" => "7s",
+            name if name.ends_with("timeout") || name == "uplink-ping" => "7s",
+            "uplink-proxy" => "http://proxy:3128",
             "uplink-overflow" => "refuse",
             "edge-warn-after" => "2d",
             "min-copies" => "2",
@@ -79,7 +80,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "log" => "debug",
             "data-dir" => "/var/lib/zmesh",
             "key" | "uplink-key" | "uplink-server-key" => &key,
-            "http-token" => &token,
+            "http-token" | "uplink-proxy-password-file" => &token,
             "clients" => &clients,
             "client" => "*:publish=ORDER.:subscribe=",
             "plain-clients" | "plain-nodes" => "allow",

@@ -203,8 +203,18 @@ fn permit_keys(service: &str, settings: &Settings) {
         tls_key,
         uplink,
         hub,
+        proxy_password,
+        uplink_ca,
     } = &settings.key_files;
-    let of_node = [http_token, tls_cert, tls_key, uplink, hub];
+    let of_node = [
+        http_token,
+        tls_cert,
+        tls_key,
+        uplink,
+        hub,
+        proxy_password,
+        uplink_ca,
+    ];
     let endpoints = settings.endpoints.iter();
     let of_endpoints =
         endpoints.flat_map(|it| [&it.key_file, &it.server_key_file, &it.password_file]);

@@ -39,9 +39,9 @@ pub(crate) use self::limits::TASKS_FRACTION;
 pub use self::links::LinkCompression;
 pub use self::security::{PlainClients, Security, is_password};
 pub use self::tls::Tls;
-pub use self::trust::{TlsStream, Trust};
+pub use self::trust::{Certificates, TlsStream, Trust};
 pub(crate) use self::uplink::EDGE_WARN_AFTER;
-pub use self::uplink::Uplink;
+pub use self::uplink::{HubUrl, ProxyUrl, Uplink};
 
 /// All settings of a node. [`NodeConfig::named`] gives the defaults.
 ///

@@ -18,3 +18,4 @@ pub use zmesh_handshake::{greeting, handshake};
 pub use zmesh_zmtp::{address, excess, frames, heartbeat, intake, parts};
 
 pub use self::close::CloseReason;
+pub use self::transport::Io;

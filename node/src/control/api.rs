@@ -114,6 +114,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         })
         .layer(from_fn_with_state(Arc::clone(&shared), web::upgrade))
         .layer(from_fn_with_state(Arc::clone(&shared), require_password))
+        .layer(from_fn_with_state(Arc::clone(&shared), web::upgrade_uplink))
         .layer(from_fn_with_state(Arc::clone(&shared), refuse_foreign))
         .with_state(shared)
 }

@@ -25,7 +25,6 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::AbortHandle;
@@ -37,7 +36,7 @@ use self::socket::Socket;
 use super::{Shared, api};
 use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, HttpReceiver};
 use crate::listen::canonical;
-use crate::zmtp::CloseReason;
+use crate::zmtp::{CloseReason, Io};
 
 /// How many HTTP connections are served at the same time. Others wait. Those that send or receive
 /// messages do not count.
@@ -50,11 +49,6 @@ const LEAST_TIME: Duration = Duration::from_millis(500);
 /// How long a connection stays open after a request. Its client must be the one that closes it, or
 /// a request can cross the close. The most patient load balancers wait for 600 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(620);
-
-/// A connection with or without TLS.
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// A connection that waits for a slot.
 type Opened = (Box<dyn Io>, Arc<Connection>);

@@ -5,6 +5,7 @@ mod events;
 pub(super) mod json;
 mod posts;
 mod tail;
+mod uplink;
 mod uploads;
 mod websocket;
 mod zws;
@@ -24,6 +25,7 @@ pub(super) use self::events::{deny, subscribe};
 pub(super) use self::posts::{cancel, publish, push, request};
 use self::tail::Tails;
 pub(super) use self::tail::tail;
+pub(super) use self::uplink::upgrade_uplink;
 use self::uploads::Uploads;
 pub(super) use self::websocket::{is_upgrade, upgrade};
 use super::Shared;
@@ -32,7 +34,9 @@ use super::server::cross_origin::Listed;
 use super::server::socket;
 use crate::auth::Credential;
 use crate::driver::frame_limits;
-use crate::driver::web::{Admitted, Refusal, WebClient, WebInfo, WebProtocol, WebSocketType};
+use crate::driver::web::{
+    Admitted, Refusal, WebArrival, WebClient, WebInfo, WebProtocol, WebSocketType,
+};
 use crate::settings::Limits;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::FrameLimits;
@@ -60,7 +64,7 @@ const STALLED: Duration = Duration::from_secs(3);
 
 /// What all web clients share.
 pub(crate) struct Web {
-    sessions: mpsc::Sender<WebClient>,
+    sessions: mpsc::Sender<WebArrival>,
     limits: FrameLimits,
     pub(super) max_connections: usize,
     pub(super) unread: Arc<Unread>,
@@ -90,7 +94,7 @@ pub(super) struct Failure(StatusCode, String, String);
 
 impl Web {
     /// Also returns the end for the data thread.
-    pub(crate) fn new(limits: &Limits) -> (Self, mpsc::Receiver<WebClient>) {
+    pub(crate) fn new(limits: &Limits) -> (Self, mpsc::Receiver<WebArrival>) {
         let (sessions, clients) = mpsc::channel(BACKLOG);
         let largest = limits.max_message_bytes.max(LARGE_ANSWER_BYTES);
         let budget = limits.queue_budget_bytes.max(MESSAGES_UNDER_WAY * largest);
@@ -211,8 +215,9 @@ impl Caller {
             socket,
             answer,
         };
+        let arrival = WebArrival::Client(Box::new(client));
         // If the data thread has ended, there is no answer.
-        drop(shared.web.sessions.send(client).await);
+        drop(shared.web.sessions.send(arrival).await);
         let admitted = answered.await.map_err(|_| CloseReason::Leaving)??;
         if protocol != WebProtocol::Post {
             let closed = writer.closed();

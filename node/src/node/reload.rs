@@ -136,7 +136,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
             driver.compression.set(config.link_compression);
             driver.edge_warn_after.set(config.edge_warn_after);
             driver.check_connections();
-            driver.set_uplink_keys(config.uplink);
+            driver.set_uplink_credentials(config.uplink);
             driver.gossip.set_seeds(config.seeds);
         })
         .await;

@@ -17,8 +17,9 @@ const COLOURS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
 /// Longer log lines are split.
 const MAX_LINE_BYTES: u64 = 64 * 1024;
 /// Variables that would give two nodes the same name, address or folder.
-pub(super) const OWN_VARIABLES: [&str; 12] = [
+pub(super) const OWN_VARIABLES: [&str; 13] = [
     "ZMESH_UPLINK",
+    "ZMESH_UPLINK_PROXY",
     "ZMESH_NAME",
     "ZMESH_PORT",
     "ZMESH_GOSSIP_PORT",

@@ -102,6 +102,9 @@ impl Flags {
         if self.file.bind != local {
             self.add("--bind", &local.to_string());
         }
+        if self.file.uplink.proxy.is_some() {
+            self.add("--uplink-proxy", "");
+        }
         if self.file.advertise.is_some() {
             self.add("--advertise", &local.to_string());
         }

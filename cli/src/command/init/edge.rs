@@ -1,18 +1,36 @@
 //! `zmesh init --edge`: the key and the settings of a new edge.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use toml::Value;
 use zmesh_node::keys::{KeyPair, PublicKey};
-use zmesh_node::settings::is_plain_name;
+use zmesh_node::settings::{Uplink, is_plain_name};
 
 use super::{INSTALLER, InitArgs, addresses, quoted, write_installer};
 use crate::command::key::write;
+use crate::settings::security::KeyFiles;
+use crate::text;
 
 const SETTINGS: &str = "edge.toml";
 const SECRET: &str = "edge.key_secret";
 const HUB_KEY: &str = "hub.key";
+const PROXY_PASSWORD: &str = "proxy-password";
+const CA: &str = "uplink-ca.pem";
+
+// How an edge gets through a firewall. A doc comment would replace the help of the command.
+#[derive(Debug, clap::Args)]
+pub(super) struct RouteArgs {
+    /// HTTP proxy of the edge: `http://HOST:PORT` or `http://USER@HOST:PORT`
+    #[arg(long, value_name = "URL", requires = "edge")]
+    uplink_proxy: Option<String>,
+    /// File with the password of the proxy's user, which is copied
+    #[arg(long, value_name = "FILE", requires = "uplink_proxy")]
+    uplink_proxy_password_file: Option<PathBuf>,
+    /// Certificates (PEM) to trust for wss://, which are copied [default: the edge's system roots]
+    #[arg(long, value_name = "FILE", requires = "edge")]
+    uplink_ca: Option<PathBuf>,
+}
 
 /// Parses the name of an edge. The result is safe in file names, TOML, and the hub's rules.
 pub(super) fn name(text: &str) -> Result<String, &'static str> {
@@ -24,13 +42,46 @@ pub(super) fn name(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Fails if the edge would refuse its proxy, or the files for its route.
+pub(super) fn check(route: &RouteArgs) -> Result<()> {
+    let files = KeyFiles {
+        proxy_password: route.uplink_proxy_password_file.clone(),
+        uplink_ca: route.uplink_ca.clone(),
+        ..KeyFiles::default()
+    };
+    let mut uplink = Uplink::default();
+    files.read_uplink(&mut uplink)?;
+    let proxy = route.uplink_proxy.as_deref().map(str::parse).transpose();
+    uplink.proxy = proxy.map_err(|problem| anyhow!("--uplink-proxy {problem}"))?;
+    Ok(uplink.check()?)
+}
+
 pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKey) -> Result<()> {
     let pair = KeyPair::generate();
     write(&out.join(format!("{name}.key")), &pair.public_file(), false)?;
     write(&out.join(SECRET), &pair.secret_file(), true)?;
     write(&out.join(HUB_KEY), &hub.file(), false)?;
-    write(&out.join(SETTINGS), &settings(args, name), false)?;
-    write_installer(out, &[SECRET, HUB_KEY])
+    let (mut settings, mut installed) = (settings(args, name), vec![SECRET, HUB_KEY]);
+    if let Some(proxy) = args.route.uplink_proxy.as_deref() {
+        settings += &format!("uplink-proxy = {}\n", Value::from(proxy));
+    }
+    let password = &args.route.uplink_proxy_password_file;
+    for (setting, source, copy) in [
+        ("uplink-proxy-password-file", password, PROXY_PASSWORD),
+        ("uplink-ca", &args.route.uplink_ca, CA),
+    ] {
+        if let Some(source) = source {
+            write(
+                &out.join(copy),
+                &text::read(source)?,
+                copy == PROXY_PASSWORD,
+            )?;
+            settings += &format!("{setting} = \"{copy}\"\n");
+            installed.push(copy);
+        }
+    }
+    write(&out.join(SETTINGS), &settings, false)?;
+    write_installer(out, &installed)
 }
 
 fn settings(args: &InitArgs, name: &str) -> String {
@@ -48,7 +99,11 @@ data-dir = {data_dir}
     )
 }
 
-pub(super) fn next_steps(out: &Path, name: &str) -> String {
+pub(super) fn next_steps(route: &RouteArgs, out: &Path, name: &str) -> String {
+    let secrets = match route.uplink_proxy_password_file {
+        Some(_) => format!("{SECRET} {PROXY_PASSWORD}"),
+        None => SECRET.into(),
+    };
     let (out, public) = (quoted(out), format!("{name}.key"));
     format!(
         "{out}/{SETTINGS:<20} the settings of the edge
@@ -67,7 +122,7 @@ program needs a key file in the same folder: one that has only the hub's public 
    The edge may do everything, unless a [[client]] rule applies to the name {name}.
 2. Copy {out} and the package to the edge, and run there:
      sudo sh {INSTALLER} {SETTINGS} zmesh_*.deb
-     rm {SECRET}
+     rm {secrets}
    Without systemd, run `zmesh node --config {SETTINGS}`.
 
 At the hub, `zmesh edges` then lists {name}.

@@ -9,11 +9,11 @@ const EDGE: &str = "Edge";
 pub(super) const UPLINK: Setting = Setting {
     name: "uplink",
     value_name: "HOST:PORT",
-    help: "Client address of a hub's node: makes this mesh an edge of that hub; repeatable",
+    help: "Client address or wss:// URL of a hub's node: makes this mesh its edge; repeatable",
     details: "See [edges](edges.md).",
     heading: EDGE,
     repeated: true,
-    apply: |s, given| given.addresses().map(|it| s.node.uplink.addresses = it),
+    apply: |s, given| given.hub_addresses().map(|it| s.node.uplink.addresses = it),
     show: |s| Some(Shown::List(s.node.uplink.addresses.clone())),
 };
 
@@ -37,6 +37,43 @@ pub(super) const SERVER_KEY: Setting = Setting {
     repeated: false,
     apply: |s, given| given.path().map(|it| s.key_files.hub = Some(it)),
     show: |s| text(&s.key_files.hub.as_ref()?.to_string_lossy()),
+};
+
+pub(super) const PROXY: Setting = Setting {
+    name: "uplink-proxy",
+    value_name: "URL",
+    help: "HTTP proxy for the uplink: http://HOST:PORT, or with USER@ before the host",
+    details: "Variables such as `HTTPS_PROXY` are ignored. See [firewalls](firewalls.md).",
+    heading: EDGE,
+    repeated: false,
+    apply: |s, given| {
+        let url = Some(given.text()?).filter(|it| !it.is_empty());
+        s.node.uplink.proxy = url.map(|it| it.parse()).transpose()?;
+        Ok(())
+    },
+    show: |s| text(&s.node.uplink.proxy.as_ref()?.to_string()),
+};
+
+pub(super) const PROXY_PASSWORD: Setting = Setting {
+    name: "uplink-proxy-password-file",
+    value_name: "FILE",
+    help: "File whose first line is the password of the proxy's user",
+    details: "",
+    heading: EDGE,
+    repeated: false,
+    apply: |s, given| given.path().map(|it| s.key_files.proxy_password = Some(it)),
+    show: |s| text(&s.key_files.proxy_password.as_ref()?.to_string_lossy()),
+};
+
+pub(super) const CA: Setting = Setting {
+    name: "uplink-ca",
+    value_name: "FILE",
+    help: "Certificates (PEM) to trust for a wss:// uplink, instead of the system's roots",
+    details: "",
+    heading: EDGE,
+    repeated: false,
+    apply: |s, given| given.path().map(|it| s.key_files.uplink_ca = Some(it)),
+    show: |s| text(&s.key_files.uplink_ca.as_ref()?.to_string_lossy()),
 };
 
 pub(super) const PING: Setting = Setting {

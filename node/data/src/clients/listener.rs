@@ -22,12 +22,12 @@ use crate::listen::Listener;
 use crate::metrics::DENIED;
 use crate::refusals::Refusal;
 use crate::settings::{ClientRule, Right};
-use crate::zmtp::CloseReason;
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::greeting::{CLUSTER, ENDPOINT, INSTANCE, QUEUE, TOPIC};
 use crate::zmtp::handshake::{HandshakeError, Pending, Remote};
 use crate::zmtp::stream::{Peer, Stream};
 use crate::zmtp::transport::Transport;
+use crate::zmtp::{CloseReason, Io};
 
 /// How often TCP checks whether the host of a silent client is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -40,6 +40,8 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const UPLINK: &str = "X-Uplink";
 
 const NO_HUB: &str = "this node is part of an edge, and accepts no uplinks: connect to its hub";
+
+const ONLY_UPLINKS: &str = "this WebSocket is only for the uplinks of edges";
 
 const OWN_KEY: &str = "give the program the public key of this endpoint: ZMQ_CURVE_SERVERKEY";
 
@@ -114,6 +116,16 @@ async fn serve(
         ipc @ Stream::Ipc(_) => ipc,
     };
     let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
+    serve_zmtp(driver, stream.into(), peer, endpoint).await
+}
+
+/// Serves a connection from the start of its ZMTP handshake.
+pub(super) async fn serve_zmtp(
+    driver: &Driver,
+    stream: Transport,
+    peer: Peer,
+    endpoint: Option<&Rc<EndpointState>>,
+) -> Result<(), CloseReason> {
     // The connection is closed without an error message, because libzmq does not reconnect to an
     // address that sent one.
     await_ready(driver).await?;
@@ -126,6 +138,7 @@ async fn serve(
     if endpoint.is_some_and(|it| it.is_removed.get()) {
         return Err(CloseReason::Leaving);
     }
+    let config = endpoint.map(|it| &it.config);
     let rule = driver.guards.borrow().rule_at(key, config);
     let refusal = driver.refusal(peer.ip(), key, remote.server_key.as_ref());
     if let Some(reason) = refusal.or_else(|| driver.over_share(rule.as_deref())) {
@@ -209,7 +222,7 @@ async fn detect(
 
 async fn shake_hands(
     driver: &Driver,
-    mut stream: Stream,
+    mut transport: Transport,
     peer: Peer,
     endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<Shaken, CloseReason> {
@@ -220,8 +233,16 @@ async fn shake_hands(
     if let Some(key) = own_key {
         (policy.keys, policy.plain) = (std::slice::from_ref(key), false);
     }
+    // A WebSocket has passed no check of HTTP, and its address is usually that of an ingress.
+    let is_websocket = transport.is_websocket();
+    policy.plain &= !is_websocket;
     let shaken = async {
+        let mut stream = transport.as_io()?;
         let pending = Pending::receive(&mut stream, &policy).await?;
+        if is_websocket && pending.property(UPLINK).is_none() {
+            pending.refuse(&mut stream, ONLY_UPLINKS).await?;
+            return Err(HandshakeError::Denied(ONLY_UPLINKS.into()));
+        }
         let pending = pass_drain(driver, pending, &mut stream, endpoint).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
         if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
@@ -234,7 +255,7 @@ async fn shake_hands(
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
         let (mut remote, cipher, kind) = answer(driver, pending, &mut stream, endpoint).await?;
-        if kind == ClientKind::Uplink {
+        if let Some(stream) = transport.stream().filter(|_| kind == ClientKind::Uplink) {
             // It has pings of its own, whose rate the edge chooses.
             let _ = stream.socket().set_keepalive(false);
         }
@@ -242,7 +263,7 @@ async fn shake_hands(
         remote.server_key.take_if(|_| own_key.is_some());
         guard.note_use(remote.server_key.as_ref());
         Ok(Shaken {
-            stream: stream.into(),
+            stream: transport,
             peer,
             endpoint: endpoint.cloned(),
             cipher,
@@ -267,7 +288,7 @@ async fn shake_hands(
 async fn pass_drain(
     driver: &Driver,
     pending: Pending,
-    stream: &mut Stream,
+    stream: &mut impl Io,
     endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<Pending, HandshakeError> {
     if driver.drain_phase() == DrainPhase::Running {
@@ -317,7 +338,7 @@ async fn refuse(
 async fn answer(
     driver: &Driver,
     pending: Pending,
-    stream: &mut Stream,
+    stream: &mut impl Io,
     endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<(Remote, Option<Cipher>, ClientKind), HandshakeError> {
     let instance = driver.me.instance.0.to_string();

@@ -7,27 +7,40 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
-use super::listener::{Shaken, await_ready, closed, note_denied_work, work_of};
+use super::listener::{Shaken, await_ready, closed, note_denied_work, serve_zmtp, work_of};
 use super::session;
 use super::socket_types::admit;
 use crate::auth::Grant;
 use crate::clock;
 use crate::driver::Driver;
-use crate::driver::web::{Admitted, Refusal, WebClient};
+use crate::driver::web::{Admitted, Refusal, WebArrival, WebClient, WebUplink};
 use crate::zmtp::CloseReason;
 use crate::zmtp::handshake::Remote;
 use crate::zmtp::stream::Peer;
 use crate::zmtp::transport::Transport;
 
 /// Serves the clients that the control thread passes on.
-pub(crate) async fn serve_web(driver: Rc<Driver>, mut clients: mpsc::Receiver<WebClient>) {
-    while let Some(client) = clients.recv().await {
+pub(crate) async fn serve_web(driver: Rc<Driver>, mut arrivals: mpsc::Receiver<WebArrival>) {
+    while let Some(arrival) = arrivals.recv().await {
         let driver = Rc::clone(&driver);
-        drop(spawn_local(async move {
-            let (peer, _permit) = (Peer::Tcp(client.peer), Arc::clone(&client.permit));
-            closed(&driver, peer, serve(&driver, client).await);
-        }));
+        drop(match arrival {
+            WebArrival::Client(client) => spawn_local(serve_client(driver, *client)),
+            WebArrival::Uplink(uplink) => spawn_local(serve_uplink(driver, uplink)),
+        });
     }
+}
+
+async fn serve_uplink(driver: Rc<Driver>, uplink: WebUplink) {
+    let (peer, _permit) = (Peer::Tcp(uplink.peer), uplink.permit);
+    let transport = Transport::WebSocket(uplink.bridge);
+    if let Err(reason) = serve_zmtp(&driver, transport, peer, None).await {
+        closed(&driver, peer, reason);
+    }
+}
+
+async fn serve_client(driver: Rc<Driver>, client: WebClient) {
+    let (peer, _permit) = (Peer::Tcp(client.peer), Arc::clone(&client.permit));
+    closed(&driver, peer, serve(&driver, client).await);
 }
 
 async fn serve(driver: &Driver, client: WebClient) -> CloseReason {

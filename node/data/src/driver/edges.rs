@@ -30,9 +30,10 @@ impl Driver {
     }
 
     /// An open uplink stays, because a break would fail requests.
-    pub fn set_uplink_keys(&self, new: settings::Uplink) {
+    pub fn set_uplink_credentials(&self, new: settings::Uplink) {
         let own = &mut self.uplink.borrow_mut().settings;
         (own.key, own.server_key) = (new.key, new.server_key);
+        (own.proxy_password, own.ca) = (new.proxy_password, new.ca);
     }
 
     pub(crate) fn close_uplink(&self) {

@@ -11,6 +11,7 @@ use crate::auth::{Credential, Grant, Guard};
 use crate::settings::ClientRule;
 use crate::zmtp::CloseReason;
 use crate::zmtp::local::Local;
+use crate::zmtp::websocket::bridge::Bridge;
 
 /// The system topics that each event stream gets, whatever its rule.
 pub const STREAM_TOPICS: [&str; 2] = ["$zmesh.ready", "$zmesh.dropped"];
@@ -42,6 +43,21 @@ pub struct WebSocketType {
     pub username: Option<Vec<u8>>,
     /// Its routing id, or empty.
     pub identity: Vec<u8>,
+}
+
+/// A connection that the control thread passes to the data thread.
+#[derive(Debug)]
+pub enum WebArrival {
+    Client(Box<WebClient>),
+    Uplink(WebUplink),
+}
+
+/// The WebSocket of an edge, before its ZMTP handshake.
+#[derive(Debug)]
+pub struct WebUplink {
+    pub bridge: Bridge,
+    pub peer: SocketAddr,
+    pub permit: Arc<HttpPermit>,
 }
 
 /// A web client that asks for a session.

@@ -1,10 +1,15 @@
 //! Keeps an edge connected to one of its hub's addresses, while this node is the one to connect.
 
+mod http;
 mod open;
+mod proxy;
+mod route;
+mod wss;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -14,6 +19,7 @@ use zmesh_core::core::{Core, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
 use self::open::{Opened, open};
+use self::route::{Routes, first_hops};
 use crate::clients;
 use crate::driver::{DrainPhase, Driver, Phase};
 use crate::zmtp::CloseReason;
@@ -38,10 +44,18 @@ const MOVE_PAUSE: Duration = Duration::from_millis(100);
 /// How long the former node has to answer, once another one has.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 
+/// How many different errors the log shows for one outage.
+const MAX_LOGGED_ERRORS: usize = 10;
+
+/// Some proxies and web firewalls refuse a request without this header.
+const USER_AGENT: &str = concat!("User-Agent: zmesh/", env!("CARGO_PKG_VERSION"));
+
+const CLOSED_ON_THE_WAY: &str = "the hub, a proxy or an ingress closed the connection: if that \
+                                 repeats, keep uplink-ping below their idle timeouts";
+
 /// Runs until the node has drained.
 pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
-    let texts = driver.uplink.borrow().settings.addresses.clone();
-    if texts.is_empty() {
+    if !driver.uplink.borrow().settings.is_edge() {
         return;
     }
     driver.input(|core, now| core.endpoints(now).stand(CONTESTED));
@@ -54,7 +68,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
         _ = phase.wait_for(|it| *it != Phase::Joining) => {}
     }
     spawn_local(become_ready(Rc::clone(&driver)));
-    let mut dialer = Dialer::new(Rc::clone(&driver), texts);
+    let mut dialer = Dialer::new(Rc::clone(&driver));
     while driver.drain_phase() < DrainPhase::Withdrawn {
         let pause = match holds(&driver) {
             true => dialer.connect().await,
@@ -85,23 +99,24 @@ fn holds(driver: &Driver) -> bool {
 
 struct Dialer {
     driver: Rc<Driver>,
-    addresses: Vec<Address>,
+    first_hops: Vec<Address>,
     start: Start,
     /// Sessions resume only at the node that they were at, and only for a while.
     former: Option<(Target, Instant)>,
     /// The rounds since the edge was last online.
     failures: u32,
     online_at: Option<Instant>,
-    /// Whether the log says so.
-    is_down: bool,
+    /// The errors of this outage that the log has.
+    logged: BTreeSet<String>,
 }
 
 impl Dialer {
-    fn new(driver: Rc<Driver>, texts: Vec<String>) -> Self {
+    fn new(driver: Rc<Driver>) -> Self {
         let [index, shift] = rand::random::<[u16; 2]>().map(usize::from);
+        let first_hops = first_hops(&driver.uplink.borrow().settings);
         Self {
             driver,
-            addresses: texts.into_iter().map(Address::new).collect(),
+            first_hops,
             start: Start {
                 target: Target {
                     index,
@@ -113,7 +128,7 @@ impl Dialer {
             former: None,
             failures: 0,
             online_at: None,
-            is_down: false,
+            logged: BTreeSet::new(),
         }
     }
 
@@ -125,7 +140,7 @@ impl Dialer {
             Ok(found) => found,
             Err(error) => return self.pause(false, error),
         };
-        let address = self.addresses[target.index].text.clone();
+        let address = self.driver.uplink.borrow().settings.addresses[target.index].clone();
         let served = until_leaving(
             &self.driver,
             serve(Rc::clone(&self.driver), opened, address),
@@ -139,11 +154,13 @@ impl Dialer {
         };
         let Some((_, error)) = served else {
             tracing::info!("the hub's node leaves: connecting to another one");
-            (self.former, self.failures, self.is_down) = (None, 0, false);
+            (self.former, self.failures) = (None, 0);
+            self.logged.clear();
             return Duration::ZERO;
         };
         if was_online {
-            (self.former, self.is_down) = (Some((target, Instant::now())), false);
+            self.former = Some((target, Instant::now()));
+            self.logged.clear();
         }
         self.pause(was_online, error)
     }
@@ -165,7 +182,8 @@ impl Dialer {
             tracing::warn!(error, "no other node of the hub accepts the uplink");
             driver.input(Core::stay_at_hub_node);
         } else if !is_moving {
-            let is_news = !std::mem::replace(&mut self.is_down, true);
+            let is_news =
+                self.logged.len() < MAX_LOGGED_ERRORS && self.logged.insert(error.clone());
             if is_news && driver.drain_phase() == DrainPhase::Running {
                 tracing::warn!(error, "the uplink is down");
             }
@@ -184,11 +202,10 @@ impl Dialer {
 
     /// The first node that accepts the edge, or the error of each address.
     async fn search(&self) -> Result<(Target, Opened), String> {
-        let attempt = |target, _| {
-            let settings = self.driver.uplink.borrow().settings.clone();
-            open(target, settings, self.driver.limits.handshake_timeout)
-        };
-        let mut round = Round::new(&self.addresses, 0..self.addresses.len(), self.start);
+        let settings = self.driver.uplink.borrow().settings.clone();
+        let routes = Arc::new(Routes::new(settings, self.driver.limits.handshake_timeout));
+        let attempt = |target, _| open(target, Arc::clone(&routes));
+        let mut round = Round::new(&self.first_hops, 0..self.first_hops.len(), self.start);
         let mut errors = BTreeMap::new();
         while let Some((target, outcome)) = round.next(attempt).await {
             let error = match outcome {
@@ -202,13 +219,23 @@ impl Dialer {
                     return Ok((target, opened));
                 }
                 Outcome::Tried(Err(error)) => error,
-                Outcome::Unknown(why) => format!("{why}: check the name, and the name servers"),
+                Outcome::Unknown(why) => routes.unknown(&why),
             };
-            let address = &self.addresses[target.index].text;
-            errors.insert(target.index, format!("{address}: {error}"));
+            errors.insert(target.index, error);
         }
-        Err(Vec::from_iter(errors.into_values()).join("; "))
+        Err(summarize(&routes.settings.addresses, errors))
     }
+}
+
+/// Joins the errors of addresses, given by their index. Neighbours with equal errors share one
+/// text, because a fault of a proxy or an ingress hits all addresses.
+fn summarize(addresses: &[String], errors: BTreeMap<usize, String>) -> String {
+    let errors = Vec::from_iter(errors);
+    let texts = errors.chunk_by(|one, next| one.1 == next.1).map(|equal| {
+        let names = Vec::from_iter(equal.iter().map(|it| addresses[it.0].as_str()));
+        format!("{}: {}", names.join(", "), equal[0].1)
+    });
+    Vec::from_iter(texts).join("; ")
 }
 
 /// Returns `None` once the hub's node leaves. The connection then goes on beside the next one.
@@ -232,6 +259,7 @@ async fn until_leaving<T: 'static>(
 /// Returns whether the hub has accepted the connection, and why it has ended.
 async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, String) {
     let driver = &*driver;
+    let is_direct = opened.is_direct;
     let mut session = std::pin::pin!(clients::serve_dialed(driver, opened.into_shaken()));
     let mut was_online = false;
     let reason = loop {
@@ -250,6 +278,7 @@ async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, St
     };
     let refusal = driver.read(|core| core.uplink()).and_then(|it| it.refusal);
     let error = refusal.unwrap_or_else(|| match reason {
+        CloseReason::PeerClosed if !is_direct => CLOSED_ON_THE_WAY.into(),
         CloseReason::PeerClosed => "the hub closed the connection".into(),
         CloseReason::HeartbeatTimeout => "the hub does not answer: check the network".into(),
         _ => format!("the connection was lost ({})", reason.name()),

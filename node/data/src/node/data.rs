@@ -17,7 +17,7 @@ use zmesh_core::mesh::Copies;
 use zmesh_gossip::NodeId;
 
 use crate::disk::{Folder, FolderError, Writer};
-use crate::driver::web::WebClient;
+use crate::driver::web::WebArrival;
 use crate::driver::{DataHandle, Driver, Handles, Query, Storage};
 use crate::endpoints::Wanted;
 use crate::gossip::view::View;
@@ -97,7 +97,7 @@ pub struct Settings {
     pub view: watch::Receiver<Arc<View>>,
     /// Events, for clients that subscribe to them.
     pub events: mpsc::Receiver<Event>,
-    pub web_clients: mpsc::Receiver<WebClient>,
+    pub web_clients: mpsc::Receiver<WebArrival>,
 }
 
 impl DataThread {

@@ -68,6 +68,12 @@ pub struct Endpoint {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Password(String);
 
+impl Password {
+    pub(crate) fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
 impl From<&str> for Password {
     fn from(text: &str) -> Self {
         Self(text.into())

@@ -1,8 +1,10 @@
-//! The client's side of HTTPS, for the commands.
+//! The client's side of HTTPS, for the commands and for uplinks.
 
 use std::io::{self, Read, Write};
+use std::path::Path;
 use std::sync::Arc;
 
+use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
@@ -20,6 +22,10 @@ use super::Tls;
 /// A connection to a node, after its handshake.
 pub type TlsStream<S> = StreamOwned<ClientConnection, S>;
 
+/// The certificates of trusted issuers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Certificates(Vec<CertificateDer<'static>>);
+
 /// The certificates that nodes are verified with.
 #[derive(Debug)]
 pub struct Trust(Arc<ClientConfig>);
@@ -33,9 +39,33 @@ struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
+impl Certificates {
+    /// Reads a file in the PEM format.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or has no certificate.
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let name = path.display();
+        let found = rustls_native_certs::load_certs_from_paths(Some(path), None);
+        let problem = match found.errors.first() {
+            Some(error) => format!("cannot read the certificates in {name}: {error}"),
+            None if found.certs.is_empty() => {
+                format!("{name} must have certificates in the PEM format")
+            }
+            None => return Ok(Self(found.certs)),
+        };
+        Err(io::Error::other(problem))
+    }
+
+    /// Reads the root certificates of the system.
+    pub fn of_system() -> Self {
+        Self(rustls_native_certs::load_native_certs().certs)
+    }
+}
+
 impl Trust {
     /// Trusts these certificates, and those that they have issued.
-    pub fn new(trusted: Vec<CertificateDer<'static>>) -> Self {
+    pub fn new(Certificates(trusted): Certificates) -> Self {
         let (provider, mut roots) = (Tls::provider(), RootCertStore::empty());
         roots.add_parsable_certificates(trusted.iter().cloned());
         let algorithms = provider.signature_verification_algorithms;
@@ -50,6 +80,10 @@ impl Trust {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         Self(Arc::new(config.with_no_client_auth()))
+    }
+
+    pub(crate) fn connector(&self) -> TlsConnector {
+        Arc::clone(&self.0).into()
     }
 
     /// Shakes hands with a host.

@@ -1,12 +1,15 @@
 //! Settings of an edge.
 
+mod urls;
+
 use std::time::Duration;
 
 use zmesh_core::core::{UPLINK_PING, UPLINK_PINGS};
 use zmesh_core::names::{MAX_PREFIX_BYTES, is_reserved};
 
-use super::ConfigError;
+pub use self::urls::{HubUrl, ProxyUrl};
 use super::checks::{is_host_and_port, require};
+use super::{Certificates, ConfigError, Password};
 use crate::keys::{KeyPair, PublicKey};
 
 /// The default of `edge-warn-after`. It outlasts the restart of a computer or its router.
@@ -16,8 +19,14 @@ pub(crate) const EDGE_WARN_AFTER: Duration = Duration::from_secs(15 * 60);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Uplink {
-    /// Client addresses `host:port` of the hub's nodes.
+    /// Client addresses `host:port` of the hub's nodes, or their URLs `wss://host/path`.
     pub addresses: Vec<String>,
+    /// The HTTP proxy through which the edge reaches all of these addresses.
+    pub proxy: Option<ProxyUrl>,
+    /// The password of the user in `proxy`.
+    pub proxy_password: Option<Password>,
+    /// The issuers that are trusted for `wss://`; the system's roots if unset.
+    pub ca: Option<Certificates>,
     /// The edge's key as a client of the hub; a random one if unset.
     pub key: Option<KeyPair>,
     /// The public key of the hub, if that has one.
@@ -41,9 +50,13 @@ impl Uplink {
         !self.addresses.is_empty()
     }
 
-    pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let addresses = self.addresses.iter().all(|it| is_host_and_port(it));
-        require("uplink", addresses, "HOST:PORT of a hub's client address")?;
+    /// Fails if a node would refuse these settings.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), ConfigError> {
+        self.addresses
+            .iter()
+            .try_for_each(|it| self.check_address(it))?;
+        self.check_proxy()?;
         let is_within = UPLINK_PINGS.contains(&self.ping_every());
         require("uplink-ping", is_within, "from 1s to 1h")?;
         let is_prefix =
@@ -61,5 +74,32 @@ impl Uplink {
             });
         }
         Ok(())
+    }
+
+    fn check_address(&self, address: &str) -> Result<(), ConfigError> {
+        let setting = "uplink";
+        if !address.contains("://") {
+            let is_valid = is_host_and_port(address) && !address.contains(char::is_control);
+            return require(setting, is_valid, "HOST:PORT of a hub's client address");
+        }
+        let problem = match address.parse::<HubUrl>() {
+            Ok(_) if self.server_key.is_some() => return Ok(()),
+            Ok(_) => "wss:// needs a hub with a key: set uplink-server-key".into(),
+            Err(problem) => problem.into(),
+        };
+        Err(ConfigError { setting, problem })
+    }
+
+    fn check_proxy(&self) -> Result<(), ConfigError> {
+        let has_user = self.proxy.as_ref().map(|it| it.user.is_some());
+        let problem = match (has_user, &self.proxy_password) {
+            (Some(true), None) => "its user needs a password: set uplink-proxy-password-file",
+            (Some(false), Some(_)) => "the password needs a user: write http://USER@HOST:PORT",
+            _ => return Ok(()),
+        };
+        Err(ConfigError {
+            setting: "uplink-proxy",
+            problem: problem.into(),
+        })
     }
 }

@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::Ready;
 
 use super::curve::stream::Encrypted;
-use super::stream::Stream;
 use super::tls::Records;
+use super::transport::Transport;
 
 /// The methods are those of [`Encrypted`].
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Encryption {
     pub(super) fn write(
         &mut self,
         out: &mut VecDeque<Bytes>,
-        stream: &Stream,
+        stream: &Transport,
         sent: &mut u64,
     ) -> io::Result<usize> {
         let mut socket = Counting { stream, sent };
@@ -97,7 +97,7 @@ impl Encryption {
 
 /// Writes to a socket without waiting, and counts the bytes.
 struct Counting<'a> {
-    stream: &'a Stream,
+    stream: &'a Transport,
     sent: &'a mut u64,
 }
 
@@ -109,7 +109,7 @@ impl Counting<'_> {
 
 impl Write for Counting<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.count(self.stream.try_write(bytes))
+        self.count(self.stream.try_write_slice(bytes))
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {

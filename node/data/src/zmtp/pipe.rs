@@ -267,7 +267,7 @@ impl Pipe {
 
     /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.
     pub(crate) fn compact(&mut self) {
-        if self.stream.stream().is_none() {
+        if matches!(self.stream, Transport::Local(_)) {
             // A local connection has adopted them.
             return;
         }
@@ -334,7 +334,7 @@ impl Pipe {
 
     fn write_encrypted(&mut self) -> io::Result<bool> {
         let Self {
-            stream: Transport::Socket(stream),
+            stream,
             out,
             encrypted: Some(encrypted),
             sent,

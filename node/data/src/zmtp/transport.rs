@@ -1,12 +1,14 @@
-//! What carries an open connection: a socket, or a local connection for a web client.
+//! What carries an open connection: a socket, a local connection for a web client, or the WebSocket
+//! of an uplink.
 
 use std::collections::VecDeque;
-use std::io;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use tokio::io::{Interest, Ready};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, Ready};
 use tokio::net::TcpStream;
 
 use super::host;
@@ -14,18 +16,39 @@ use super::intake::ARENA_BYTES;
 use super::local::{Local, ROOM};
 use super::slices::write_front;
 use super::stream::Stream;
+use super::websocket::bridge::Bridge;
+
+/// Any stream of bytes in both directions.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 #[derive(Debug)]
 pub(crate) enum Transport {
     Socket(Stream),
     Local(Local),
+    WebSocket(Bridge),
 }
 
 impl Transport {
+    /// The stream for a handshake, which a local connection does not have.
+    pub(crate) fn as_io(&mut self) -> io::Result<&mut dyn Io> {
+        match self {
+            Self::Socket(stream) => Ok(stream),
+            Self::Local(_) => Err(io::ErrorKind::Unsupported.into()),
+            Self::WebSocket(bridge) => Ok(bridge),
+        }
+    }
+
+    pub(crate) fn is_websocket(&self) -> bool {
+        matches!(self, Self::WebSocket(_))
+    }
+
     pub(super) async fn ready(&self, interest: Interest) -> io::Result<Ready> {
         match self {
             Self::Socket(stream) => stream.ready(interest).await,
             Self::Local(local) => Ok(local.ready(interest).await),
+            Self::WebSocket(bridge) => Ok(poll_fn(|it| bridge.poll_ready(interest, it)).await),
         }
     }
 
@@ -33,13 +56,14 @@ impl Transport {
         match self {
             Self::Socket(stream) => stream.try_read_buf(buffer),
             Self::Local(local) => local.try_read_buf(buffer),
+            Self::WebSocket(bridge) => bridge.try_read_buf(buffer),
         }
     }
 
     /// How many bytes are worth collecting for one write.
     pub(super) fn write_bytes(&self) -> usize {
         match self {
-            Self::Socket(_) => ARENA_BYTES,
+            Self::Socket(_) | Self::WebSocket(_) => ARENA_BYTES,
             Self::Local(_) => ROOM,
         }
     }
@@ -47,7 +71,7 @@ impl Transport {
     /// Prepares a slice that will be written.
     pub(super) fn adopt(&self, slice: Bytes) -> Bytes {
         match self {
-            Self::Socket(_) => slice,
+            Self::Socket(_) | Self::WebSocket(_) => slice,
             Self::Local(local) => local.adopt(slice),
         }
     }
@@ -55,8 +79,24 @@ impl Transport {
     /// Writes once, and removes what is written. Returns its bytes.
     pub(super) fn try_write(&self, out: &mut VecDeque<Bytes>) -> io::Result<usize> {
         match self {
-            Self::Socket(stream) => write_front(out, |slices| stream.try_write_vectored(slices)),
             Self::Local(local) => Ok(local.write(out)),
+            _ => write_front(out, |slices| self.try_write_vectored(slices)),
+        }
+    }
+
+    /// Writes borrowed bytes once, which a local connection cannot take.
+    pub(super) fn try_write_slice(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Socket(stream) => stream.try_write(bytes),
+            Self::Local(_) => Err(io::ErrorKind::Unsupported.into()),
+            Self::WebSocket(bridge) => bridge.try_write(bytes),
+        }
+    }
+
+    pub(super) fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            Self::Socket(stream) => stream.try_write_vectored(slices),
+            _ => slices.first().map_or(Ok(0), |it| self.try_write_slice(it)),
         }
     }
 
@@ -66,6 +106,7 @@ impl Transport {
             // The next read finds a connection that is already broken.
             Self::Socket(stream) => drop(stream.socket().shutdown(Shutdown::Write)),
             Self::Local(local) => local.end(),
+            Self::WebSocket(bridge) => bridge.end(),
         }
     }
 
@@ -73,6 +114,7 @@ impl Transport {
         match self {
             Self::Socket(stream) => host::silence(stream.as_tcp()?),
             Self::Local(local) => host::silence(&*local.socket()?),
+            Self::WebSocket(_) => None,
         }
     }
 
@@ -84,6 +126,7 @@ impl Transport {
             Self::Local(local) => {
                 local.is_flushed() && local.socket().is_none_or(|it| is_acked(&it))
             }
+            Self::WebSocket(_) => true,
         }
     }
 
@@ -91,14 +134,15 @@ impl Transport {
         match self {
             Self::Socket(stream) => host::arrived(&stream.socket()),
             Self::Local(local) => local.arrived(),
+            Self::WebSocket(_) => 0,
         }
     }
 
     /// The socket, if the bytes of the connection are those on the wire.
-    pub(super) fn stream(&self) -> Option<&Stream> {
+    pub(crate) fn stream(&self) -> Option<&Stream> {
         match self {
             Self::Socket(stream) => Some(stream),
-            Self::Local(_) => None,
+            Self::Local(_) | Self::WebSocket(_) => None,
         }
     }
 }

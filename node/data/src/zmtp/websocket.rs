@@ -1,9 +1,12 @@
 //! Reads WebSocket messages (RFC 6455) in pieces, so that a large one needs no buffer here.
 
+pub mod bridge;
+
 use std::io::Cursor;
 
 use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tungstenite::protocol::Role;
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 
@@ -15,7 +18,7 @@ pub const BUFFER_BYTES: usize = 16 << 10;
 const MAX_HEADER_BYTES: usize = 14;
 const MAX_CONTROL_BYTES: u64 = 125;
 
-/// What a client has sent.
+/// What the peer has sent.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Piece {
     /// A part of a binary message.
@@ -42,12 +45,14 @@ pub enum End {
     TooLarge,
 }
 
-/// The client's side of a WebSocket.
+/// The receiving half of a WebSocket.
 ///
 /// Invariant: the pieces of one message have at most `limit` bytes together.
 pub struct Incoming<R> {
     stream: BufReader<R>,
     limit: usize,
+    /// The role of this side. Only a server receives masked frames.
+    role: Role,
     /// The announced bytes of a message whose last fragment has not begun.
     fragmented: Option<usize>,
     /// The unread bytes of the current frame, and the mask from the next of them on.
@@ -56,11 +61,16 @@ pub struct Incoming<R> {
 }
 
 impl<R: AsyncRead + Unpin> Incoming<R> {
-    /// Reads messages of up to `limit` bytes.
+    /// Reads a client's messages of up to `limit` bytes.
     pub fn new(stream: R, limit: usize) -> Self {
+        Self::with_role(stream, limit, Role::Server)
+    }
+
+    fn with_role(stream: R, limit: usize, role: Role) -> Self {
         Self {
             stream: BufReader::with_capacity(BUFFER_BYTES, stream),
             limit,
+            role,
             fragmented: None,
             left: 0,
             mask: [0; 4],
@@ -107,8 +117,10 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             if let Some((header, length)) = parsed {
                 self.stream.consume(cursor.position() as usize - known);
                 let has_extension = header.rsv1 || header.rsv2 || header.rsv3;
-                let mask = header.mask.filter(|_| !has_extension);
-                self.mask = mask.ok_or(End::Invalid)?;
+                if has_extension || header.mask.is_some() != (self.role == Role::Server) {
+                    return Err(End::Invalid);
+                }
+                self.mask = header.mask.unwrap_or_default();
                 return Ok((header, length));
             }
             self.stream.consume(count);
@@ -147,16 +159,23 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
     }
 
     fn unmask(&mut self, mut data: Vec<u8>) -> Bytes {
-        let (words, rest) = data.as_chunks_mut();
-        let mask = u32::from_ne_bytes(self.mask);
-        for word in words {
-            *word = (u32::from_ne_bytes(*word) ^ mask).to_ne_bytes();
-        }
-        for byte in rest {
-            *byte ^= self.mask[0];
-            self.mask.rotate_left(1);
+        if self.role == Role::Server {
+            apply_mask(&mut data, &mut self.mask);
         }
         data.into()
+    }
+}
+
+/// Masks or unmasks bytes, and rotates the mask for the bytes that follow them.
+fn apply_mask(data: &mut [u8], mask: &mut [u8; 4]) {
+    let (words, rest) = data.as_chunks_mut();
+    let whole = u32::from_ne_bytes(*mask);
+    for word in words {
+        *word = (u32::from_ne_bytes(*word) ^ whole).to_ne_bytes();
+    }
+    for byte in rest {
+        *byte ^= mask[0];
+        mask.rotate_left(1);
     }
 }
 

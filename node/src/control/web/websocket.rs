@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request, State};
-use axum::http::{Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -50,17 +50,12 @@ pub(in crate::control) async fn upgrade(
     let (mut parts, _) = request.into_parts();
     let caller = Caller::from_request_parts(&mut parts, &()).await?;
     let headers = &parts.headers;
-    let version = headers.get(header::SEC_WEBSOCKET_VERSION);
-    let key = headers.get(header::SEC_WEBSOCKET_KEY);
-    let key = key.filter(|_| version.is_some_and(|it| it == "13"));
+    let key = accept_key(headers);
     let Some((key, upgrade)) = key.zip(parts.extensions.remove::<OnUpgrade>()) else {
         return Err(Failure::bad_request("this is no WebSocket of version 13"));
     };
-    let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
-    let offered = lines.flat_map(|it| it.to_str().unwrap_or_default().split(','));
-    let offered = Vec::from_iter(offered.map(str::trim));
     let mut protocols = PROTOCOLS.into_iter();
-    let Some((protocol, mechanism)) = protocols.find(|it| offered.contains(&it.0)) else {
+    let Some((protocol, mechanism)) = protocols.find(|it| offers(headers, it.0)) else {
         let text = "ask for the subprotocol ZWS2.0, ZWS2.0/NULL or ZWS2.0/PLAIN";
         return Err(Failure::bad_request(text));
     };
@@ -70,16 +65,32 @@ pub(in crate::control) async fn upgrade(
     }
     caller.enter(&shared)?;
     tokio::spawn(serve(shared, caller, upgrade, mechanism, named));
+    Ok(switch(key, protocol))
+}
+
+/// The answer to the key of a request, if that is for a WebSocket of version 13.
+pub(super) fn accept_key(headers: &HeaderMap) -> Option<String> {
+    let version = headers.get(header::SEC_WEBSOCKET_VERSION)?;
+    let key = headers.get(header::SEC_WEBSOCKET_KEY)?;
+    (version == "13").then(|| derive_accept_key(key.as_bytes()))
+}
+
+/// Whether a request offers this subprotocol.
+pub(super) fn offers(headers: &HeaderMap, protocol: &str) -> bool {
+    let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
+    let mut offered = lines.flat_map(|it| it.to_str().unwrap_or_default().split(','));
+    offered.any(|it| it.trim() == protocol)
+}
+
+/// The response that opens a WebSocket.
+pub(super) fn switch(accept_key: String, protocol: &str) -> Response {
     let headers = [
         (header::CONNECTION, "upgrade".into()),
         (header::UPGRADE, "websocket".into()),
-        (
-            header::SEC_WEBSOCKET_ACCEPT,
-            derive_accept_key(key.as_bytes()),
-        ),
+        (header::SEC_WEBSOCKET_ACCEPT, accept_key),
         (header::SEC_WEBSOCKET_PROTOCOL, protocol.into()),
     ];
-    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+    (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }
 
 /// The socket that a path names. Its type is empty if the path names none.

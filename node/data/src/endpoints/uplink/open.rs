@@ -1,27 +1,28 @@
-//! One attempt to connect to a node of the hub: TCP and the handshake.
+//! One attempt to connect to a node of the hub: its route, and the ZMTP handshake.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_util::io::InspectReader;
 use zmesh_core::core::ClientKind;
 use zmesh_handshake::dial::Target;
 
+use super::route::Routes;
 use crate::clients::{Shaken, UPLINK};
 use crate::keys::KeyPair;
-use crate::settings::Uplink;
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::greeting::{GreetingError, property_of};
 use crate::zmtp::handshake::{self, HandshakeError, Keys, Remote};
-use crate::zmtp::stream::{Peer, Stream};
+use crate::zmtp::stream::Peer;
+use crate::zmtp::transport::Transport;
 
 /// The longest round trip that an uplink supports.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const OLDER_HUB: &str = "this port accepts no uplinks: use the hub's client port, and upgrade the \
                          hub if it is older than 0.2.0";
@@ -36,14 +37,18 @@ const OTHER_PORT: &str = "this is a ZeroMQ port, such as the hub's for gossip or
                           to the hub's client port, by default 5555";
 
 const OTHER_PROGRAM: &str = "another program answers there: set uplink to the hub's client port, \
-                             by default 5555";
+                             by default 5555, or to the wss:// URL of its ingress";
+
+const ONLY_TLS: &str = "If the proxy passes only TLS, set uplink to a wss:// URL";
 
 /// By default, a hub closes the connection if the handshake takes this long.
 const HUB_GIVES_UP: Duration = Duration::from_secs(5);
 
 /// A connection after its handshake.
 pub(super) struct Opened {
-    stream: TcpStream,
+    /// Whether it uses neither a proxy nor WSS.
+    pub(super) is_direct: bool,
+    stream: Transport,
     peer: SocketAddr,
     remote: Remote,
     cipher: Option<Cipher>,
@@ -52,7 +57,7 @@ pub(super) struct Opened {
 impl Opened {
     pub(super) fn into_shaken(self) -> Shaken {
         Shaken {
-            stream: Stream::from(self.stream).into(),
+            stream: self.stream,
             peer: Peer::Tcp(self.peer),
             endpoint: None,
             cipher: self.cipher,
@@ -67,23 +72,38 @@ impl Opened {
 }
 
 /// The connection has no probes of TCP, which would double the idle traffic of its pings.
-pub(super) async fn open(
+pub(super) async fn open(target: Target, routes: Arc<Routes>) -> Result<Opened, String> {
+    let (stream, peer) = routes.connect(target).await?;
+    let may_be_filtered = routes.settings.proxy.is_some() && !stream.is_websocket();
+    let has_answered = AtomicBool::new(false);
+    let opened = shake_hands(stream, peer, target, &routes, &has_answered).await;
+    opened.map_err(
+        |error| match may_be_filtered && !has_answered.into_inner() {
+            true => format!("{error}. {ONLY_TLS}"),
+            false => error,
+        },
+    )
+}
+
+/// Sets `has_answered` when the first byte arrives.
+async fn shake_hands(
+    mut stream: Transport,
+    peer: SocketAddr,
     target: Target,
-    settings: Uplink,
-    limit: Duration,
+    routes: &Routes,
+    has_answered: &AtomicBool,
 ) -> Result<Opened, String> {
-    let failed = |error| format!("{error}: check the hub, and the network to it");
-    let mut stream = target.connect(CONNECT_TIMEOUT).await.map_err(failed)?;
-    let peer = stream.peer_addr().map_err(failed)?;
+    let (settings, limit) = (&routes.settings, routes.handshake_timeout);
+    let is_websocket = stream.is_websocket();
     let keys = settings.server_key.map(|server| Keys {
-        own: settings.key.unwrap_or_else(KeyPair::generate),
+        own: settings.key.clone().unwrap_or_else(KeyPair::generate),
         server,
     });
     let (is_encrypted, properties) = (keys.is_some(), [(UPLINK, &b"1"[..])]);
-    let has_answered = AtomicBool::new(false);
     let (remote, cipher, metadata) = {
         let note = |bytes: &[u8]| _ = has_answered.fetch_or(!bytes.is_empty(), Relaxed);
-        let mut stream = InspectReader::new(&mut stream, note);
+        let io = stream.as_io().map_err(|error| error.to_string())?;
+        let mut stream = InspectReader::new(io, note);
         let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
         let mut shaken = std::pin::pin!(shaken);
         let (began, mut result) = (Instant::now(), timeout(limit, &mut shaken).await);
@@ -96,8 +116,9 @@ pub(super) async fn open(
                 return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
             }
             Ok(Ok(shaken)) => shaken,
+            Ok(Err(error)) if is_websocket => return Err(explain(error, is_encrypted)),
             Ok(Err(error)) => {
-                let wrong = timeout(CONNECT_TIMEOUT, wrong_port(peer))
+                let wrong = timeout(CONNECT_TIMEOUT, wrong_port(target, routes))
                     .await
                     .ok()
                     .flatten();
@@ -109,6 +130,7 @@ pub(super) async fn open(
     };
     property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;
     Ok(Opened {
+        is_direct: !is_websocket && settings.proxy.is_none(),
         stream,
         peer,
         remote,
@@ -117,8 +139,8 @@ pub(super) async fn open(
 }
 
 /// A wrong port fails a handshake like a wrong key. But only a client port also answers HTTP.
-async fn wrong_port(peer: SocketAddr) -> Option<&'static str> {
-    let mut stream = TcpStream::connect(peer).await.ok()?;
+async fn wrong_port(target: Target, routes: &Routes) -> Option<&'static str> {
+    let mut stream = routes.connect_tcp(target).await.ok()?;
     stream
         .write_all(b"GET /livez HTTP/1.0\r\n\r\n")
         .await

@@ -1,0 +1,90 @@
+//! Sends one HTTP request on a connection that then carries another protocol.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tungstenite::http::StatusCode;
+
+use crate::text::printable;
+use crate::zmtp::Io;
+
+/// The limits of an answer's header. They leave room for the cookies of a gateway.
+const MAX_HEADER_BYTES: usize = 8 << 10;
+const MAX_FIELDS: usize = 100;
+
+/// A field's value is cut to this length, because it can appear in the log.
+const MAX_VALUE_BYTES: usize = 200;
+
+/// The header of an answer.
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    fields: Vec<(String, String)>,
+}
+
+/// Why there is no answer. Each text follows the name of the server.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AskError {
+    #[error("does not answer in time")]
+    Timeout,
+    #[error("does not speak HTTP")]
+    NotHttp,
+    #[error("answers with a header of over {MAX_HEADER_BYTES} bytes or {MAX_FIELDS} fields")]
+    TooLarge,
+    #[error("has closed the connection ({0})")]
+    Closed(#[from] io::Error),
+}
+
+/// Sends a request, and reads nothing beyond the header of its answer.
+pub(super) async fn ask(
+    stream: &mut dyn Io,
+    request: &str,
+    patience: Duration,
+) -> Result<Answer, AskError> {
+    let answer = async {
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
+        let mut header = Vec::new();
+        while header.len() < MAX_HEADER_BYTES {
+            header.push(stream.read_u8().await?);
+            // Most other protocols show in the first byte, and may never end a line.
+            if (header.len() == 1 || header.ends_with(b"\n"))
+                && let Some(answer) = Answer::parse(&header)?
+            {
+                return Ok(answer);
+            }
+        }
+        Err(AskError::TooLarge)
+    };
+    let answer = tokio::time::timeout(patience, answer).await;
+    answer.unwrap_or(Err(AskError::Timeout))
+}
+
+impl Answer {
+    /// Returns `None` if the header is incomplete.
+    fn parse(header: &[u8]) -> Result<Option<Self>, AskError> {
+        let mut fields = [httparse::EMPTY_HEADER; MAX_FIELDS];
+        let mut response = httparse::Response::new(&mut fields);
+        match response.parse(header) {
+            Ok(httparse::Status::Complete(_)) => {}
+            Ok(httparse::Status::Partial) => return Ok(None),
+            Err(httparse::Error::TooManyHeaders) => return Err(AskError::TooLarge),
+            Err(_) => return Err(AskError::NotHttp),
+        }
+        let status = response.code.and_then(|it| StatusCode::from_u16(it).ok());
+        let fields = response.headers.iter().map(|it| {
+            let value = String::from_utf8_lossy(&it.value[..it.value.len().min(MAX_VALUE_BYTES)]);
+            (it.name.to_ascii_lowercase(), printable(&value))
+        });
+        Ok(Some(Self {
+            status: status.ok_or(AskError::NotHttp)?,
+            fields: fields.collect(),
+        }))
+    }
+
+    /// The values of the fields with this lower-case name.
+    pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        let fields = self.fields.iter().filter(move |it| it.0 == name);
+        fields.map(|it| it.1.as_str())
+    }
+}

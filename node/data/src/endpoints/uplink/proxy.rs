@@ -1,0 +1,68 @@
+//! Asks an HTTP proxy for a connection to the hub (CONNECT, RFC 9110).
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tokio::net::TcpStream;
+
+use super::USER_AGENT;
+use super::http::{Answer, AskError, ask};
+use crate::settings::{Password, ProxyUrl};
+
+/// After this, the stream leads to `hub`, which is `HOST:PORT`. The proxy resolves that name.
+pub(super) async fn connect(
+    stream: &mut TcpStream,
+    proxy: &ProxyUrl,
+    password: Option<&Password>,
+    hub: &str,
+    patience: Duration,
+) -> Result<(), String> {
+    let mut request = format!("CONNECT {hub} HTTP/1.1\r\nHost: {hub}\r\n{USER_AGENT}\r\n");
+    if let Some((user, password)) = proxy.user.as_deref().zip(password) {
+        let login = BASE64_STANDARD.encode([user, b":", password.reveal().as_bytes()].concat());
+        request += &format!("Proxy-Authorization: Basic {login}\r\n");
+    }
+    let problem = match ask(stream, &(request + "\r\n"), patience).await {
+        Ok(answer) if answer.status.is_success() => return Ok(()),
+        Ok(answer) => explain(&answer, proxy.user.is_some()),
+        Err(error @ AskError::Timeout) => {
+            format!("{error}: check the proxy, and its route to the hub")
+        }
+        Err(error) => format!("{error}: check the proxy, and the port in uplink-proxy"),
+    };
+    Err(format!("the proxy {} {problem}", proxy.server.address))
+}
+
+/// Repeats no text of the answer, because error pages can quote the request with its password.
+fn explain(answer: &Answer, has_user: bool) -> String {
+    let schemes = String::from_iter(answer.values("proxy-authenticate")).to_lowercase();
+    let (problem, remedy) = match answer.status.as_u16() {
+        407 if !schemes.is_empty() && !schemes.contains("basic") => (
+            "offers no Basic authentication",
+            "have it exempt this host, or use a local relay for NTLM and Kerberos",
+        ),
+        // Tinyproxy answers a wrong password with 401.
+        401 | 407 if has_user => (
+            "refuses the user or password",
+            "check uplink-proxy and uplink-proxy-password-file",
+        ),
+        407 => (
+            "wants a password",
+            "set uplink-proxy to http://USER@HOST:PORT, and set uplink-proxy-password-file",
+        ),
+        403 => (
+            "forbids this connection",
+            "have it allow CONNECT to the hub's host and port, or use a wss:// URL on port 443",
+        ),
+        500 | 502.. => (
+            "cannot reach the hub",
+            "check the hub, and the name and port in uplink",
+        ),
+        _ => (
+            "does not accept CONNECT",
+            "check that uplink-proxy names an HTTP proxy and its port",
+        ),
+    };
+    format!("{problem} ({}): {remedy}", answer.status)
+}

@@ -1,0 +1,120 @@
+//! Opens the WebSocket of an uplink: TLS, and the upgrade.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::rustls::{CertificateError, Error};
+use tungstenite::handshake::client::generate_key;
+use tungstenite::handshake::derive_accept_key;
+use tungstenite::http::StatusCode;
+use tungstenite::protocol::Role;
+
+use super::USER_AGENT;
+use super::http::{Answer, ask};
+use crate::settings::{HubUrl, Trust};
+use crate::zmtp::websocket::bridge::{Bridge, REFUSAL_HEADER, SUBPROTOCOL};
+
+const NO_TLS: &str = "check that the URL has the HTTPS port of an ingress, or of a node with \
+                      tls-cert, and that no firewall blocks it";
+
+const PASS_HEADERS: &str = "check the URL's path, and let the ingress and any proxy pass the \
+                            headers Upgrade, Connection and Sec-WebSocket-*";
+
+/// `patience` applies to each of the two steps.
+pub(super) async fn connect(
+    stream: TcpStream,
+    url: &HubUrl,
+    trust: &Trust,
+    patience: Duration,
+) -> Result<Bridge, String> {
+    let secured = trust.connector().connect(url.server.name.clone(), stream);
+    let secured = timeout(patience, secured).await;
+    let secured = secured.unwrap_or_else(|late| Err(late.into()));
+    let mut stream = secured.map_err(|error| explain_tls(&error))?;
+    let (key, path, host) = (generate_key(), &url.path, url.host());
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: {host}\r\n{USER_AGENT}\r\n\
+         Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+         Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Protocol: {SUBPROTOCOL}\r\n\r\n"
+    );
+    let answer = ask(&mut stream, &request, patience).await;
+    let answer = answer.map_err(|error| {
+        format!("the ingress {error}: check its log, and its route to the hub's client port")
+    })?;
+    let has = |name, value: &str| answer.values(name).any(|it| it == value);
+    let is_upgraded = answer.status == StatusCode::SWITCHING_PROTOCOLS
+        && has("sec-websocket-accept", &derive_accept_key(key.as_bytes()))
+        && has("sec-websocket-protocol", SUBPROTOCOL);
+    match is_upgraded {
+        true => Ok(Bridge::spawn(Box::new(stream), Role::Client)),
+        false => Err(explain(&answer)),
+    }
+}
+
+fn explain_tls(error: &io::Error) -> String {
+    use CertificateError::{
+        BadSignature, ExpiredContext, NotValidForNameContext, NotValidYetContext, UnknownIssuer,
+    };
+    let invalid = match error.get_ref().and_then(|it| it.downcast_ref()) {
+        Some(Error::InvalidCertificate(invalid)) => invalid,
+        Some(Error::AlertReceived(alert)) => {
+            return format!(
+                "the ingress refuses TLS ({alert:?}): it must know the URL's host, offer TLS 1.2 \
+                 or 1.3, and demand no client certificate"
+            );
+        }
+        _ => return format!("no TLS server answers ({error}): {NO_TLS}"),
+    };
+    let problem = match invalid {
+        UnknownIssuer | BadSignature => {
+            "has an unknown issuer: set uplink-ca to the CA of the ingress, or of a proxy that \
+             inspects TLS. For a public CA, install ca-certificates, and let the ingress send its \
+             whole chain"
+        }
+        ExpiredContext { .. } => "has expired: renew it, or correct the clock of this edge",
+        NotValidYetContext { .. } => "is not valid yet: correct the clock of this edge",
+        NotValidForNameContext { .. } => {
+            "is for another name: the URL's host must be in its subjectAltName"
+        }
+        other => &format!("is invalid ({other}): replace it"),
+    };
+    format!("the server's certificate {problem}")
+}
+
+fn explain(answer: &Answer) -> String {
+    let status = answer.status;
+    if let Some(refusal) = answer.values(REFUSAL_HEADER).next() {
+        return format!("the hub answers {status}: {refusal}");
+    }
+    let mut logins = answer.values("www-authenticate");
+    let (problem, remedy) = match status.as_u16() {
+        401 if logins.any(|it| it.contains("realm=\"zmesh\"")) => {
+            ("the hub is too old for WSS", "upgrade it to 0.2.2 or later")
+        }
+        400 => (
+            "the ingress refuses the request, or the hub is too old for WSS",
+            "check the log of the ingress, and upgrade a hub that is older than 0.2.2",
+        ),
+        300..400 => (
+            "the ingress redirects",
+            "set uplink to the final URL, and exempt its path from any login",
+        ),
+        401 | 403 | 407 => (
+            "the ingress or a proxy denies access",
+            "allow WebSockets at this path without a login",
+        ),
+        404 => (
+            "the ingress does not know this path",
+            "check the URL's host and path",
+        ),
+        429 => ("the ingress limits requests", "raise its limit"),
+        500.. => (
+            "the ingress cannot reach the hub",
+            "check that the node runs, and that the ingress uses its client port",
+        ),
+        _ => ("the ingress does not upgrade to an uplink", PASS_HEADERS),
+    };
+    format!("{problem} ({status}): {remedy}")
+}
