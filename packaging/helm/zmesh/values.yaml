@@ -20,6 +20,15 @@ keys: [mesh.key_secret]
 # Name of a Secret with an item NAME.key for each client that may connect.
 clientsSecret: ""
 
+# With a host, an Ingress lets edges connect to wss://HOST/zmesh-uplink/0, /1 and so on. It needs
+# keySecret, and an image of 0.2.2 or later. See docs/firewalls.md.
+uplinkIngress:
+  host: ""
+  className: ""
+  # Name of a Secret with the certificate of the host. The default is the controller's certificate.
+  tlsSecret: ""
+  annotations: {}
+
 # A volume for each node, so that tasks and last values survive the loss of all pods. For a running
 # release, see "Add volumes" in docs/kubernetes.md.
 persistence:
