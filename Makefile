@@ -13,7 +13,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp test-java \
-	test-edges test-many-edges sim-edges edge-performance test-watchers test-week
+	test-edges test-firewalls test-many-edges sim-edges edge-performance wss-performance test-watchers test-week
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -223,6 +223,12 @@ EDGES = TEST_ZMESH=target/release/zmesh $(LAB) edges
 
 test-edges: build setup ## Run edges behind NAT on a slow line, ten minutes offline; needs root
 	$(EDGES).line 600
+
+test-firewalls: build setup ## Run an edge behind Tinyproxy and nginx, with restarts and breaks; needs root
+	$(EDGES).firewalls
+
+wss-performance: build setup ## Compare an uplink over WSS and nginx with a direct one
+	$(EDGES).wss_rate 1000000
 
 test-many-edges: build setup ## Run a hub with 100 edges, and with 1000 generated uplinks; needs root
 	$(EDGES).crowd 100 1000

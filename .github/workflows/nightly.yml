@@ -25,7 +25,7 @@ jobs:
           "test-long", "test-upgrade", "test-three-hosts", "sim-edges",
           "chaos", "test-power", "test-memory", "test-full",
           "test-operations", "test-findings", "test-watchers", "test-week",
-          "test-edges", "test-many-edges", "test-gunicorn"
+          "test-edges", "test-firewalls", "test-many-edges", "test-gunicorn"
           ]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 
 from .stage import TIMEOUT, Node, Socket, until
 
-PAUSE = 0.1
+PAUSE = 0.5
 
 # The first letter of each id, queue and topic: a task, a value, or a message for a group.
 KINDS = {"t": "push", "v": "publish", "g": "publish"}
@@ -73,7 +73,7 @@ class Direction:
         """All acked items arrive, and so do new ones. The new task and message have this size."""
         awaited = self.send("v") | self.send("tg", os.urandom(size // 2).hex())
         with suppress(AssertionError):
-            until(lambda: not self.missing(awaited))
+            until(lambda: not self.missing(awaited), PAUSE)
             return
         raise AssertionError(f"lost: {self.missing(awaited)}")
 
@@ -102,10 +102,11 @@ class Traffic:
         ended = threading.Event()
 
         def flow() -> None:
-            while not ended.wait(PAUSE):
+            while not ended.is_set():
                 for it in self.directions:
                     it.send()
                     it.receive()
+                ended.wait(PAUSE)
 
         with ThreadPoolExecutor() as pool:
             sending = pool.submit(flow)
