@@ -290,6 +290,7 @@ impl Services {
             } => pools.free_credit(context, (from, worker), &service, count),
             Message::TellRegistrations => {
                 self.workers.send_registrations(context, from);
+                self.reads.reroute(context, Some(from));
                 self.recover_waiting(from);
             }
             Message::Waiting(waiting) => self.dispatch_waiting(from, waiting),

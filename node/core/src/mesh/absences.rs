@@ -278,7 +278,7 @@ impl Absences {
             self.unmerged.insert(name());
         } else if one.was_awaited {
             self.awaited.insert(name());
-        } else if !stops && (is_lost || had_last_copies && !is_back) {
+        } else if !stops && (is_lost || had_last_copies && !is_back && !fate.is_merged) {
             mesh.note_loss(one.age(now), now);
         }
         if is_away && one.was_awaited && one.shared.is_none() {

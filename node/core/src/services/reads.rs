@@ -124,7 +124,7 @@ pub(super) struct Reads {
     /// former owner is ignored.
     open: BTreeMap<u64, Open>,
     by_step: BTreeSet<(Step, u64)>,
-    of_client: BTreeMap<ClientId, usize>,
+    of_client: BTreeMap<ClientId, BTreeSet<u64>>,
     last: u64,
     next_tick: Option<Time>,
     is_withdrawn: bool,
@@ -181,7 +181,7 @@ impl Reads {
             .all(|it| mesh.supports(*it, READ_PROTOCOL))
         {
             Some((Code::Busy, OLD_MEMBER))
-        } else if self.of_client.get(&client) >= Some(&MOST_OF_CLIENT) {
+        } else if self.of_client.get(&client).map(BTreeSet::len) >= Some(MOST_OF_CLIENT) {
             let text = "this client has 1000 open reads: ask later, or use another connection";
             Some((Code::Busy, text))
         } else if self.open.len() >= MOST_OPEN {
@@ -232,7 +232,10 @@ impl Reads {
     fn insert(&mut self, open: Open) {
         self.last += 1;
         self.by_step.insert((open.step, self.last));
-        *self.of_client.entry(open.client).or_default() += 1;
+        self.of_client
+            .entry(open.client)
+            .or_default()
+            .insert(self.last);
         self.open.insert(self.last, open);
         invariant("each open read is at one step", || {
             self.open.len() == self.by_step.len()
@@ -242,7 +245,9 @@ impl Reads {
     fn remove(&mut self, number: u64) -> Option<Open> {
         let open = self.open.remove(&number)?;
         self.by_step.remove(&(open.step, number));
-        self.of_client.entry(open.client).and_modify(|it| *it -= 1);
+        self.of_client
+            .entry(open.client)
+            .and_modify(|it| _ = it.remove(&number));
         Some(open)
     }
 
@@ -305,7 +310,7 @@ impl Reads {
     }
 
     /// Repeats the reads that have no request under way to the present owner of their topic.
-    /// Requests to `interrupted` count as lost, because a new session to that peer has begun.
+    /// Requests to `interrupted` count as lost, because a new session with that peer has begun.
     pub(super) fn reroute(&mut self, context: &mut Context, interrupted: Option<Instance>) {
         let is_stuck = |it: &Open| match it.step {
             Step::Answer(node) | Step::Page(node) => {
@@ -344,8 +349,8 @@ impl Reads {
 
     /// Drops the reads of a client that has disconnected.
     pub(super) fn forget(&mut self, client: ClientId) {
-        if self.of_client.remove(&client) > Some(0) {
-            self.remove_where(|it| it.client == client);
+        for number in self.of_client.remove(&client).unwrap_or_default() {
+            self.remove(number);
         }
     }
 }

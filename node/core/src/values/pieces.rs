@@ -57,7 +57,7 @@ pub(super) struct Snapshot {
     partition: PartitionId,
     index: u32,
     /// The data that only the copy's first piece carries: each origin's highest sequence number,
-    /// and the highest stamp of the topics that were removed from the copy completely.
+    /// the highest stamp of the topics that were removed completely, and the ancestry.
     head: Contents,
     /// The remaining entries of a topic that did not fit into the previous piece.
     begun: Option<TopicEntries>,

@@ -70,18 +70,19 @@ impl LastValues {
     pub(super) fn check_reads(&mut self) {
         let lost = self.last_loss();
         let mut due = Vec::from_iter(self.reads.waiting.keys().copied());
-        if lost > Stamp::ZERO {
-            let is_void = |it| (Stamp::OLDEST..=lost).contains(&self.copies.values().epoch(it));
+        if lost.is_some() {
+            let is_void =
+                |it| (Some(Stamp::ZERO)..=lost).contains(&self.copies.values().epoch(it).start());
             due.extend(self.owned().iter().filter(|it| is_void(*it)));
         }
         due.into_iter().for_each(|it| self.retry_reads(it));
     }
 
-    /// When the last node disappeared whose data counts as lost, or 0 if there is none.
-    fn last_loss(&self) -> Stamp {
+    /// When the last node disappeared whose data counts as lost.
+    fn last_loss(&self) -> Option<Stamp> {
         let (now, clock) = (self.context.now, self.copies.values().clock());
         let age = self.context.mesh.age_of_loss(now);
-        age.map_or(Stamp::ZERO, |it| clock.read(now).before(it))
+        age.map(|it| clock.read(now).before(it))
     }
 
     fn retry_reads(&mut self, partition: PartitionId) {
@@ -109,8 +110,10 @@ impl LastValues {
             return false;
         }
         let is_lacking = copies.ownership().lacking().contains(partition);
-        if copies.values().epoch(partition) <= lost && !is_lacking {
-            copies.values_mut().renew_epoch(partition, context.now);
+        if copies.values().epoch(partition).start() <= lost && !is_lacking {
+            copies
+                .values_mut()
+                .renew_epoch(partition, lost.is_some(), context.now);
             copies.note_merged(partition, false);
             self.owner
                 .replicate_topics(context, copies, &mut self.replicas, partition, &[]);

@@ -13,7 +13,7 @@ use bincode::{Decode, Encode};
 
 pub use self::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 pub use self::fetch_id::{FetchId, FetchKind};
-pub use self::history::{Ancestry, Appended, Fingerprint, Version};
+pub use self::history::{Ancestry, Appended, Epoch, Fingerprint, Version};
 pub(crate) use self::page::RETIRED;
 pub use self::page::{LastHeard, Page};
 pub(crate) use self::read::{CURSOR_BYTES, CursorText, READ_PROTOCOL};

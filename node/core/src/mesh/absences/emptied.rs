@@ -40,10 +40,13 @@ impl Absences {
         new.filter(|_| !mesh.is_leaving).cloned().collect()
     }
 
-    pub(super) fn follow_cuts(&mut self, mesh: &Mesh, now: Time) {
+    pub(super) fn follow_cuts(&mut self, mesh: &mut Mesh, now: Time) {
         let cuts = Vec::from_iter(self.processes.values().map(|it| self.cut_of(mesh, it, now)));
         for (process, cut) in self.processes.values_mut().zip(cuts) {
             process.cut = cut;
+            if let Cut::Lost(at) = cut {
+                mesh.note_loss(now - at, now);
+            }
         }
     }
 

@@ -3,8 +3,8 @@
 use super::{Store, has_expired, keep_in};
 use crate::mesh::Time;
 use crate::values::topic::Entry;
-use crate::wire::values::{Cursor, Fingerprint, Start, Version};
-use crate::wire::{PartitionId, Stamp};
+use crate::wire::PartitionId;
+use crate::wire::values::{Cursor, Epoch, Fingerprint, Start, Version};
 
 /// The stored messages of a topic that a follower has not read.
 pub(in crate::values) struct Unread<I> {
@@ -23,16 +23,21 @@ impl Store {
         copy.ancestry.note(version.at(copy.latest));
     }
 
-    /// The epoch of a partition's cursors, or 0 if no follower has read the partition.
-    pub(in crate::values) fn epoch(&self, partition: PartitionId) -> Stamp {
+    /// The epoch of a partition's cursors.
+    pub(in crate::values) fn epoch(&self, partition: PartitionId) -> Epoch {
         let copy = self.copies.get(&partition);
-        copy.map_or(Stamp::ZERO, |it| it.ancestry.epoch)
+        copy.map_or(Epoch::default(), |it| it.ancestry.epoch)
     }
 
     /// Begins a new epoch in a partition, so that all its earlier cursors get a gap.
-    pub(in crate::values) fn renew_epoch(&mut self, partition: PartitionId, now: Time) {
-        let epoch = &mut self.copies.get_or_default(partition).ancestry.epoch;
-        *epoch = self.stamps.read(now).max(*epoch).next();
+    pub(in crate::values) fn renew_epoch(
+        &mut self,
+        partition: PartitionId,
+        follows_loss: bool,
+        now: Time,
+    ) {
+        self.copies.get_or_default(partition).ancestry.epoch =
+            Epoch::new(self.stamps.read(now), follows_loss);
         self.index.note_numbers(partition);
     }
 
@@ -65,7 +70,10 @@ impl Store {
             .map(|it| it.entries());
         let (mut seen, mut count) = (topic.map_or(Fingerprint::EMPTY, |it| it.fingerprint), 0);
         for entry in entries.iter().flat_map(|it| it.iter().rev()).take(keep) {
-            if is_start(seen) {
+            // An old copy can bring back messages from before an eviction, with a hole behind them.
+            let is_cut_off =
+                topic.is_some_and(|it| entry.stamp <= it.forgotten && it.forgotten < it.stamp());
+            if is_start(seen) || is_cut_off {
                 break;
             }
             (seen, count) = (seen.without(entry.id()), count + 1);

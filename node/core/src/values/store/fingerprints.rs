@@ -16,8 +16,8 @@ use crate::wire::values::{Ancestry, Fingerprint, Id, TopicEntries, Version};
 #[derive(Clone, Copy, Debug)]
 pub(in crate::values) enum Precedence {
     Own,
-    /// The received copy is the owner's. The version is that of the unstored records in its log,
-    /// if there are any.
+    /// The received copy is from the owner, or is more recent than this node's. The version is that
+    /// of the unstored records in its log, if there are any.
     Theirs(Option<Version>),
 }
 

@@ -1,6 +1,7 @@
 //! Tests of storing, merging and forgetting values.
 
 mod backups;
+mod cursors;
 mod laws;
 mod work;
 

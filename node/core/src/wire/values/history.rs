@@ -23,8 +23,8 @@ const MOST_VERSIONS: usize = 8;
 pub struct Fingerprint(pub(crate) u64);
 
 impl Fingerprint {
-    /// The fingerprint of no messages. A received topic with messages has it if its source stores
-    /// no fingerprints: a backup, or version 0.2.1.
+    /// The fingerprint of no messages. A received topic with messages has it if its source has no
+    /// fingerprints: a backup, version 0.2.1, or the message `Overwritten`.
     pub(crate) const EMPTY: Self = Self(0);
 
     /// Adds `count` consecutive messages of one origin, from the id `first` on. A message's hash is
@@ -71,12 +71,45 @@ impl Version {
     }
 }
 
+/// Names a period in which no data of a partition was lost. A cursor of another epoch gets a gap.
+/// The default means that no follower has read the partition.
+///
+/// A merge takes the higher epoch. That is the latest one that has followed a loss, or else the
+/// earliest one. So a node that is briefly alone after its start voids no cursors of the others.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Encode,
+    Decode,
+    Serialize,
+    Deserialize,
+)]
+pub struct Epoch(pub(crate) u64);
+
+impl Epoch {
+    const AFTER_LOSS: u64 = 1 << 63;
+
+    pub(crate) fn new(start: Stamp, follows_loss: bool) -> Self {
+        let rising = Self::AFTER_LOSS | (start.get() / 2 + 1);
+        Self(if follows_loss { rising } else { !rising })
+    }
+
+    /// When the epoch began, or `None` if no follower has read the partition.
+    pub(crate) fn start(self) -> Option<Stamp> {
+        (self.0 != 0).then(|| Stamp::new(self.0.max(!self.0) << 1))
+    }
+}
+
 /// Tells from which writes a copy of a partition descends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub struct Ancestry {
-    /// The time of the partition's first read from a cursor, or 0 before that. It is renewed when
-    /// data may have been lost. A cursor of another epoch gets a gap.
-    pub(crate) epoch: Stamp,
+    pub(crate) epoch: Epoch,
     /// A version vector, newest first. It tells an outdated copy, such as the disk of a restarted
     /// node, from a copy with writes of its own, even if their stored messages do not overlap.
     versions: Vec<Version>,

@@ -2,9 +2,9 @@
 
 use bincode::{Decode, Encode};
 
-use super::Fingerprint;
+use super::{Epoch, Fingerprint};
 use crate::mesh::mix;
-use crate::wire::{Body, Frame, Stamp};
+use crate::wire::{Body, Frame};
 
 /// The first version of the link protocol whose nodes keep fingerprints, and answer a [`Read`].
 pub(crate) const READ_PROTOCOL: u16 = 15;
@@ -16,7 +16,7 @@ pub(crate) const CURSOR_BYTES: usize = 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Cursor {
     /// The epoch of the topic's partition.
-    pub epoch: Stamp,
+    pub epoch: Epoch,
     /// The fingerprint of all messages before this place.
     pub seen: Fingerprint,
 }
@@ -76,7 +76,7 @@ impl CursorText {
     }
 
     pub(crate) fn write(&self, cursor: Cursor) -> [u8; CURSOR_BYTES] {
-        let (epoch, seen) = (cursor.epoch.get(), cursor.seen.0);
+        let (epoch, seen) = (cursor.epoch.0, cursor.seen.0);
         let words = [epoch, seen, mix(mix(mix(self.0) ^ epoch) ^ seen)];
         let mut text = [0; CURSOR_BYTES];
         let bytes = words.map(u64::to_be_bytes);
@@ -94,7 +94,7 @@ impl CursorText {
             b"" => Some(Start::Oldest),
             b"now" => Some(Start::End),
             _ => {
-                let (epoch, seen) = (Stamp::new(word(0)?), Fingerprint(word(16)?));
+                let (epoch, seen) = (Epoch(word(0)?), Fingerprint(word(16)?));
                 let cursor = Cursor { epoch, seen };
                 (self.write(cursor) == text).then_some(Start::At(cursor))
             }
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn saved_cursors_stay_valid() {
         let id = (crate::mesh::Instance(7), crate::wire::MessageSeq::new(3));
-        let (epoch, seen) = (Stamp::new(0x1234), Fingerprint::EMPTY.with(id, 2));
+        let (epoch, seen) = (Epoch(0x1234), Fingerprint::EMPTY.with(id, 2));
         let text = CursorText::of(b"orders").write(Cursor { epoch, seen });
         assert_eq!(
             str::from_utf8(&text),
@@ -124,7 +124,7 @@ mod tests {
         fn only_the_whole_cursor_of_the_same_topic_is_valid(
             epoch: u64, seen: u64, at in 1..CURSOR_BYTES, flip in 1..=u8::MAX,
         ) {
-            let cursor = Cursor { epoch: Stamp::new(epoch), seen: Fingerprint(seen) };
+            let cursor = Cursor { epoch: Epoch(epoch), seen: Fingerprint(seen) };
             let (topic, other) = (CursorText::of(b"a"), CursorText::of(b"b"));
             let mut text = topic.write(cursor);
             prop_assert_eq!(topic.parse(&text), Some(Start::At(cursor)));
