@@ -242,6 +242,7 @@ sim-edges: ## Simulate hubs and their edges with faults, SEEDS=1000 of them
 SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
 	$(CARGO) run --locked --release -p chaos-tests -- sim --first $(NEW_SEED) --seeds $(SEEDS)
+	$(CARGO) run --locked --release -p chaos-tests -- sim --followers --first $(NEW_SEED) --seeds $(SEEDS)
 
 detect: ## Measure failure detection, for docs/design/results-detection.md and results-packet-loss.md (an hour)
 	$(CARGO) run --locked --release -p chaos-tests -- detect --out docs/design

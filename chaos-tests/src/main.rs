@@ -93,6 +93,11 @@ struct Sim {
     /// Let the only fault be an owner without a disk that is cut off and then lost
     #[arg(long, conflicts_with_all = ["trial", "edges", "partial", "backlog", "long_cut"])]
     lost_owner: bool,
+    /// Replace most clients by followers, which read topics from a cursor
+    #[arg(long, conflicts_with_all = [
+        "trial", "edges", "partial", "backlog", "long_cut", "lost_owner",
+    ])]
+    followers: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -209,6 +214,7 @@ impl Sim {
             _ if self.backlog => |plan, tables| swarm::run(with_backlog(&plan), tables),
             _ if self.long_cut => |plan, tables| swarm::run(with_long_cut(&plan), tables),
             _ if self.lost_owner => |plan, tables| swarm::run(with_lost_owner(&plan), tables),
+            _ if self.followers => |plan, tables| swarm::run(plan.with_followers(), tables),
             _ => swarm::run,
         }
     }
@@ -224,6 +230,8 @@ impl Sim {
             plan = with_long_cut(&plan);
         } else if self.lost_owner {
             plan = with_lost_owner(&plan);
+        } else if self.followers {
+            plan = plan.with_followers();
         }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
@@ -263,6 +271,7 @@ impl Sim {
             Self {
                 lost_owner: true, ..
             } => " sim --lost-owner ",
+            _ if self.followers => " sim --followers ",
             _ => " sim ",
         };
         let found = search(what, |line| println!("{}", line.replacen(" sim ", verb, 1)));

@@ -6,6 +6,7 @@
 
 mod edges;
 mod faults;
+mod followers;
 mod groups;
 mod history;
 mod messages;
@@ -21,6 +22,7 @@ use serde::Serialize;
 
 pub use self::edges::{Edges, HUB, MeshFaults};
 pub use self::faults::{APART, Death, Effect, Fault, SHORT_CUT};
+pub use self::followers::{Follower, Page};
 pub use self::history::{
     Change, Client, Delivery, Get, History, Id, Node, Outcome, Pause, Request, Sent, Subscriber,
     Subscription, Task, Time, Watcher, Write,
@@ -58,6 +60,10 @@ pub enum Kind {
     OldValue,
     /// A reader did not end with the current values.
     StaleValue,
+    /// A follower missed an acked message, and got no gap.
+    SilentGap,
+    /// A follower got a gap, although it had missed nothing.
+    FalseGap,
     /// An operation got no answer, or got it after its deadline.
     Overdue,
     /// An operation failed without a fault.
@@ -112,6 +118,7 @@ impl History {
         messages::check(self, verdict);
         tasks::check(self, verdict);
         values::check(self, verdict);
+        followers::check(self, verdict);
         requests::check(self, verdict);
         self.check_acks(verdict);
     }

@@ -30,7 +30,7 @@ const FRAMES: FrameLimits = FrameLimits {
 };
 
 /// Frames that clients often send.
-const COMMON_FRAMES: [&[u8]; 23] = [
+const COMMON_FRAMES: [&[u8]; 25] = [
     b"",
     b"$zmesh.serve",
     b"$zmesh.unserve",
@@ -54,6 +54,8 @@ const COMMON_FRAMES: [&[u8]; 23] = [
     b"$zmesh.get",
     b"$zmesh.get-topic",
     b"$zmesh.request-within",
+    b"$zmesh.read",
+    b"now",
 ];
 
 struct Trial<'a> {

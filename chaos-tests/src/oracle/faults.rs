@@ -59,6 +59,8 @@ pub struct Death {
     pub at: Time,
     /// Whether no disk returns with its data.
     pub loses_data: bool,
+    /// Whether its host has failed, so that no connection was closed.
+    pub is_silent: bool,
     /// The nodes whose disks are destroyed.
     pub lost_disks: Vec<Node>,
     /// The tasks that it had, and that no other memory and no disk had.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::{Death, Edges, Fault};
+use super::{Death, Edges, Fault, Follower};
 
 /// The time of the harness, from any beginning.
 pub type Time = std::time::Duration;
@@ -29,6 +29,8 @@ pub struct History {
     pub watchers: Vec<Watcher>,
     /// The complete gets, in the order in which they have ended.
     pub gets: Vec<Get>,
+    /// The clients that read a topic from a cursor.
+    pub followers: Vec<Follower>,
     /// Tasks, and each message once for each of its groups.
     pub tasks: Vec<Task>,
     /// The pauses of queues.

@@ -303,3 +303,35 @@ fn with_edges_only_a_fault_of_the_right_mesh_allows_an_exception() {
         check(at_edge(2), &[kind], &[]);
     }
 }
+
+#[test]
+fn a_follower_gets_each_write_once_and_in_order_or_a_gap_with_a_reason() {
+    let history = |keep: u32, answer: Value| {
+        let pages = [
+            json!({}),
+            with(json!({"asked": at(20), "at": at(20)}), answer),
+        ];
+        json!({
+            "writes": [{"sent": acked(10)}, {"sent": acked(12)}],
+            "followers": [{"topic": "a", "keep": keep, "pages": pages}],
+        })
+    };
+    let got = |ids: &[u32]| history(2, json!({"values": ids}));
+    check(got(&[0, 1]), &[], &[]);
+    check(got(&[1, 0]), &[Kind::Reordered], &[]);
+    check(got(&[0, 1, 1]), &[Kind::Duplicated], &[]);
+    check(
+        with(got(&[1]), fault("Outage", true)),
+        &[Kind::SilentGap],
+        &[],
+    );
+    check(with(got(&[1]), fault("Cut", true)), &[], &[Kind::SilentGap]);
+    let gap = |keep| {
+        with(
+            history(keep, json!({"is_gap": true})),
+            fault("Crash", false),
+        )
+    };
+    check(gap(1), &[], &[]);
+    check(gap(2), &[Kind::FalseGap], &[]);
+}

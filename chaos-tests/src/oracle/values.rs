@@ -34,7 +34,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
 }
 
 /// Whether a write is certain to be the earlier of two.
-fn precedes((id, one): (Id, &Write), (later, other): (Id, &Write)) -> bool {
+pub(super) fn precedes((id, one): (Id, &Write), (later, other): (Id, &Write)) -> bool {
     match one.sent.wants_answer {
         true => one.sent.acked.is_some_and(|at| at < other.sent.at),
         false => one.sent.client == other.sent.client && id < later,

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use zmesh_core::core::{ClientMessages, Core, Input, Segment};
 use zmesh_core::mesh::ClientId;
-use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at};
+use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, WIDEST, item_at};
 
 use super::Time;
 use super::budgets::CACHE;
 use super::outside::Outside;
+use super::patterns::followers::FOLLOWED_PREFIX;
 use super::patterns::values::KEPT;
 use super::patterns::{message, split_messages};
 use super::process::ProcessId;
@@ -185,7 +186,7 @@ impl Subscriber {
     fn take(&self, message: &[Bytes], now: Time, watch: &mut Watch) -> Option<()> {
         let (client, kept) = (
             (self.process, self.client),
-            [KEPT, CACHE].map(str::as_bytes),
+            [KEPT, CACHE, FOLLOWED_PREFIX].map(str::as_bytes),
         );
         match message {
             // Values have subscribers of their own.
@@ -220,7 +221,7 @@ pub fn spans(bytes: &[u8]) -> Vec<Span> {
     let mut spans = Vec::new();
     let mut at = 0;
     while at < bytes.len() {
-        let Ok(Item::Message(span)) = item_at(bytes, at, FRAMES) else {
+        let Ok(Item::Message(span)) = item_at(bytes, at, WIDEST) else {
             break;
         };
         at = span.end as usize;

@@ -76,6 +76,7 @@ impl World {
         Death {
             at: self.now,
             loses_data,
+            is_silent: false,
             lost_disks: Vec::new(),
             tasks: &own.tasks - &others.tasks,
             writes: lost_writes(&watch.history.writes, &own.writes, &others.writes),

@@ -1,6 +1,7 @@
 //! Clients of all patterns except publish/subscribe, and the interface between them and their node.
 
 pub mod acked;
+pub(super) mod followers;
 pub mod groups;
 pub mod job_control;
 pub mod jobs;

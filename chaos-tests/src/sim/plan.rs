@@ -444,6 +444,7 @@ impl Plan {
         let mut topics = self.site.topic_rules(host, self.values.keep);
         self.budgets.add_rules(&mut topics);
         self.backlog.add_rule(&mut topics);
+        self.add_followed_rules(&mut topics);
         let rules = Rules {
             queue: self.queue,
             queue_budget: self.queue_budget,

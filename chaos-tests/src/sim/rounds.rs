@@ -285,6 +285,7 @@ impl World {
         for earlier in deaths.drain(self.round.zone_from.unwrap_or(deaths.len())..) {
             self.round.losses -= usize::from(earlier.loses_data);
             death.loses_data |= earlier.loses_data;
+            death.is_silent |= earlier.is_silent;
             death.lost_disks.extend(earlier.lost_disks);
             death.tasks.extend(earlier.tasks);
             death.writes.extend(earlier.writes);

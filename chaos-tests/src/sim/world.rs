@@ -327,6 +327,9 @@ impl World {
         if let Some(process) = self.processes.get(&id) {
             self.net.host_lost(process.host, id);
             self.remove_process(id, Ended::Crashed);
+            if let Some(death) = self.watch.history.deaths.last_mut() {
+                death.is_silent = true;
+            }
         }
     }
 

@@ -2,6 +2,8 @@
 
 #[path = "absences/copies.rs"]
 mod copies;
+#[path = "absences/followers.rs"]
+mod followers;
 #[path = "absences/losses.rs"]
 mod losses;
 #[path = "absences/restarts.rs"]

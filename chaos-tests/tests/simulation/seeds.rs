@@ -50,3 +50,26 @@ fn the_same_seed_gives_the_same_run() {
     });
     assert_ne!(one, other);
 }
+
+#[test]
+fn followers_get_each_message_or_a_gap() {
+    let (mut tables, mut gaps, mut messages) = (Tables::default(), 0, 0);
+    for seed in (0..12).map(|it| first_seed().wrapping_add(it)) {
+        let outcome = run(Plan::of_seed(seed, Some(4)).with_followers(), &mut tables);
+        assert_eq!(
+            outcome.violations,
+            [],
+            "sim --followers --nodes 4 --seed {seed}"
+        );
+        for page in outcome.history.followers.iter().flat_map(|it| &it.pages) {
+            (gaps, messages) = (
+                gaps + usize::from(page.is_gap),
+                messages + page.values.len(),
+            );
+        }
+    }
+    assert!(
+        gaps > 0 && messages > gaps,
+        "{gaps} gaps, {messages} messages"
+    );
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::acked::answer_of;
+use super::followers::FOLLOWED;
 use super::values::KEPT;
 use super::{Node, Program, Socket};
 use crate::oracle::{Get, Id, Kind};
@@ -39,10 +40,6 @@ const FINAL_READING: Time = Duration::from_secs(3);
 /// After this time, the nodes no longer wait for lost hosts.
 const LOST_FOR_GOOD: Time = Duration::from_secs(610);
 
-fn topic_name(topic: usize) -> String {
-    format!("{STATE}{topic:02}")
-}
-
 /// The parameters of acked values in a run.
 #[derive(Clone, Debug)]
 pub struct WritePlan {
@@ -54,6 +51,8 @@ pub struct WritePlan {
     pub timeout: Time,
     /// Share of the writes that repeat an acked one, with its id.
     pub repeats: f64,
+    /// Whether the publishers write to topics with followers, instead of those that clients get.
+    pub has_followers: bool,
 }
 
 impl WritePlan {
@@ -65,6 +64,7 @@ impl WritePlan {
             every: dice.time(ms(100), ms(1000)),
             timeout: dice.time(ms(500), ms(8000)),
             repeats: dice.pick(&[0.0, 0.2]).unwrap_or(0.0),
+            has_followers: false,
         }
     }
 
@@ -75,6 +75,7 @@ impl WritePlan {
             every: Duration::from_millis(100),
             timeout: Duration::from_secs(5),
             repeats: 0.3,
+            has_followers: false,
         }
     }
 
@@ -83,6 +84,13 @@ impl WritePlan {
         Self {
             writers: 0,
             ..Self::calm()
+        }
+    }
+
+    fn topic_name(&self, topic: usize) -> String {
+        match self.has_followers {
+            true => FOLLOWED[topic * FOLLOWED.len() / STATES].0.into(),
+            false => format!("{STATE}{topic:02}"),
         }
     }
 }
@@ -127,8 +135,9 @@ impl Writer {
             progress
         };
         let first = (progress.min(1.0) * 0.8 * STATES as f64) as usize;
-        let (topic, deletes) = (first + dice.below(STATES - first), dice.chance(0.25));
-        let id = (node.outside.watch).add_write(&topic_name(topic), true, deletes);
+        let deletions = if self.plan.has_followers { 0.03 } else { 0.25 };
+        let (topic, deletes) = (first + dice.below(STATES - first), dice.chance(deletions));
+        let id = (node.outside.watch).add_write(&self.plan.topic_name(topic), true, deletes);
         let sent = Sent {
             id,
             topic,
@@ -153,7 +162,7 @@ impl Writer {
     }
 
     fn send(&self, sent: Sent, node: &mut Node<'_, '_>) {
-        let (tag, topic) = (Tag::Write(sent.id), topic_name(sent.topic));
+        let (tag, topic) = (Tag::Write(sent.id), self.plan.topic_name(sent.topic));
         node.outside.watch.attempt(node.at(), tag);
         let id = sent.id.to_be_bytes();
         let value = if sent.deletes { Vec::new() } else { tag.body() };
@@ -305,6 +314,9 @@ impl Program for Getter {
 impl World {
     /// Creates the publishers of acked values, which then connect to a node.
     pub fn open_writers(&mut self) {
+        if self.plan.writes.has_followers {
+            self.open_followers();
+        }
         for number in 0..self.plan.writes.writers as u32 {
             self.reconnecting.push(Box::new(Writer {
                 number,
@@ -323,7 +335,7 @@ impl World {
 
     /// Connects some readers of acked values to a node.
     pub(super) fn open_state_readers(&mut self, at: super::ProcessId) {
-        if self.plan.writes.writers == 0 {
+        if self.plan.writes.writers == 0 || self.plan.writes.has_followers {
             return;
         }
         if self.dice.chance(0.7) {
@@ -378,6 +390,9 @@ impl World {
             return;
         }
         self.await_losses();
+        if self.plan.writes.has_followers {
+            return self.await_followers();
+        }
         let (ready, gets) = (self.ready(), self.watch.history.gets.len());
         for _ in 0..FINAL_READERS {
             if let Some(at) = self.dice.pick(&ready) {

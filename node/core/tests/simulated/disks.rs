@@ -4,6 +4,7 @@ mod answers;
 mod backlogs;
 mod backups;
 mod clocks;
+mod followers;
 mod full;
 mod groups;
 mod jobs;

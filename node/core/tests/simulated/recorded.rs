@@ -34,6 +34,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-15-values.txt"),
     include_str!("recorded/links-15-backlogs.txt"),
     include_str!("recorded/links-15-orders.txt"),
+    include_str!("recorded/links-15-cursors.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

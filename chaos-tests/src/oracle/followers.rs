@@ -1,0 +1,151 @@
+//! Followers: a follower gets every acked message after its cursor, once and in order, or a gap. It
+//! gets no gap while its messages are stored, unless nodes were apart or data was lost.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use super::Effect::Cut;
+use super::faults::APART;
+use super::values::precedes;
+use super::{History, Id, Kind, Time, Verdict, Write};
+
+/// A client that reads one topic from a cursor, through any nodes.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Follower {
+    /// The topic.
+    pub topic: String,
+    /// How many messages of the topic are stored, or 0 if it can be evicted.
+    pub keep: usize,
+    /// How long the topic's messages are stored after its last one.
+    pub keep_for: Option<Time>,
+    /// The answers to the follower's reads, in order. The first gives the follower its cursor.
+    pub pages: Vec<Page>,
+}
+
+/// The answer to a read from a cursor. Unless it is a gap, it has all unread messages.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Page {
+    /// When the read was sent.
+    pub asked: Time,
+    /// When the answer has arrived.
+    pub at: Time,
+    /// Whether the answer is `gap`.
+    pub is_gap: bool,
+    /// The writes in the answer. Deletions look alike, and have no id.
+    pub values: Vec<Option<Id>>,
+}
+
+pub(super) fn check(history: &History, verdict: &mut Verdict) {
+    for follower in &history.followers {
+        let writes = (0..).zip(&history.writes);
+        let writes = Vec::from_iter(writes.filter(|it| it.1.sent.name == follower.topic));
+        check_gaps(history, follower, &writes, verdict);
+        for pages in follower.pages.chunk_by(|_, next| !next.is_gap) {
+            check_complete(history, pages, &writes, verdict);
+            check_order(history, pages, verdict);
+        }
+    }
+}
+
+/// Checks `pages`, which begin with a first cursor or a gap. Each later page completes the writes
+/// that were sent after that beginning, and acked before its read. Only a network partition can
+/// delay a write or its gap. Not even lost data excuses a silent gap.
+fn check_complete(
+    history: &History,
+    pages: &[Page],
+    writes: &[(Id, &Write)],
+    verdict: &mut Verdict,
+) {
+    let mut due = Vec::from_iter(writes.iter().filter(|it| it.1.sent.at > pages[0].at));
+    for page in &pages[1..] {
+        due.retain(|(id, it)| {
+            it.sent.at > page.at || !page.values.contains(&(!it.deletes).then_some(*id))
+        });
+        if let Some(missing) = due
+            .iter()
+            .find(|it| it.1.sent.acked.is_some_and(|at| at < page.asked))
+        {
+            let is_allowed = history.had(&[Cut], page.asked, page.at);
+            verdict.reject(Kind::SilentGap, is_allowed, || {
+                format!("a follower got {page:?}, but never {missing:?}")
+            });
+        }
+    }
+}
+
+/// Between two gaps, a follower gets no write twice, and none after a later one. While nodes are
+/// apart, clocks decide the order, and a resend can count as a new write.
+fn check_order(history: &History, pages: &[Page], verdict: &mut Verdict) {
+    let write = |id: Id| (id, &history.writes[id as usize]);
+    let (mut seen, mut last) = (BTreeSet::new(), None);
+    for (page, id) in pages
+        .iter()
+        .flat_map(|page| page.values.iter().flatten().map(move |id| (page, *id)))
+    {
+        let sent = &write(id).1.sent;
+        let end = history.arrival(sent.last_attempt());
+        let is_unsure =
+            || history.had(APART, sent.at, end) || history.was_promise_broken(sent.at, end);
+        if !seen.insert(id) {
+            verdict.reject(
+                Kind::Duplicated,
+                sent.resent.is_some() && is_unsure(),
+                || format!("a follower got {:?} again in {page:?}", write(id)),
+            );
+        } else if last.is_some_and(|last| precedes(write(id), write(last))) {
+            verdict.reject(Kind::Reordered, is_unsure(), || {
+                format!("a follower got {:?} after {:?}", write(id), last.map(write))
+            });
+        }
+        last = Some(id);
+    }
+}
+
+/// Each gap has a reason: an unread message may be overwritten, deleted or expired.
+fn check_gaps(
+    history: &History,
+    follower: &Follower,
+    writes: &[(Id, &Write)],
+    verdict: &mut Verdict,
+) {
+    for pair in follower.pages.windows(2).filter(|it| it[1].is_gap) {
+        let (from, to) = (pair[0].asked, pair[1].at);
+        // The cursor of a gap is before all stored messages, so all writes can be unread then.
+        let may_be_unread = |it: &&Write| {
+            let stored = it
+                .sent
+                .acked
+                .unwrap_or_else(|| history.arrival(it.sent.last_attempt()));
+            it.sent.at <= to && (from <= stored || pair[0].is_gap)
+        };
+        let unread = Vec::from_iter(writes.iter().map(|it| it.1).filter(may_be_unread));
+        let may_expire = |it: &Write| {
+            follower
+                .keep_for
+                .is_some_and(|most| it.sent.at + most <= to)
+        };
+        let is_real = unread.len() > follower.keep
+            || unread
+                .iter()
+                .any(|it| may_expire(it) || it.deletes && unread.len() > 1);
+        if !is_real {
+            let is_allowed = history.had(APART, from, to) || may_have_lost(history, from, to);
+            verdict.reject(Kind::FalseGap, is_allowed, || {
+                format!("a follower of {} got {pair:?}", follower.topic)
+            });
+        }
+    }
+}
+
+/// Whether the mesh may have learned of a loss of data in a period. With `min-copies = 1`, a host
+/// that has fallen silent may have acked messages alone, before its data was lost.
+fn may_have_lost(history: &History, from: Time, to: Time) -> bool {
+    let mut deaths = history.deaths.iter().filter(|it| it.at <= to);
+    deaths.any(|it| {
+        history.breaks_promise(it) && from <= history.arrival(it.at)
+            || it.loses_data && it.is_silent && history.min_copies < 2
+    })
+}

@@ -1,0 +1,98 @@
+//! Followers get a gap when data is lost, and none when nodes merely restart.
+
+use std::collections::BTreeSet;
+
+use super::*;
+
+/// Reads all topics from their cursors, and advances those. Returns the kinds of the answers.
+fn follow(mesh: &mut Mesh, cursors: &mut [Bytes; NAMES]) -> Vec<Bytes> {
+    let client = mesh
+        .0
+        .connect(mesh.0.ids()[0], chaos_tests::sim::patterns::Socket::Dealer);
+    for (at, cursor) in (0_u8..).zip(&*cursors) {
+        let topic = format!("v.{at}");
+        mesh.0.send(
+            client,
+            &[&b"$zmesh.read"[..], &[at], topic.as_bytes(), cursor],
+        );
+    }
+    mesh.run(5.0);
+    let (answers, mut kinds) = (mesh.0.receive(client), BTreeSet::new());
+    assert_eq!(answers.len(), NAMES);
+    for answer in answers {
+        let is_error = answer[0] == "$zmesh.error";
+        kinds.insert(answer[if is_error { 1 } else { 2 }].clone());
+        if !is_error {
+            cursors[usize::from(answer[1][0])] = answer[3].clone();
+        }
+    }
+    kinds.into_iter().collect()
+}
+
+fn followed(nodes: usize, disks: usize) -> (Mesh, [Bytes; NAMES]) {
+    let (mut mesh, mut cursors) = (with_values(nodes, disks), Default::default());
+    assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+    (mesh, cursors)
+}
+
+fn end(mesh: &mut Mesh, ids: &[ProcessId], is_kill: bool) {
+    for id in ids {
+        match is_kill {
+            true => mesh.0.kill(*id),
+            false => mesh.0.leave(*id).unwrap(),
+        }
+    }
+    mesh.run(15.0);
+}
+
+#[test]
+fn an_old_disk_does_not_hide_the_loss_of_newer_messages() {
+    let (mut mesh, mut cursors) = followed(2, 2);
+    end(&mut mesh, &[ProcessId(2)], true);
+    mesh.send_to_all("$zmesh.publish", "lost");
+    end(&mut mesh, &[FIRST], true);
+    start(&mut mesh, &[1]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["timeout"]);
+    (mesh.0).with_data(mesh.0.ids()[0], |data, now, _| data.core.accept_loss(now));
+    assert_eq!(follow(&mut mesh, &mut cursors), ["gap"]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+}
+
+#[test]
+fn a_restart_of_the_whole_mesh_causes_no_gap() {
+    for (nodes, is_kill) in [(1, false), (1, true), (3, false), (3, true)] {
+        let (mut mesh, mut cursors) = followed(nodes, nodes);
+        mesh.send_to_all("$zmesh.publish", "unread");
+        let ids = mesh.0.ids();
+        end(&mut mesh, &ids, is_kill);
+        (0..nodes as u16).for_each(|host| start(&mut mesh, &[host]));
+        mesh.run(700.0);
+        assert_eq!(follow(&mut mesh, &mut cursors), ["ok"], "{nodes} {is_kill}");
+    }
+}
+
+#[test]
+fn rolling_restarts_and_single_deaths_cause_no_gap() {
+    for (nodes, disks) in [(2, 0), (3, 0), (2, 2), (3, 3)] {
+        let (mut mesh, mut cursors) = followed(nodes, disks);
+        for turn in 0..2 * nodes {
+            let oldest = mesh.0.ids()[0];
+            end(&mut mesh, &[oldest], turn >= nodes);
+            assert_eq!(
+                follow(&mut mesh, &mut cursors),
+                ["ok"],
+                "{nodes} {disks} {turn}"
+            );
+            start(&mut mesh, &[(turn % nodes) as u16]);
+        }
+        assert_eq!(follow(&mut mesh, &mut cursors), ["ok"], "{nodes} {disks}");
+    }
+}
+
+#[test]
+fn two_nodes_that_crash_and_return_with_their_disks_cause_no_gap() {
+    let (mut mesh, mut cursors) = followed(3, 3);
+    mesh.kill_all_but_first();
+    start(&mut mesh, &[1, 2]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+}
