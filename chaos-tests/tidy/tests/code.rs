@@ -143,13 +143,13 @@ fn every_file_begins_with_its_purpose() {
 #[test]
 fn files_and_lines_are_short() {
     let mut complaints = Vec::new();
-    for Source { path, text } in rust() {
+    for Source { path, text } in rust().into_iter().chain(files("", ".go")) {
         let lines = text.lines().count();
         if lines > MAX_FILE_LINES {
             complaints.push(format!("{path}: {lines} lines, at most {MAX_FILE_LINES}"));
         }
         for (number, line) in (1..).zip(text.lines()) {
-            let columns = line.chars().count();
+            let columns = line.replace('\t', "    ").chars().count();
             if columns > MAX_COLUMNS {
                 complaints.push(format!("{path}:{number}: {columns} columns"));
             }

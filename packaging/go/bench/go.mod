@@ -1,0 +1,10 @@
+module zmesh-bench
+
+go 1.19
+
+require (
+	github.com/nats-io/nats.go v1.22.1
+	zmesh v0.0.0
+)
+
+replace zmesh => ../

@@ -1,0 +1,230 @@
+// The unread messages of a subscription, and the system topics that it handles itself.
+
+package zmesh
+
+import (
+	"context"
+	"strings"
+)
+
+// An inbox shares its lock with the links of its feeds.
+type inbox struct {
+	guard
+	client *Client
+	prefix string
+	// The topic that names the subscriber at several nodes, or "".
+	name       string
+	isConsumer bool
+	// It is set for a watcher, and gets all messages.
+	reconciler *reconciler
+	// The first messages of a connection, and those that end its deliveries.
+	greeting, farewell [][]string
+	feeds              []*feed
+
+	unread fifo[unreadChange]
+	// The feed and the topic of the last message.
+	source    *feed
+	lastTopic string
+	slab      slab
+	dropped   uint64
+
+	isReady, isNameDenied, isDraining bool
+	// The permitted parts of the prefix, until they are ready.
+	awaited map[string]bool
+	// A prefix that the client may subscribe to.
+	permitted string
+	// In a drain: a prefix of no topic, whose $zmesh.ready follows all earlier messages.
+	lastPrefix string
+	// The error that follows the unread messages.
+	err error
+}
+
+type unreadChange struct {
+	Change
+	feed  *feed
+	bytes int
+}
+
+func (in *inbox) next(ctx context.Context) (Change, error) {
+	if err := ctx.Err(); err != nil {
+		return Change{}, err
+	}
+	in.Lock()
+	defer in.Unlock()
+	for in.unread.len() == 0 {
+		if err := in.failure(); err != nil {
+			return Change{}, err
+		} else if err := in.wait(ctx); err != nil {
+			return Change{}, err
+		}
+	}
+	it := in.unread.pop()
+	it.feed.release(it.bytes)
+	return it.Change, nil
+}
+
+// failure returns an error if no more messages will come. Before the subscription is ready, one
+// refusal is enough, unless another node may answer.
+func (in *inbox) failure() (err error) {
+	if in.err != nil {
+		return in.err
+	}
+	for _, f := range in.feeds {
+		if refusal := f.refusal(); refusal != nil {
+			err = refusal
+		} else if in.isReady || f.failure == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+func (in *inbox) end(err error) {
+	if in.err == nil {
+		in.err = err
+		for _, f := range in.feeds {
+			f.end()
+		}
+	}
+}
+
+func (in *inbox) close() {
+	in.Lock()
+	defer in.Unlock()
+	in.end(ErrClosed)
+	in.unread = fifo[unreadChange]{}
+}
+
+func (in *inbox) drain() {
+	in.Lock()
+	defer in.Unlock()
+	if in.isDraining {
+		return
+	}
+	if !in.isConsumer {
+		unique := "\x00" + in.client.newID()
+		last := in.permitted[:clamp(len(in.permitted), 0, maxPrefixBytes-len(unique))] + unique
+		in.farewell = [][]string{
+			unsubscribeFrom(in.prefix), unsubscribeFrom(last), subscribeTo(last),
+		}
+		in.lastPrefix = last
+	}
+	in.isDraining, in.greeting = true, nil
+	for _, f := range in.feeds {
+		for _, c := range f.conns {
+			f.part(c)
+		}
+		f.quietTicks = 0
+	}
+	for _, f := range in.feeds {
+		f.step()
+	}
+}
+
+func (in *inbox) add(change Change) {
+	bytes := len(change.Topic) + change.Value.memory()
+	in.unread.push(unreadChange{change, in.source, bytes})
+	in.source.unreadBytes += bytes
+	in.isReady = in.isReady || change.Kind == CaughtUp
+}
+
+// handle gets the messages of all feeds, in the order of their terms.
+func (in *inbox) handle(f *feed, c *conn, message Body) {
+	if in.source = f; in.reconciler != nil {
+		in.reconciler.handleSource(source{c, f.term})
+	}
+	topic := message[0]
+	switch {
+	case len(topic) > 0 && topic[0] == '$' && in.handleSystemTopic(c, message):
+	case in.reconciler != nil:
+		in.askForSnapshot(c, in.reconciler.handleValue(parseValue(message)))
+	default:
+		if in.lastTopic != string(topic) {
+			in.lastTopic = string(topic)
+		}
+		in.add(Change{Topic: in.lastTopic, Value: in.slab.clone(message[1:])})
+	}
+}
+
+// handleSystemTopic returns false for a message that the program gets.
+func (in *inbox) handleSystemTopic(c *conn, message Body) bool {
+	switch subject := string(message.Frame(1)); string(message[0]) {
+	case "$zmesh.ready":
+		in.handleReady(subject)
+	case "$zmesh.denied":
+		in.handleDenied(subject, message.from(2))
+	case "$zmesh.current":
+		in.handleMark(c, subject)
+	case "$zmesh.dropped":
+		in.dropped += message.number(1)
+		const text = "%d messages for the subscriber of %q were dropped (%s)"
+		in.client.warn(newError(ErrBusy, text, message.number(1), in.prefix, message.Frame(2)))
+	case "$zmesh.subscribed":
+		in.client.tellGroup(message)
+		in.isReady = true
+		in.source.noteJoined(c)
+	case "$zmesh.synced":
+		in.source.noteParted(c)
+	case "$zmesh.error":
+		// The greeting is repeated after `busy`, and the errors of a former node no longer matter.
+		if !message.has(1, "busy") && !in.isDraining && c == in.source.current {
+			in.end(parseError(message))
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (in *inbox) handleReady(prefix string) {
+	if in.isDraining && prefix == in.lastPrefix {
+		in.end(ErrClosed)
+		return
+	}
+	if strings.HasPrefix(prefix, in.prefix) {
+		delete(in.awaited, prefix)
+		in.isReady, in.permitted = in.isReady || len(in.awaited) == 0, prefix
+	}
+	if in.reconciler != nil {
+		in.reconciler.handleReady(in.isReady && len(in.awaited) == 0)
+	}
+}
+
+// handleDenied gets the narrower prefixes that the client receives instead.
+func (in *inbox) handleDenied(prefix string, parts Body) {
+	isName := in.name != "" && prefix == in.name
+	if in.isDraining || !isName && prefix != in.prefix && prefix != "$zmesh.ready" {
+		return
+	}
+	if len(parts) == 0 {
+		in.isNameDenied = isName
+		in.end(newError(ErrDenied,
+			"this client may not subscribe to %q: add it to its rule", prefix))
+		return
+	}
+	in.awaited = map[string]bool{}
+	for _, part := range parts {
+		if !isSystem(string(part)) {
+			in.awaited[string(part)] = true
+		}
+	}
+}
+
+func (in *inbox) handleMark(c *conn, word string) {
+	if in.reconciler == nil {
+		return
+	}
+	if word == "no-rule" {
+		in.client.warn(newError(ErrBadRequest,
+			"no topic with the prefix %q has `keep`, so its watcher "+
+				"gets no last values: correct the prefix, or add a [[topic]] rule", in.prefix))
+	}
+	in.askForSnapshot(c, in.reconciler.handleMark(word))
+}
+
+func (in *inbox) askForSnapshot(c *conn, isNeeded bool) {
+	if isNeeded && !c.isFull() {
+		c.command(unsubscribeFrom("$zmesh.current")...)
+		c.command(subscribeTo("$zmesh.current")...)
+	}
+}

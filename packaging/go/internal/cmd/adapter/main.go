@@ -1,0 +1,307 @@
+// The adapter of the Go client for the shared scenarios.
+// chaos-tests/clients/scenarios/clients.py describes its operations.
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"sort"
+	"strconv"
+	"strings"
+	"time"
+
+	"zmesh"
+)
+
+const pause = 20 * time.Millisecond
+
+type operation struct {
+	client     *zmesh.Client
+	number     int
+	verb, name string
+	keys       map[string]string
+}
+
+func main() {
+	name := zmesh.WithName(os.Getenv("CLIENT_NAME"))
+	client, err := zmesh.New("", name, zmesh.WithEventHandler(tellEvent))
+	if err != nil {
+		log.Fatal(err)
+	}
+	workers, stop := context.WithCancel(context.Background())
+	defer stop()
+	var cancels []context.CancelFunc
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		words := strings.Split(lines.Text(), " ")
+		o := operation{client: client, number: len(cancels), verb: words[1]}
+		o.keys = map[string]string{}
+		for _, word := range words[2:] {
+			key, value, _ := strings.Cut(word, "=")
+			o.keys[key] = value
+		}
+		parent := context.Background()
+		switch o.name = o.keys["name"]; o.verb {
+		case "serve", "work":
+			parent = workers
+		case "stop":
+			stop()
+		case "cancel":
+			cancels[o.count("number", 0)]()
+		}
+		ctx, cancel := context.WithCancel(parent)
+		cancels = append(cancels, cancel)
+		go o.run(ctx)
+	}
+}
+
+// An event names no worker, and a scenario that waits for an event has only one.
+func tellEvent(event zmesh.Event) {
+	switch event.Kind {
+	case zmesh.EventJoined:
+		operation{}.tell("joined", "")
+	case zmesh.EventGroupNew:
+		operation{}.tell("group", "new")
+	case zmesh.EventGroupContinued:
+		operation{}.tell("group", "continued")
+	default:
+		log.Print(event)
+	}
+}
+
+func (o operation) run(ctx context.Context) {
+	limited := ctx
+	if timeout := o.seconds("timeout"); timeout > 0 {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	var result any
+	var err error
+	if o.verb == "follow" {
+		result, err = "", o.follow(limited, ctx)
+	} else {
+		result, err = o.perform(limited)
+	}
+	var failure *zmesh.Error
+	if err == nil {
+		o.tell("ok", result)
+	} else if errors.As(err, &failure) {
+		o.tell("id", failure.RequestID)
+		o.tell("error", failure.Code+" "+failure.Text)
+	}
+}
+
+func (o operation) perform(ctx context.Context) (any, error) {
+	client, body := o.client, []byte(o.keys["body"])
+	push := zmesh.PushOptions{IdempotencyKey: o.keys["key"], ID: o.keys["id"]}
+	switch o.verb {
+	case "call":
+		options := zmesh.CallOptions{Deadline: o.seconds("deadline")}
+		reply, err := client.CallWith(ctx, o.name, options, body)
+		return last(reply), err
+	case "push":
+		return "", client.PushWith(ctx, o.name, push, body)
+	case "track":
+		return client.PushTracked(ctx, o.name, push, body)
+	case "revoke":
+		return client.Cancel(ctx, o.name, string(body))
+	case "publish":
+		options := zmesh.PublishOptions{IdempotencyKey: o.keys["key"], ID: o.keys["id"]}
+		return client.PublishWith(ctx, o.name, options, body)
+	case "unacked":
+		return "", o.publishUnacked(ctx)
+	case "series":
+		return o.series(ctx)
+	case "get":
+		return o.get(ctx)
+	case "value":
+		value, err := client.Value(ctx, o.name)
+		if errors.Is(err, zmesh.ErrNoValue) {
+			return "none", nil
+		}
+		return last(value), err
+	case "delete":
+		return "", client.Delete(ctx, o.name)
+	case "subscribe":
+		return "", o.subscribe(ctx)
+	case "watch":
+		return "", o.watch(ctx)
+	case "serve":
+		return "", client.Serve(ctx, o.name, o.count("concurrency", 1), o.handle)
+	case "work":
+		return "", o.work(ctx)
+	case "stop", "cancel":
+		return "", nil
+	}
+	panic("unknown operation " + o.verb)
+}
+
+func (o operation) publishUnacked(ctx context.Context) error {
+	for number := 0; number < o.count("count", 1); number++ {
+		if err := o.client.PublishUnacked(ctx, o.name, o.body(number)); err != nil {
+			return err
+		}
+	}
+	return o.client.Flush(ctx)
+}
+
+func (o operation) series(ctx context.Context) (count int, err error) {
+	var waits []func() error
+	for limit := o.count("count", -1); count != limit; count++ {
+		if limit < 0 {
+			if time.Sleep(pause); isGateOpen() {
+				break
+			}
+		}
+		waits = append(waits, o.begin(ctx, o.body(count)))
+	}
+	for _, wait := range waits {
+		if failure := wait(); failure != nil {
+			err = failure
+		}
+	}
+	return count, err
+}
+
+func (o operation) begin(ctx context.Context, body []byte) (wait func() error) {
+	switch o.keys["of"] {
+	case "push":
+		return o.client.PushAsync(ctx, o.name, zmesh.PushOptions{}, body).Wait
+	case "publish":
+		return o.client.PublishAsync(ctx, o.name, zmesh.PublishOptions{}, body).Wait
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := o.client.Call(ctx, o.name, body)
+		done <- err
+	}()
+	return func() error { return <-done }
+}
+
+func (o operation) get(ctx context.Context) (string, error) {
+	values, err := o.client.Values(ctx, o.name)
+	var pairs []string
+	for topic, value := range values {
+		pairs = append(pairs, topic+"="+last(value))
+	}
+	sort.Strings(pairs)
+	return strings.Join(pairs, " "), err
+}
+
+func (o operation) subscribe(ctx context.Context) error {
+	subscription, err := o.client.Subscribe(ctx, o.name)
+	if err != nil {
+		return err
+	}
+	defer subscription.Close()
+	if o.tell("ready", ""); o.keys["drain"] != "" {
+		awaitGate()
+		subscription.Drain()
+	}
+	return subscription.Each(ctx, func(message zmesh.Message) error {
+		o.tell("message", last(message.Body))
+		o.tell("dropped", subscription.Dropped())
+		return nil
+	})
+}
+
+func (o operation) watch(ctx context.Context) error {
+	watcher, err := o.client.Watch(ctx, o.name)
+	if err != nil {
+		return err
+	}
+	defer watcher.Close()
+	return watcher.Each(ctx, func(change zmesh.Change) error {
+		switch change.Kind {
+		case zmesh.Updated:
+			o.tell("value", change.Topic+"="+last(change.Value))
+		case zmesh.Deleted:
+			o.tell("deleted", change.Topic)
+		case zmesh.CaughtUp:
+			o.tell("current", "")
+		}
+		return nil
+	})
+}
+
+func (o operation) follow(start, ctx context.Context) error {
+	follower, err := o.client.Follow(start, o.name, zmesh.Cursor(o.keys["after"]))
+	if err != nil {
+		return err
+	}
+	defer follower.Close()
+	o.tell("ready", follower.Cursor())
+	return follower.Each(ctx, func(entry zmesh.Entry) error {
+		if entry.Gap {
+			o.tell("gap", entry.Cursor)
+		} else {
+			o.tell("entry", string(entry.Cursor)+" "+last(entry.Body))
+		}
+		return nil
+	})
+}
+
+func (o operation) work(ctx context.Context) error {
+	handler := func(ctx context.Context, task zmesh.Task) error {
+		o.tell("delivery", task.Delivery)
+		_, err := o.handle(ctx, task.Body)
+		return err
+	}
+	if name, ok := o.keys["group"]; ok {
+		group := zmesh.Group{Name: name, Prefixes: strings.Split(o.name, ",")}
+		return o.client.WorkGroup(ctx, group, o.count("concurrency", 1), handler)
+	}
+	return o.client.Work(ctx, o.name, o.count("concurrency", 1), handler)
+}
+
+func (o operation) handle(_ context.Context, request zmesh.Body) (zmesh.Body, error) {
+	body := last(request)
+	if o.tell("begin", body); strings.HasPrefix(body, "hold") {
+		awaitGate()
+	} else if body == "fail" {
+		return nil, errors.New("as the body asks")
+	}
+	if o.tell("end", body); body == "large" {
+		body = strings.Repeat("x", 2_000_000)
+	}
+	return zmesh.Text(body), nil
+}
+
+func (o operation) body(number int) []byte {
+	body := strconv.Itoa(number)
+	if padding := o.count("size", 0) - len(body); padding > 0 {
+		body += strings.Repeat(" ", padding)
+	}
+	return []byte(body)
+}
+
+func (o operation) count(key string, fallback int) int {
+	if count, err := strconv.Atoi(o.keys[key]); err == nil {
+		return count
+	}
+	return fallback
+}
+
+func (o operation) seconds(key string) time.Duration {
+	duration, _ := time.ParseDuration(o.keys[key] + "s")
+	return duration
+}
+
+func (o operation) tell(event string, text any) { fmt.Println(o.number, event, text) }
+
+func isGateOpen() bool {
+	_, err := os.Stat(os.Getenv("GATE"))
+	return err == nil
+}
+
+func awaitGate() {
+	for !isGateOpen() {
+		time.Sleep(pause)
+	}
+}
+
+func last(body zmesh.Body) string { return strings.TrimSpace(string(body.Frame(len(body) - 1))) }

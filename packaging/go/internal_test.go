@@ -1,0 +1,153 @@
+// Tests of the parts that need no socket.
+
+package zmesh
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"zmesh/internal/zmtp"
+)
+
+func TestAddressesHaveTheFormsOfTheCommands(t *testing.T) {
+	for given, expected := range map[string]string{
+		"a": "a:5555", "tcp://a:1": "a:1", "::1": "[::1]:5555", "[::1]": "[::1]:5555",
+		"[::1]:1": "[::1]:1", "http://a:1/": "a:1", "https://a": "a:443", "ipc:///a": "ipc:///a",
+		"": "", "5555": "", "a:b": "", ":1": "", "a:70000": "", "udp://a:1": "", "a/b": "",
+	} {
+		parsed, ok := parseAddress(given)
+		if ok != (expected != "") || ok && parsed.String() != expected {
+			t.Errorf("%q is %v, %t", given, parsed, ok)
+		}
+	}
+}
+
+func TestWatchersReconcileLikeThoseOfTheOtherLibraries(t *testing.T) {
+	text, err := os.ReadFile("../../node/client/tests/snapshots.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range strings.Split(string(text), "\n") {
+		if script, expected, ok := strings.Cut(line, " -> "); ok && reconcile(script) != expected {
+			t.Errorf("%s, but got %s", line, reconcile(script))
+		}
+	}
+}
+
+func reconcile(script string) string {
+	var seen []string
+	r := newReconciler(true, func(change Change) {
+		if change.Kind == CaughtUp {
+			seen = append(seen, "mark")
+		} else {
+			seen = append(seen, change.Topic+"="+change.Value.String())
+		}
+	})
+	for _, word := range strings.Fields(script) {
+		if term, err := strconv.ParseUint(word, 10, 64); err == nil {
+			r.handleSource(source{term: term})
+		} else if topic, value, ok := strings.Cut(word, "="); ok {
+			r.handleValue(Message{topic, Text(value)})
+		} else if word == "ready" {
+			r.handleReady(true)
+		} else if r.handleMark(word) {
+			seen = append(seen, "ask")
+		}
+	}
+	return strings.Join(seen, " ")
+}
+
+// connectToNothing gives a link a connection without goroutines.
+func connectToNothing(l *link) {
+	socket, _ := net.Pipe()
+	socket.Close()
+	c := &conn{socket: socket, direct: newDirectWriter(socket), limits: zmtp.Widest}
+	l.isStarted, l.isSearching, l.current, l.conns = true, true, c, append(l.conns, c)
+	l.protocol.handleConnect(c)
+}
+
+// play passes a message with spaces between its frames, or a command that begins with "!".
+func play(l *link, line string) {
+	item := zmtp.Item{Frames: bytes.Split([]byte(strings.TrimPrefix(line, "!")), []byte(" "))}
+	item.IsCommand = strings.HasPrefix(line, "!") && len(item.Frames) == 2
+	if line == "" {
+		l.tick()
+	} else if len(l.conns) > 0 {
+		l.receive(l.conns[0], []zmtp.Item{item}, nil)
+		l.step()
+	}
+}
+
+func newTestInbox(c *Client, isWatcher bool) *inbox {
+	in := c.newInbox("a", "name", isWatcher)
+	in.addFeeds("SUB", 2)
+	connectToNothing(in.feeds[0].link)
+	connectToNothing(in.feeds[1].link)
+	return in
+}
+
+func TestALaterTermWaitsForTheEndOfTheEarlierTermOrForItsSilence(t *testing.T) {
+	c, _ := New("unused")
+	defer c.Close()
+	for _, end := range []string{"$zmesh.term ", "\n\n\n"} {
+		in := newTestInbox(c, false)
+		first, second := in.feeds[0].link, in.feeds[1].link
+		play(first, "$zmesh.term 1")
+		play(second, "$zmesh.term 2")
+		play(second, "new")
+		for _, line := range strings.Split("old\n"+end, "\n") {
+			play(first, line)
+		}
+		if all := in.unread.all(); len(all) != 2 || all[0].Topic != "old" {
+			t.Errorf("after %q: %v", end, all)
+		}
+	}
+}
+
+// FuzzMessages passes any messages to each kind of link.
+func FuzzMessages(f *testing.F) {
+	for _, seed := range []string{
+		"$zmesh.reply 1 a\n$zmesh.no-reply 1 failed b\n$zmesh.replied 1 1 2",
+		"$zmesh.error busy text 1 full\n\n$zmesh.error timeout text 1\n\n$zmesh.pushed 1",
+		"\x00abcd $zmesh.value a b\n$zmesh.notice leaving\n$zmesh.notice closed",
+		"7 a\n7.1 a\n$zmesh.error time_limit text 7.1\n$zmesh.subscribed a b new\n$zmesh.synced 1",
+		"$zmesh.term 1\n$zmesh.current begin\na 1\n$zmesh.current complete\n$zmesh.ready a",
+		"$zmesh.denied a ab\n$zmesh.dropped 1 full\n!PING 1234\n!PONG 12345678",
+		"\x01$zmesh.closing\nok c2 c1 2 a b\ngap c3",
+	} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, script string) {
+		c, _ := New("unused", WithEventHandler(nil))
+		defer c.Close()
+		w := newWorker(c.ctx, c, role{subjects: [][]string{{"q"}}, credit: 1}, nil, func() {})
+		w.runners.isWaking = true
+		links := []*link{w.link, c.publisher.link, c.calls.link, c.acks.link, c.gets.link}
+		for _, l := range links {
+			connectToNothing(l)
+		}
+		for lane, id := range map[*lane]string{c.calls: "1", c.acks: "1", c.gets: "\x00abcd"} {
+			for _, queue := range []string{"", "q", "q"} {
+				op := lane.prepare(context.Background(), nil, "command", id)
+				op.queue, op.parts = queue, new(parts)
+				op.begin()
+			}
+		}
+		subscriber, watcher := newTestInbox(c, false), newTestInbox(c, true)
+		for _, line := range strings.Split(script, "\n") {
+			either := watcher.feeds[len(line)%2].link
+			for _, l := range append(links, subscriber.feeds[0].link, either) {
+				play(l, line)
+			}
+			if w.canBegin() {
+				w.beginJob().task()
+			}
+			new(Follower).addPage(bytes.Split([]byte(line), []byte(" ")), nil)
+		}
+	})
+}
