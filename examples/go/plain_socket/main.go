@@ -1,7 +1,7 @@
-// Receives each rate from two nodes and prints it once, so it misses none when one of them dies.
-// Run `failover_publisher`, then:
+// Uses a plain ZeroMQ socket instead of the library, and so needs cgo and libzmq. It receives each
+// rate from two nodes and prints it once. Run `publisher`, and then in this folder:
 //
-//	go run ./failover_subscriber [tcp://127.0.0.1:5565 tcp://127.0.0.1:5575]
+//	go run . [tcp://127.0.0.1:5565 tcp://127.0.0.1:5575]
 package main
 
 import (
