@@ -1,6 +1,7 @@
 //! The crate `zmesh-client` with real nodes.
 
 mod faults;
+mod manual;
 mod operations;
 mod proxies;
 mod subscriptions;

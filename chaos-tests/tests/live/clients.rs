@@ -1,4 +1,4 @@
-//! Runs the suites in Python: the scenarios of the three clients, a short test of ordinary
+//! Runs the suites in Python: the scenarios of all clients, a short test of ordinary
 //! operation, a full mesh, the findings, edges, and the guides of the manual. The first two use
 //! the examples of zmesh-client.
 
@@ -35,7 +35,7 @@ fn passes(command: &mut Command) {
 }
 
 #[test]
-fn the_three_clients_behave_alike() {
+fn all_clients_behave_alike() {
     passes(&mut suite("scenarios"));
 }
 

@@ -179,7 +179,8 @@ fn every_program_of_the_manual_has_a_test() {
     let pages = files("", ".md").into_iter();
     let pages = pages.filter(|it| it.path == "README.md" || it.path.starts_with("docs/"));
     let mut count = 0;
-    for page in pages {
+    // packaging/python/tests/test_testing.py checks the blocks of that page.
+    for page in pages.filter(|it| it.path != "docs/testing.md") {
         // That suite runs all blocks of its page.
         if include_str!("clients.rs").contains(&format!("suite(\"guides\").arg({:?})", page.path)) {
             continue;

@@ -75,3 +75,8 @@ fn its_workers_survive_deployments() {
 fn its_watchers_reconcile_snapshots() {
     passes("tests/test_reconciler.py");
 }
+
+#[test]
+fn it_starts_nodes_for_the_tests_of_users() {
+    passes("tests/test_testing.py");
+}
