@@ -12,7 +12,8 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 .PHONY: help setup build build-pgo fmt tidy lint lint-scripts lint-python lint-js lint-boards lint-shell lint-windows check test \
 	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
-	test-gunicorn python-performance test-three-hosts test-go test-csharp test-java \
+	test-gunicorn python-performance test-three-hosts test-csharp test-java \
+	lint-go test-go test-go-windows fuzz-go go-performance \
 	test-edges test-firewalls test-many-edges sim-edges edge-performance wss-performance test-watchers test-week
 
 help: ## Show this list
@@ -60,7 +61,7 @@ test-findings: build setup ## Cause every finding on real nodes, also those that
 test-week: build setup ## Play a small team's week in an hour: no false alert, and one for each trouble
 	$(LAB) week --zmesh target/release/zmesh $(WEEK)
 
-test-watchers: setup ## Compare the watchers of both libraries with a get, after 200 random faults
+test-watchers: setup ## Compare the watchers of all libraries with a get, after 200 random faults
 	$(BUILD_LAB)
 	$(LAB) watchers $(RELEASE) $(WATCHERS)
 
@@ -110,7 +111,7 @@ tidy: ## Check the format, the rules for the code, and the pages, without compil
 	$(CARGO) fmt --all --check
 	$(CARGO) test --locked --quiet --no-fail-fast -p zmesh-tidy
 
-lint-scripts: lint-python lint-js lint-boards lint-shell ## Run the linters of all scripts
+lint-scripts: lint-go lint-python lint-js lint-boards lint-shell ## Run the linters of all scripts
 
 lint: ## Run clippy with warnings as errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
@@ -198,10 +199,32 @@ python-performance: build target/trials/installed ## Compare pyzmesh with nats-p
 
 JOB_EXAMPLES = python3 -B chaos-tests/clients/job_examples.py --zmesh target/release/zmesh --
 
-test-go: build ## Run the Go examples while their nodes fail; needs Go, pkg-config and libzmq
-	cd examples/go && go vet ./... && go build -o ../../target/go/ ./...
-	python3 chaos-tests/clients/failover_examples.py target/release/zmesh target/go/NAME
-	$(JOB_EXAMPLES) $(CURDIR)/target/go/NAME
+GO = cd packaging/go && GOWORK=$(CURDIR)/packaging/go/debian.work
+GO_PACKAGES = ./... ../../examples/go/...
+GO_NODE ?= target/release/zmesh
+GO_TEST = $(GO) TEST_ZMESH=$(abspath $(GO_NODE)) go test -count=1 -timeout=5m
+
+lint-go: setup ## Check Go with gofmt and go vet, also for Windows
+	! gofmt -l packaging/go examples/go 2>&1 | grep .
+	$(GO) go vet -tags=wine $(GO_PACKAGES)
+	$(GO) CGO_ENABLED=0 GOOS=windows go vet . ./zmeshtest ../../examples/go/windows_service
+
+test-go: build setup ## Test the Go library with the race detector, and its examples
+	$(GO_TEST) -race -parallel=4 ./...
+	$(GO_TEST) ../../examples/go/...
+
+test-go-windows: build setup ## Run the Go worker as a Windows service under Wine; needs wine64
+	$(GO_TEST) -tags=wine -run=Windows -v ../../examples/go
+
+FUZZ_TIME ?= 5m
+fuzz-go: setup ## Fuzz all that the Go library reads from nodes, FUZZ_TIME=5m for each of three targets
+	$(GO) go test -run=NONE -fuzztime=$(FUZZ_TIME) -fuzz=Reader ./internal/zmtp
+	$(GO) go test -run=NONE -fuzztime=$(FUZZ_TIME) -fuzz=Handshake ./internal/zmtp
+	$(GO) go test -run=NONE -fuzztime=$(FUZZ_TIME) -fuzz=Messages .
+
+go-performance: build setup ## Compare the Go library with nats.go; needs nats-server and Debian's nats.go
+	packaging/go/bench/build
+	TEST_ZMESH=$(GO_NODE) target/go/bench
 
 test-csharp: build ## Run the C# examples while their nodes fail; needs the .NET SDK 8 or later
 	set -e; for it in examples/csharp/*/; do dotnet build --disable-build-servers -v q $$it; done

@@ -165,6 +165,7 @@ class Lab:
         }
         self._processes: list[Process] = []
         self._ports = ExitStack()
+        self._building = threading.Lock()
         self._numbers, self._hosts = itertools.count(1), itertools.count(2)
         # A lab that is still open at the exit has met an exception.
         atexit.register(self.close, keeps_logs=True)
@@ -225,6 +226,16 @@ class Lab:
     def rust_program(self, name: str) -> Path:
         program = self.rust / name
         assert program.exists(), f"no {program}: run `cargo build -p zmesh-client --examples`"
+        return program
+
+    def go_program(self, name: str) -> Path:
+        """Builds a test program of the Go library at its first use."""
+        program, module = self.folder / f"go-{name}", ROOT / "packaging/go"
+        build = ["go", "build", "-buildvcs=false", "-o", str(program), f"./internal/cmd/{name}"]
+        variables = {**os.environ, "GOWORK": str(module / "debian.work")}
+        with self._building:
+            if not program.exists():
+                subprocess.run(build, cwd=module, env=variables, check=True)
         return program
 
     def unplanned_faults(self) -> list[str]:

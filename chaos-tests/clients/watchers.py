@@ -1,4 +1,4 @@
-"""Watchers of both libraries must equal a get after each random fault.
+"""Watchers of all libraries must equal a get after each random fault.
 
 It runs meshes of one node and of three. In the latter, half of the watchers know only one node.
 """
@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 import lab
 from findings import machines
 from findings.machines import Node
-from scenarios.clients import Pyzmesh, Rust
+from scenarios.clients import Go, Pyzmesh, Rust
 from scenarios.peers import Peer
 
 RULES = [
@@ -51,7 +51,7 @@ class Mesh:
         for topic in CONSTANT + CHANGING:
             self.writers[self.nodes[0]].publish(topic, "first")
         self.watchers = {}
-        for kind in [Pyzmesh, Rust]:
+        for kind in [Pyzmesh, Rust, Go]:
             for count in {1, size}:
                 title = f"{name}-{kind.__name__}-at-{count}"
                 variables = {"ZMESH_NODE": ",".join(it.address for it in self.nodes[:count])}

@@ -44,7 +44,7 @@ PROMISES = {
     "call": Promise("requests", receivers=(ANYONE,)),
     "task": Promise("tasks", receivers=(ANYONE,)),
     "order": Promise("tasks", receivers=(ANYONE,)),
-    "news": Promise("messages", receivers=("python", "rust", "branch")),
+    "news": Promise("messages", receivers=("python", "rust", "go", "branch")),
     "job": Promise("tasks", receivers=(ANYONE,), is_finished=True),
     # These go to the full queue, where they must wait.
     "report": Promise("tasks", receivers=(ANYONE,), is_timed=False),

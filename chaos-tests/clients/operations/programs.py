@@ -42,7 +42,8 @@ class Program:
 
 SHOPS = [
     Program("python", SHOP_KINDS, "news", "price.python", 0, peer="rust"),
-    Program("rust", SHOP_KINDS, "news", "price.rust", 1, peer="branch"),
+    Program("rust", SHOP_KINDS, "news", "price.rust", 1, peer="go"),
+    Program("go", SHOP_KINDS, "news", "price.go", 2, peer="branch"),
     Program("branch", SHOP_KINDS, "news", "price.branch", peer="python", is_at_edge=True),
 ]
 PLAIN_RECEIVERS = [
@@ -105,6 +106,8 @@ class Launcher:
     def _shop(self, program: Program) -> list[str | Path]:
         if program.name == "rust":
             return [self._lab.rust_program("shop")]
+        if program.name == "go":
+            return [self._lab.go_program("shop")]
         return [sys.executable, HERE / "shop.py"]
 
     def _source(self, program: Program, name: str, addresses: list[str]) -> Path:

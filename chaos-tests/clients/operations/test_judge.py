@@ -11,7 +11,7 @@ from .judge import Verdict, judge
 
 ORACLE = Path(os.environ.get("CHAOS_TESTS", ROOT / "target/debug/chaos-tests"))
 ACKED = "python.1 10 sent, python.1 10.1 answered"
-BRANCH = "branch.4 10 received"
+OTHERS = "go.5 10 received, branch.4 10 received"
 # A busy machine can cause these.
 TIMED = ("slow", "Redelivered", "DeliveredTwice", "Duplicated")
 CASES = [
@@ -29,15 +29,15 @@ CASES = [
     ("get", "python.1 10 sent, python.1 12.1 answered", ["slow"]),
     ("job", f"{ACKED}, rust.2 10.1 received", ["TaskLost"]),
     ("report", f"{ACKED}, rust.2 20 received", []),
-    ("news", f"{ACKED}, rust.2 10.1 received, {BRANCH}", ["Lost"]),
+    ("news", f"{ACKED}, rust.2 10.1 received, {OTHERS}", ["Lost"]),
     (
         "news",
-        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.3 10 received, {BRANCH}",
+        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.3 10 received, {OTHERS}",
         [],
     ),
     (
         "news",
-        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.2 11 received, {BRANCH}",
+        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.2 11 received, {OTHERS}",
         ["Duplicated"],
     ),
 ]

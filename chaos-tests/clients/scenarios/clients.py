@@ -1,4 +1,4 @@
-"""One interface to the three clients.
+"""One interface to all clients.
 
 A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` and prints lines
 `NUMBER EVENT TEXT`. Operations run at once. Each ends with the event `ok RESULT`, or with
@@ -129,3 +129,8 @@ class Pyzmesh(Library):
 class Rust(Library):
     def _adapter(self) -> list[str | Path]:
         return [self.lab.rust_program("adapter")]
+
+
+class Go(Library):
+    def _adapter(self) -> list[str | Path]:
+        return [self.lab.go_program("adapter")]

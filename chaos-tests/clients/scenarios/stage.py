@@ -8,11 +8,16 @@ from typing import Any
 import zmq
 from lab import Lab, Node, until, wait_for_mesh
 
-from .clients import Client, Pyzmesh, Rust
+from .clients import Client, Go, Pyzmesh, Rust
 from .commands import Commands
 from .peers import Peer, Proxy
 
-CLIENTS: dict[str, type[Client]] = {"pyzmesh": Pyzmesh, "rust": Rust, "commands": Commands}
+CLIENTS: dict[str, type[Client]] = {
+    "pyzmesh": Pyzmesh,
+    "rust": Rust,
+    "go": Go,
+    "commands": Commands,
+}
 QUEUE_ROOM = 5
 
 
