@@ -45,8 +45,8 @@ impl Side {
         self.had.insert(step);
     }
 
-    /// Reads from `start` to the end, and adds the messages to `got`. After a gap, `got` is all that
-    /// this copy has had. Returns whether there was a gap.
+    /// Reads from `start` to the end, and adds the messages to `got`. After a gap, `got` is all
+    /// that this copy has had. Returns whether there was a gap.
     fn follow(&mut self, start: &mut Start, got: &mut BTreeSet<u64>) -> bool {
         let unread = self
             .values
