@@ -51,7 +51,7 @@ class Mesh:
         for topic in CONSTANT + CHANGING:
             self.writers[self.nodes[0]].publish(topic, "first")
         self.watchers = {}
-        for kind in [Pyzmesh, Rust, Go]:
+        for kind in (Pyzmesh, Rust, Go):
             for count in {1, size}:
                 title = f"{name}-{kind.__name__}-at-{count}"
                 variables = {"ZMESH_NODE": ",".join(it.address for it in self.nodes[:count])}
