@@ -72,6 +72,11 @@ fn its_workers_survive_deployments() {
 }
 
 #[test]
+fn its_followers_keep_their_cursors() {
+    passes("tests/test_following.py");
+}
+
+#[test]
 fn its_watchers_reconcile_snapshots() {
     passes("tests/test_reconciler.py");
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
+use crate::follower::MAX_WAITING_READS;
 use crate::link::{Dialer, Link, Nodes, Phase};
 use crate::requests::Requests;
 use crate::sender::Unacked;
@@ -31,6 +32,7 @@ pub(crate) enum Lane {
     Calls,
     Acks,
     Gets,
+    Reads,
 }
 
 /// What the clones of a client share. Connections open at their first use.
@@ -39,10 +41,11 @@ pub(crate) struct Session {
     pub(crate) nodes: Arc<Nodes>,
     pub(crate) name: String,
     pub(crate) gets: Semaphore,
+    pub(crate) reads: Semaphore,
     /// Each running `work` and `serve` has a receiver.
     pub(crate) workers: watch::Sender<()>,
     pub(crate) unacked: OnceLock<Link<Unacked>>,
-    lanes: [OnceLock<Arc<Link<Requests>>>; 3],
+    lanes: [OnceLock<Arc<Link<Requests>>>; 4],
     random: u64,
     ids: AtomicU64,
 }
@@ -81,6 +84,7 @@ impl Client {
             nodes: Arc::new(nodes),
             name,
             gets: Semaphore::new(MAX_GETS),
+            reads: Semaphore::new(MAX_WAITING_READS),
             workers: watch::Sender::new(()),
             unacked: OnceLock::new(),
             lanes: Default::default(),

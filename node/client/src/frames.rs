@@ -116,6 +116,12 @@ impl Frames {
         })
     }
 
+    /// Removes the first frames, and returns them.
+    pub(crate) fn take(&mut self, count: usize) -> Self {
+        let rest = frames(&self.0, 0..self.0.len()).nth(count);
+        Self(self.0.split_to(rest.map_or(self.0.len(), |it| it.0)))
+    }
+
     /// The frames after the first ones.
     pub(crate) fn skip(mut self, count: usize) -> Self {
         let start = frames(&self.0, 0..self.0.len()).nth(count);

@@ -136,6 +136,14 @@ impl<P: Protocol> State<P> {
         outbox.map(Outbox::node)
     }
 
+    /// Moves to the next node that is ready. Until then, the current connection stays in use.
+    pub(crate) fn prefer_another_node(&mut self) {
+        if let Some(outbox) = &mut self.outbox {
+            outbox.note(Notice::Unreachable);
+            self.wake();
+        }
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         self.failure.is_some()
     }

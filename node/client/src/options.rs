@@ -43,6 +43,8 @@ pub enum Event {
         /// Whether the group begins now. It then lacks what was published since its absence ended.
         is_new: bool,
     },
+    /// A follower has got only errors or no answer for 15 s, and goes on trying.
+    Stalled(Error),
 }
 
 /// Logs events, and passes them to the program.
@@ -56,6 +58,7 @@ impl Observer {
             Event::Lost(node) => tracing::info!(node, "connection lost"),
             Event::Unreachable(error) => tracing::warn!(%error, "cannot connect"),
             Event::Refused(error) => tracing::warn!(%error, "a worker's message was refused"),
+            Event::Stalled(error) => tracing::warn!(%error, "a follower keeps trying"),
             Event::Joined => tracing::debug!("every node knows the group"),
             Event::Group { group, is_new, .. } => {
                 tracing::info!(group = %group.escape_ascii(), is_new, "joined a group");

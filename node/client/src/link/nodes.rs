@@ -30,8 +30,8 @@ pub(crate) struct Nodes {
     pub(super) phase: watch::Sender<Phase>,
     /// The first loss that an ended link has not reported.
     pub(super) loss: OnceLock<Error>,
-    pub(super) observer: Observer,
-    pub(super) runtime: Handle,
+    pub(crate) observer: Observer,
+    pub(crate) runtime: Handle,
 }
 
 impl Nodes {

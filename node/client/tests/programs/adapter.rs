@@ -98,6 +98,7 @@ impl Operation {
             }
             "subscribe" => self.subscribe().await?,
             "watch" => self.watch().await?,
+            "follow" => self.follow().await?,
             "serve" | "work" => self.work(verb).await?,
             "stop" => mesh.stop(),
             "cancel" => {}
@@ -185,6 +186,19 @@ impl Operation {
                 Change::Value { topic, value } => tell(self.number, "value", pair(&topic, &value)),
                 Change::Deleted { topic } => tell(self.number, "deleted", topic.escape_ascii()),
                 _ => tell(self.number, "current", ""),
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow(&self) -> Result<()> {
+        let after = self.keys.get("after").map_or("", String::as_str);
+        let mut follower = self.mesh.follow(&self.name, after).await?;
+        tell(self.number, "ready", follower.cursor());
+        while let Some(entry) = follower.receive().await? {
+            match entry.message.map(|it| last(it.frames())) {
+                Some(body) => tell(self.number, "entry", format!("{} {body}", entry.cursor)),
+                None => tell(self.number, "gap", entry.cursor),
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The client against a node that each test plays itself.
 
 mod api;
+mod following;
 mod full_queues;
 mod moves;
 mod node;

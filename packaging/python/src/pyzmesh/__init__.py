@@ -17,6 +17,7 @@ from .errors import (
     WorkerLost,
     WrongKey,
 )
+from .follower import BlockingFollower, Entry, Follower
 from .frames import Cancellation, Replies, Task
 from .subscription import BlockingSubscription, Subscription
 from .watcher import BlockingWatcher, Change, Watcher
@@ -24,6 +25,7 @@ from .watcher import BlockingWatcher, Change, Watcher
 __all__ = [
     "AsyncClient",
     "BadRequest",
+    "BlockingFollower",
     "BlockingSubscription",
     "BlockingWatcher",
     "Busy",
@@ -31,8 +33,10 @@ __all__ = [
     "Change",
     "Client",
     "Denied",
+    "Entry",
     "Error",
     "Failed",
+    "Follower",
     "NoWorker",
     "NodeLost",
     "Reject",

@@ -5,6 +5,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from .client import AsyncClient
 from .errors import Error
+from .follower import BlockingFollower
 from .frames import Frame, encode
 from .loops import Runner
 from .nodes import Path
@@ -98,6 +99,12 @@ class Client:
         """Yields the last values of a prefix, then `None` once, and then each change."""
         watch = self._wait(self._client._watch(prefix, None, timeout, has_mark=True))
         return BlockingWatcher(BlockingSubscription(watch, self))
+
+    def follow(
+        self, topic: Frame, *, after: str | None = None, timeout: float | None = None
+    ) -> BlockingFollower:
+        """Yields an `Entry` for each message and each gap after a saved cursor, or after "now"."""
+        return BlockingFollower(self._wait(self._client._follow(topic, after, timeout)), self._wait)
 
     def serve(self, service: Frame, handler: RequestHandler, concurrency: int = 1) -> None:
         """Replies with the handler's result, until `stop`, SIGINT or SIGTERM."""

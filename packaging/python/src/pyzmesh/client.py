@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import cast
 
 from . import errors
-from .errors import BadRequest, Busy, Error, NodeLost, NoWorker, Timeout, WorkerLost
+from .errors import PASSING, BadRequest, Error, NoWorker, Timeout, WorkerLost
+from .follower import OLDEST, Follower, Pages
 from .frames import Cancellation, Frame, Frames, Replies, encode
 from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
@@ -21,14 +22,12 @@ from .subscription import Opening, Subscription, Watch
 from .watcher import Watcher
 from .workers import RequestHandler, ServiceWorker
 
-# After these errors, it is safe to resend a message that is deduplicated by its id.
-PASSING = (Busy, Timeout, NodeLost)
 RESERVED = (b"$zmesh.", b"$group.", b"$client.")
 # The pauses while an operation waits for a connection, or for room in it.
 FIRST_PAUSE, MAX_PAUSE = 0.001, 0.05
 # By default, a call waits this much longer than its deadline, for the error of its node.
 DEADLINE_MARGIN_SECONDS = 1.0
-CALLS, ACKED, GETS = Kind
+CALLS, ACKED, GETS = Kind.CALLS, Kind.ACKED, Kind.GETS
 
 
 class AsyncClient:
@@ -139,6 +138,16 @@ class AsyncClient:
     async def watch(self, prefix: Frame = b"", *, timeout: float | None = None) -> Watcher:
         """Yields the last values of a prefix, then `None` once, and then each change."""
         return Watcher(Subscription(await self._watch(prefix, None, timeout, has_mark=True)))
+
+    async def follow(
+        self, topic: Frame, *, after: str | None = None, timeout: float | None = None
+    ) -> Follower:
+        """Yields an `Entry` for each message of a topic with `keep`, and for each gap.
+
+        `after` is a saved cursor, or "now". Without it, the oldest stored message comes first.
+        With a saved cursor, this returns at once, and receiving raises any error.
+        """
+        return Follower(await self._follow(topic, after, timeout))
 
     async def get(
         self, prefix: Frame = b"", *, timeout: float | None = None
@@ -322,6 +331,12 @@ class AsyncClient:
         if group is not None:
             return await opening.member(topic, *encode(group))
         return await opening.subscriber(topic, session.name + b"." + session.new_id(), has_mark)
+
+    async def _follow(self, topic: Frame, after: str | None, seconds: float | None) -> Pages:
+        name, cursor = encode(topic, OLDEST if after is None else after)
+        pages = Pages(self._session, lambda: self._is_closed, name)
+        await pages.open(cursor.decode(), self._limit(seconds))
+        return pages
 
     async def _until(self, is_done: Callable[[], bool], seconds: float | None, text: str) -> None:
         seconds = self._limit(seconds)

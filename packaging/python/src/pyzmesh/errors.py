@@ -90,6 +90,10 @@ class Reject(Exception):
     """Raise this in a worker to make its task a dead letter at once."""
 
 
+# After these errors, it is safe to resend a message that is deduplicated by its id.
+PASSING = (Busy, Timeout, NodeLost)
+
+
 def from_frames(code: bytes, text: bytes) -> Error:
     name = code.decode(errors="replace")
     kind = next((it for it in Error.__subclasses__() if it.code == name), Error)

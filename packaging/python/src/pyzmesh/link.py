@@ -65,7 +65,7 @@ class Link:
         return None if self.current else self._refusals.error()
 
     def abandon(self, channel: Channel) -> None:
-        """The node refuses new work, because it is about to stop."""
+        """The node refuses new work, because it is about to stop or is too old."""
         if channel is self.current:
             channel.state = NodeState.LEAVING
             self._use(None)

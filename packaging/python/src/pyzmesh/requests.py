@@ -8,7 +8,7 @@ from collections.abc import Callable
 from . import errors
 from .channel import Channel
 from .connection import Connection
-from .errors import Error, NodeLost, Timeout
+from .errors import Busy, Error, NodeLost, Timeout
 from .frames import ERROR, Frames
 from .lanes import FIRST_PAUSE, MAX_PAUSE, Attempt, Lane
 from .link import Link
@@ -22,7 +22,9 @@ UNTIMED_SECONDS = 0.1
 MAX_GETS = 32
 # The unanswered pushes to one queue. A node refuses only more than these.
 MAX_PUSHES, MAX_PUSH_BYTES = 4000, 2 << 20
-RESUME = b"$zmesh.resume"
+# A node accepts 1000 reads of a client. The rest is for followers that begin or have just ended.
+MAX_WAITING_READS = 900
+READ, RESUME = b"$zmesh.read", b"$zmesh.resume"
 
 
 class Kind(enum.IntEnum):
@@ -31,6 +33,7 @@ class Kind(enum.IntEnum):
     CALLS = enum.auto()
     ACKED = enum.auto()
     GETS = enum.auto()
+    READS = enum.auto()
 
 
 class Requests:
@@ -42,6 +45,7 @@ class Requests:
         self.loop = asyncio.get_running_loop()
         self.link = Link(nodes, self._receive, self._handle_change, name)
         self.kind: Kind | None = None
+        self.waiting_reads = asyncio.Semaphore(MAX_WAITING_READS)
         self._nodes, self._on_state = nodes, on_state
         self._announced: str | None = None
         self._number = 0
@@ -219,7 +223,9 @@ class Requests:
 
     def _handle_change(self) -> None:
         for channel in self.link.retired:
-            if channel.state in (NodeState.CLOSED, NodeState.GONE, NodeState.UNREACHABLE):
+            has_ended = channel.state in (NodeState.CLOSED, NodeState.GONE, NodeState.UNREACHABLE)
+            # A read that waits for news would only delay a leaving node.
+            if has_ended or self.kind is Kind.READS:
                 self._vacate(channel)
         if self.link.key_error():
             for attempt in [it for lane in self._waiting for it in lane.waiting]:
@@ -239,12 +245,22 @@ class Requests:
     def _receive(self, channel: Channel, message: Frames) -> None:
         id = message.pop(0) if self._has_gets else message[3 if message[0] == ERROR else 1]
         if not (attempts := self._open.get(id)):
+            if message[0] == ERROR and message[2].startswith(READ + b" is not a command"):
+                self._leave_old_node(channel)
             return
         if message[0] == ERROR:
             return self._refuse(channel, [it for it in attempts if it.channel is channel], message)
         for attempt in attempts:
             if attempt.channel is channel:
                 attempt.receive(message)
+
+    def _leave_old_node(self, channel: Channel) -> None:
+        """A node that does not know reads cannot name their ids either."""
+        if channel is self.link.current:
+            text = "the node is too old for following: upgrade all nodes to 0.2.2 or later"
+            for attempt in self._lanes[None].open:
+                attempt.fail(Busy(text))
+            self.link.abandon(channel)
 
     def _refuse(self, channel: Channel, attempts: list[Attempt], error: Frames) -> None:
         if is_about_stop(error):

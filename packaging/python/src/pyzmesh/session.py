@@ -69,7 +69,7 @@ class Session:
         self._track_state()
         if len(self._nodes.addresses) == 1:
             # A leaving node accepts no new connection, and would wait for a job that waits for one.
-            for kind in Kind:
+            for kind in (Kind.CALLS, Kind.ACKED, Kind.GETS):
                 self.requests(kind)
         self._workers.add(worker)
         try:

@@ -1,0 +1,113 @@
+//! Followers: the messages of one topic after a cursor.
+
+mod page;
+mod reading;
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+
+use self::page::Page;
+pub(crate) use self::reading::MAX_WAITING_READS;
+use crate::{Client, ErrorKind, Message, Result};
+
+impl Client {
+    /// Follows a topic with `keep`. `after` is a saved cursor, [`Follower::OLDEST`] or
+    /// [`Follower::NOW`].
+    ///
+    /// With a saved cursor, this returns at once, and [`Follower::receive`] reports any error.
+    pub async fn follow(
+        &self,
+        topic: impl AsRef<[u8]>,
+        after: impl AsRef<str>,
+    ) -> Result<Follower> {
+        let (topic, after) = (topic.as_ref(), after.as_ref());
+        let page = match after {
+            Follower::OLDEST | Follower::NOW => reading::read(self, topic, after).await?,
+            _ => Page::empty(after),
+        };
+        let (sender, pages) = mpsc::channel(1);
+        let reading = reading::run(self.clone(), topic.into(), page.end().into(), sender);
+        Ok(Follower {
+            cursor: after.into(),
+            page,
+            pages,
+            reading: self.session.nodes.runtime.spawn(reading).abort_handle(),
+        })
+    }
+}
+
+/// An item of a [`Follower`]: a message or a gap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// `None` is a gap: messages may be missing here. All stored messages follow, also those that
+    /// the follower has had before.
+    pub message: Option<Message>,
+    /// [`Client::follow`] resumes after this entry with this cursor.
+    pub cursor: String,
+}
+
+/// The messages of a topic in order, also as a `Stream`. It reads one page ahead until it is
+/// dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Follower {
+    /// The position before the rest of `page`.
+    cursor: String,
+    page: Page,
+    pages: mpsc::Receiver<Result<Page>>,
+    reading: AbortHandle,
+}
+
+impl Follower {
+    /// Begins with the oldest stored message.
+    pub const OLDEST: &str = "";
+    /// Begins with the next new message.
+    pub const NOW: &str = "now";
+
+    /// The next entry, or `None` after [`Client::close`] or an error. It waits for a node as long
+    /// as necessary. Cancelling it loses no entry.
+    pub async fn receive(&mut self) -> Result<Option<Entry>> {
+        poll_fn(|context| self.poll_entry(context)).await
+    }
+
+    /// The position after the last received entry, or the start before the first entry.
+    pub fn cursor(&self) -> &str {
+        match self.page.is_empty() {
+            true => self.page.end(),
+            false => &self.cursor,
+        }
+    }
+
+    fn poll_entry(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Entry>>> {
+        Poll::Ready(loop {
+            if let Some(entry) = self.page.pop() {
+                self.cursor.clone_from(&entry.cursor);
+                break Ok(Some(entry));
+            }
+            match ready!(self.pages.poll_recv(context)) {
+                Some(Ok(page)) => self.page = page,
+                Some(Err(error)) if error.kind() != ErrorKind::Closed => break Err(error),
+                _ => break Ok(None),
+            }
+        })
+    }
+}
+
+impl futures_core::Stream for Follower {
+    type Item = Result<Entry>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_entry(context).map(Result::transpose)
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.reading.abort();
+    }
+}

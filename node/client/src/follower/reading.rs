@@ -1,0 +1,63 @@
+//! The task of a follower, which asks any node for one page after the other.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use super::page::Page;
+use crate::client::Lane;
+use crate::repeat::PASSING;
+use crate::requests::{Answers, Question};
+use crate::{Client, ErrorKind, Event, Result};
+
+/// A node accepts 1000 reads of a client. The rest is for followers that begin or have just ended.
+pub(crate) const MAX_WAITING_READS: usize = 900;
+
+/// A node answers each read within 10 s.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Sends the pages after a cursor, up to the first error that will not pass.
+pub(super) async fn run(
+    mut client: Client,
+    topic: Vec<u8>,
+    mut cursor: String,
+    pages: mpsc::Sender<Result<Page>>,
+) {
+    (client.timeout, client.retries) = (READ_TIMEOUT, true);
+    let mut is_stalled = false;
+    while let Ok(room) = pages.reserve().await {
+        let _turn = client.session.reads.acquire().await;
+        match read(&client, &topic, &cursor).await {
+            Ok(page) => {
+                is_stalled = false;
+                if !page.is_empty() || page.end() != cursor {
+                    page.end().clone_into(&mut cursor);
+                    room.send(Ok(page));
+                }
+            }
+            Err(error) if PASSING.contains(&error.kind()) => {
+                if !std::mem::replace(&mut is_stalled, true) {
+                    client.session.nodes.observer.tell(Event::Stalled(error));
+                }
+            }
+            Err(error) => return room.send(Err(error)),
+        }
+    }
+}
+
+/// Reads one page, with retries until the client's timeout.
+pub(super) async fn read(client: &Client, topic: &[u8], cursor: &str) -> Result<Page> {
+    let link = client.session.lane(Lane::Reads);
+    let question = Question::with_id("$zmesh.read", client.session.new_id(), (topic, cursor));
+    let attempt = || async {
+        match Answers::to(question.clone(), link)?.next().await {
+            Err(error) if error.unknown_command() == Some(b"$zmesh.read") => {
+                link.lock().prefer_another_node();
+                let text = "the node is too old for following: upgrade all nodes to 0.2.2 or later";
+                Err(ErrorKind::Busy.because(text))
+            }
+            answer => answer.map(Page::of),
+        }
+    };
+    client.repeat(link, &question, PASSING, attempt).await
+}
