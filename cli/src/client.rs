@@ -69,6 +69,7 @@ pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> 
             }
         }
         Event::Refused(error) => stderr::print(&refusal(error).to_string()),
+        Event::Stalled(error) => stderr::print(&format!("still trying: {}", reason(error))),
         Event::Joined => stderr::print(SUBSCRIBED),
         Event::Group { prefix, is_new, .. } => {
             let state = if is_new { "is new" } else { "has continued" };

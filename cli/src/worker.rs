@@ -21,7 +21,7 @@ const HANDSHAKE: Duration = Duration::from_secs(1);
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
 /// How long a worker that only prints may take after a signal. Nobody may read its output.
-const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
 

@@ -1,9 +1,12 @@
 //! `zmesh sub`: prints messages as they arrive.
 
+mod cursor_file;
+mod follow;
 mod group;
 mod last;
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -39,11 +42,14 @@ Examples:
   zmesh sub IMAGE. --count 1 --raw > door.jpg
   zmesh sub STATE. --last            the last values only, if a [[topic]] rule keeps them
   zmesh sub ORDER. --group billing   shares the messages with the other members of the group
+  zmesh sub CHAT.lobby --cursor-file lobby.cursor
+                                     resumes where the last run has ended
 
 Each line contains the topic and the other frames, separated by tabs. Bytes that are not text are
 escaped. With --json, a line is
 {\"topic\": T, \"frames\": [the other frames], \"size\": bytes of all frames},
-where a frame that is not UTF-8 is {\"base64\": \"…\"}.";
+where a frame that is not UTF-8 is {\"base64\": \"…\"}. With --cursor-file, each line also has
+\"cursor\", and a line with \"gap\": true says that messages may be missing.";
 
 /// `zmesh sub`
 #[derive(Debug, clap::Args)]
@@ -73,6 +79,13 @@ pub(crate) struct SubArgs {
     /// With --group: messages of one topic go to the same member, in order
     #[arg(long, requires = "group")]
     sticky: bool,
+    /// Follow one topic with `keep`, and save the position in this file. The next run resumes
+    /// there. The first run begins with the oldest stored message
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["group", "last"])]
+    cursor_file: Option<PathBuf>,
+    /// With --cursor-file: the first run begins with the next new message
+    #[arg(long, requires = "cursor_file")]
+    from_now: bool,
     /// Exit with code 1 if no message arrives within this time
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
@@ -84,6 +97,9 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
         .for_each(|it| crate::text::hint_at_wildcard(it));
     if let Some(group) = &args.group {
         return group::run(args, group);
+    }
+    if let Some(path) = &args.cursor_file {
+        return follow::run(args, path);
     }
     if args.last {
         return last::run(args);
@@ -277,15 +293,20 @@ struct Message<'a> {
     size: usize,
 }
 
+impl<'a> Message<'a> {
+    fn of(frames: &'a [Vec<u8>]) -> Result<Self> {
+        let (topic, others) = frames.split_first().context("a message without frames")?;
+        Ok(Self {
+            topic: Frame::of(topic),
+            frames: others.iter().map(|frame| Frame::of(frame)).collect(),
+            size: frames.iter().map(Vec::len).sum(),
+        })
+    }
+}
+
 /// The message as one JSON object.
 fn as_json(frames: &[Vec<u8>]) -> Result<String> {
-    let (topic, others) = frames.split_first().context("a message without frames")?;
-    let message = Message {
-        topic: Frame::of(topic),
-        frames: others.iter().map(|frame| Frame::of(frame)).collect(),
-        size: frames.iter().map(Vec::len).sum(),
-    };
-    Ok(serde_json::to_string(&message)?)
+    Ok(serde_json::to_string(&Message::of(frames)?)?)
 }
 
 #[cfg(test)]
