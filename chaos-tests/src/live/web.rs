@@ -24,6 +24,8 @@ pub struct Response {
     pub status: u16,
     /// Its header lines, in lower case.
     pub headers: String,
+    /// The last id among the server-sent events that were read.
+    pub last_event_id: String,
     reader: BufReader<TcpStream>,
 }
 
@@ -95,6 +97,7 @@ impl Call {
         Response {
             status: status.expect("a response has a status"),
             headers: headers.to_lowercase(),
+            last_event_id: String::new(),
             reader,
         }
     }
@@ -115,6 +118,7 @@ impl Response {
             let mut line = String::new();
             self.reader.read_line(&mut line).expect("an event comes");
             match line.strip_suffix('\n')?.split_once(": ") {
+                Some(("id", it)) => self.last_event_id = it.into(),
                 Some(("event", it)) => name = it.into(),
                 Some(("data", it)) => return Some((name, serde_json::from_str(it).expect("JSON"))),
                 _ => {}

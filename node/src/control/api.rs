@@ -82,6 +82,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/edges", get(edges::list).delete(edges::forget))
         .route("/api/v1/request", get(request).post(web::request))
         .route("/api/v1/subscribe", get(web::subscribe))
+        .route("/api/v1/follow", get(web::follow))
         .route("/api/v1/publish", post(web::publish))
         .route("/api/v1/push", post(web::push))
         .route("/api/v1/cancel", post(web::cancel))

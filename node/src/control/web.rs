@@ -2,6 +2,7 @@
 //! and a task here translates between its protocol and ZMTP frames.
 
 mod events;
+mod follow;
 pub(super) mod json;
 mod posts;
 mod tail;
@@ -22,6 +23,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use zmesh_core::text;
 
 pub(super) use self::events::{deny, subscribe};
+pub(super) use self::follow::follow;
 pub(super) use self::posts::{cancel, publish, push, request};
 use self::tail::Tails;
 pub(super) use self::tail::tail;
@@ -137,7 +139,7 @@ pub(super) fn is_for_messages(request: &Request) -> bool {
     is_upgrade(request)
         || matches!(
             route,
-            (&Method::GET, "/api/v1/subscribe")
+            (&Method::GET, "/api/v1/subscribe" | "/api/v1/follow")
                 | (
                     &Method::POST,
                     "/api/v1/publish" | "/api/v1/push" | "/api/v1/cancel" | "/api/v1/request"
@@ -161,6 +163,17 @@ fn query(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
 /// All values of a parameter in the query.
 pub(super) fn parameters<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = Vec<u8>> + 'a {
     query(uri).filter(move |it| it.0 == name).map(|it| it.1)
+}
+
+/// Refuses a query with unknown or repeated parameters.
+fn check_parameters(uri: &Uri, known: &[&str]) -> Result<(), Failure> {
+    let is_known = |name: &str| name == "token" || known.contains(&name);
+    let is_wrong = |name: &&str| !is_known(name) || parameters(uri, name).count() > 1;
+    if let Some(name) = query(uri).map(|it| it.0).find(is_wrong) {
+        let text = format!("{name} is unknown or repeated: use {}", known.join(" and "));
+        return Err(Failure::bad_request(text));
+    }
+    Ok(())
 }
 
 impl<S: Sync> FromRequestParts<S> for Caller {

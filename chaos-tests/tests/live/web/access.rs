@@ -97,6 +97,8 @@ fn a_token_reads_only_its_prefix_by_any_route() {
     for (line, status) in [
         ("GET values?prefix=A.", 200),
         ("POST publish?topic=A.3", 200),
+        ("GET follow?topic=A.1", 200),
+        ("GET follow?topic=B.1", 403),
         ("GET values?prefix=", 403),
         ("GET subscribe?prefix=B.", 403),
         ("GET subscribe?prefix=$zmesh.", 403),
@@ -301,6 +303,7 @@ fn only_listed_origins_are_served_and_none_may_operate_the_node() {
         ("/", "navigate", 200),
         ("/runbook", "navigate", 200),
         ("/api/v1/subscribe?prefix=", "no-cors", 403),
+        ("/api/v1/follow?topic=a", "no-cors", 403),
     ] {
         let request = Call::new(&node.client, &format!("GET {path}"));
         let request = request.header("Sec-Fetch-Site", "cross-site");

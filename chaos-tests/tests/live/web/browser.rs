@@ -15,9 +15,9 @@ use super::{post, root};
 
 const HOSTILE: &str = "<img/src=x/onerror=window.hurt=1>";
 
-/// Serves the example page at a new origin, and returns that.
-fn serve_example() -> String {
-    let page = fs::read_to_string(root().join("examples/browser/prices.html")).unwrap();
+/// Serves an example page at a new origin, and returns that.
+pub(super) fn serve_example(file: &str) -> String {
+    let page = fs::read_to_string(root().join("examples/browser").join(file)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let origin = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
@@ -47,7 +47,7 @@ pub(super) fn fill(browser: &Browser, selector: &str, text: &str) {
 
 #[test]
 fn the_example_follows_prices_through_a_restart_and_other_origins_get_nothing() {
-    let (listed, other) = (serve_example(), serve_example());
+    let [listed, other] = ["prices.html"; 2].map(serve_example);
     let mut mesh = Mesh::start_with(2, &["--topic", "STOCK.=keep=1", "--http-origin", &listed]);
     let publish = |mesh: &Mesh, stock: &str, price: &str| {
         post(

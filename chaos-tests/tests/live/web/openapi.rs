@@ -156,7 +156,12 @@ fn check(node: &Node, document: &Value, (method, path, operation): (&str, &str, 
         name => format!("{name}=a&"),
     });
     let (path, query) = (path.replace("{name}", "main.js"), pairs.collect::<String>());
-    let line = format!("{method} {path}?{query}frames=true");
+    let optional = if path.ends_with("follow") {
+        ""
+    } else {
+        "frames=true"
+    };
+    let line = format!("{method} {path}?{query}{optional}");
     let body = if path.ends_with("restore") {
         Rows::default().to_bytes()
     } else {

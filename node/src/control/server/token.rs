@@ -78,7 +78,8 @@ pub(in crate::control) async fn require_password(
 /// A subscriber can block publishers, so this password opens no route for messages.
 async fn read_only(mut request: Request, next: Next) -> Response {
     let path = request.uri().path();
-    let is_closed = path == "/api/v1/subscribe" || path.starts_with("/api/v1/backup");
+    let is_stream = matches!(path, "/api/v1/subscribe" | "/api/v1/follow");
+    let is_closed = is_stream || path.starts_with("/api/v1/backup");
     if !request.method().is_safe() || is_for_messages(&request) || is_closed {
         let text = "this password is read-only: use the one from `zmesh key --http-password`\n";
         return (StatusCode::FORBIDDEN, text).into_response();

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
@@ -26,9 +26,9 @@ use crate::zmtp::heartbeat;
 use crate::zmtp::local::{Reader, Received};
 
 /// Browsers reconnect after a second.
-const START: &str = "retry: 1000\n\n";
+pub(super) const START: &str = "retry: 1000\n\n";
 
-const HEADERS: [(&str, &str); 5] = [
+pub(super) const HEADERS: [(&str, &str); 5] = [
     ("content-type", "text/event-stream"),
     ("cache-control", "no-store"),
     ("connection", "close"),
@@ -62,7 +62,7 @@ pub(in crate::control) async fn subscribe(
     };
     let session = match caller.open(&shared, WebProtocol::EventStream, socket).await {
         Ok(session) => session,
-        Err(refusal) => return refuse(refusal, &headers),
+        Err(refusal) => return refuse(refusal.into(), &headers, ""),
     };
     let Session { reader, writer, .. } = session;
     let prefixes = permitted(
@@ -172,21 +172,33 @@ pub(in crate::control) async fn deny(
     right.denial(prefix)
 }
 
-/// `EventSource` gives up after any status but 200. So it gets a passing refusal as an event.
-fn refuse(refusal: Refusal, headers: &HeaderMap) -> Result<Response, Failure> {
-    let (event, failure) = (closed_event(&refusal), Failure::from(refusal));
+/// `EventSource` gives up after any status but 200. So it gets a passing failure as an event,
+/// after the lines in `fields`.
+pub(super) fn refuse(
+    failure: Failure,
+    headers: &HeaderMap,
+    fields: &str,
+) -> Result<Response, Failure> {
+    let event = closed_event(&failure);
     let wants_events = headers
         .get(header::ACCEPT)
         .is_some_and(|it| it == HEADERS[0].1);
-    match failure.0 == StatusCode::SERVICE_UNAVAILABLE && wants_events {
-        true => Ok((HEADERS, format!("{START}{event}")).into_response()),
+    match failure.0.is_server_error() && wants_events {
+        true => Ok((HEADERS, format!("{fields}{START}{event}")).into_response()),
         false => Err(failure),
     }
 }
 
-fn closed_event(refusal: &Refusal) -> String {
-    let data = serde_json::json!({"reason": refusal.reason.name(), "text": refusal.text});
+pub(super) fn closed_event(Failure(_, reason, text): &Failure) -> String {
+    let data = serde_json::json!({"reason": reason, "text": text});
     format!("event: closed\ndata: {data}\n\n")
+}
+
+/// Adds the data of a message, which ends its event.
+pub(super) fn add_message(encoder: &mut Encoder, mut frames: impl Iterator<Item = Bytes>) {
+    let topic = frames.next().unwrap_or_default();
+    encoder.raw("data: {\"topic\":").frame(topic);
+    encoder.raw(",\"frames\":").frames(frames).raw("}\n\n");
 }
 
 impl Events {
@@ -204,7 +216,8 @@ impl Events {
                 Some(Ok(Received::Message(frames))) => self.add_message(frames),
                 Some(Ok(Received::Command(body))) => self.add_command(&body),
                 Some(Err(reason)) => {
-                    self.encoder.raw(closed_event(&reason.into()));
+                    self.encoder
+                        .raw(closed_event(&Refusal::from(reason).into()));
                     self.reader = None;
                 }
                 None => return (!out.is_empty()).then_some(out),
@@ -232,12 +245,7 @@ impl Events {
                     .frame(prefix.clone())
                     .raw("}\n\n");
             }
-            _ => {
-                let mut frames = frames.into_iter();
-                let topic = frames.next().unwrap_or_default();
-                self.encoder.raw("data: {\"topic\":").frame(topic);
-                self.encoder.raw(",\"frames\":").frames(frames).raw("}\n\n");
-            }
+            _ => add_message(&mut self.encoder, frames.into_iter()),
         }
     }
 

@@ -16,7 +16,7 @@ use zmesh_core::text;
 
 use super::json::Encoder;
 use super::uploads::Upload;
-use super::{Caller, Failure, Session, parameters, query};
+use super::{Caller, Failure, Session, check_parameters, parameters};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
@@ -140,12 +140,7 @@ impl Command {
     /// A command for the topic, queue or service in the first of these parameters.
     fn new(verb: &str, known: &[&str], request: &Request) -> Result<Self, Failure> {
         let (uri, parameter) = (request.uri(), known[0]);
-        let is_known = |name: &str| name == "token" || known.contains(&name);
-        let is_wrong = |name: &&str| !is_known(name) || parameters(uri, name).count() > 1;
-        if let Some(name) = query(uri).map(|it| it.0).find(is_wrong) {
-            let text = format!("{name} is unknown or repeated: use {}", known.join(" and "));
-            return Err(Failure::bad_request(text));
-        }
+        check_parameters(uri, known)?;
         let missing = || Failure::bad_request(format!("name the {parameter} with ?{parameter}="));
         let name = parameters(uri, parameter).next().ok_or_else(missing)?;
         let (id, identity) = match request.headers().get("idempotency-key") {
