@@ -4,6 +4,7 @@
 pub mod alerts;
 pub mod boards;
 pub mod console;
+pub mod followers;
 pub mod fuzz;
 pub mod growth;
 pub mod live;

@@ -41,6 +41,8 @@ enum Verb {
     Overload(OverloadArgs),
     /// Kill all nodes of a mesh with disks under load, and restart them in a random order
     Power(PowerArgs),
+    /// Measure followers beside subscribers, and the memory of nodes with 1000 followers
+    Followers,
     /// Upgrade a mesh node by node under load, from an older program to this one
     Upgrade(UpgradeArgs),
     /// Print the violations in a history of clients. The exit code is 1 if there are any
@@ -122,6 +124,7 @@ fn main() -> ExitCode {
         Verb::Soak(soak) => ended(soak::run(&soak)),
         Verb::Overload(args) => ended(overload::run(&args)),
         Verb::Power(args) => ended(power::run(&args)),
+        Verb::Followers => ended(chaos_tests::followers::run()),
         Verb::Upgrade(args) => ended(upgrade::run(&args)),
         Verb::Judge { file } => ended(judge(file.as_deref())),
         Verb::Detect(detect) => detect.run(),
