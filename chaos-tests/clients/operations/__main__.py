@@ -34,6 +34,7 @@ def operate(site: Site, options: argparse.Namespace) -> None:
             print(f"{name:<26} {time.monotonic() - begin:5.1f} s  {evidence}", flush=True)
     with during(site.history.steps, "the end"):
         site.close()
+    print(site.followers)
 
 
 def print_totals(history: History, verdict: Verdict) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 from lab import Lab, Node, Process, until, wait_for_mesh
 
 from .edge import Edge
+from .followers import RULE, Followers
 from .history import History, during
 from .judge import is_complete
 from .programs import (
@@ -33,6 +34,7 @@ class Site:
         self.lab, self.history, self.prometheus = lab, History(), prometheus
         self.nodes: list[Node] = []
         self.edge = Edge(lab)
+        self.followers = Followers(lab, load.pause_seconds)
         self.instances: dict[Program, Instance] = {}
         self.key = self.password = ""
         lab.run("init", "a.example.org", "b.example.org", "c.example.org")
@@ -48,7 +50,7 @@ class Site:
         settings = {
             "key": [f"{self.key}.key_secret"],
             "min-copies": self._min_copies,
-            "topic": [{"prefix": "stock.", "keep": 1}],
+            "topic": [{"prefix": "stock.", "keep": 1}, RULE],
             "work-queue": self.queue_rules,
         }
         self.nodes = [self.new_node(settings) for _ in range(3)]
@@ -65,6 +67,7 @@ class Site:
         self.command("pub", "stock.catalogue", "everything", "--ack")
         self._start([*SHOPS, *PLAIN_RECEIVERS])
         self._start(PLAIN_SENDERS)
+        self.followers.restart(self.nodes, self.key)
         self.wait_for_traffic(PROGRAMS)
 
     def close(self) -> None:
@@ -84,6 +87,7 @@ class Site:
             ),
         )
         self._stop(self.running())
+        self.followers.stop()
         if self.prometheus:
             self.prometheus.wait_for(self.nodes)
 
@@ -145,6 +149,7 @@ class Site:
         mark = self.history.mark()
         for instance in old:
             self._wait_for_successor(instance, mark)
+        self.followers.restart(self.nodes, self.key)
         self._stop(old)
 
     def wait_for_traffic(self, programs: Iterable[Program]) -> None:

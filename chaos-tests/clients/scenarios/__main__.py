@@ -13,7 +13,7 @@ from .stage import CLIENTS, SCENARIOS, Company, Scenario, Stage, start_mesh
 
 # Most of them wait for nodes. The slowest are listed first.
 SCENARIOS_AT_ONCE = 5
-MODULES = ["watchers", "moving", "senders", "workers", "values"]
+MODULES = ["watchers", "moving", "followers", "senders", "workers", "values"]
 
 
 class Runner:

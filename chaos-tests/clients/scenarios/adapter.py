@@ -21,6 +21,7 @@ ARGUMENTS: dict[str, tuple[str, Callable[[str], object]]] = {
     "deadline": ("deadline", float),
     "concurrency": ("concurrency", int),
     "group": ("group", str),
+    "after": ("after", str),
 }
 RUNNING: dict[str, asyncio.Task[None]] = {}
 
@@ -125,6 +126,15 @@ class Operation:
                 self.tell("deleted", text(change.topic))
             else:
                 self.tell("value", f"{text(change.topic)}={text(change.value[-1])}")
+
+    async def follow(self) -> None:
+        follower = await self.mesh.follow(self.name, **self.arguments)
+        self.tell("ready", follower.cursor)
+        async for message, cursor in follower:
+            if message is None:
+                self.tell("gap", cursor)
+            else:
+                self.tell("entry", f"{cursor} {text(message[-1])}")
 
     async def handle(self, frames: list[bytes]) -> bytes:
         self.tell("begin", body := text(frames[-1]))

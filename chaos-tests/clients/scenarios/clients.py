@@ -16,6 +16,7 @@ A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` 
 | delete          |                                 |                                           |
 | subscribe       | drain                           | `ready`, `message BODY`, `dropped COUNT`  |
 | watch           |                                 | `value TOPIC=VALUE`, `deleted`, `current` |
+| follow          | after, timeout                  | `ready`, `entry CURSOR BODY`, `gap`       |
 | serve, work     | concurrency, group              | `joined`, `begin BODY`, `delivery`, `end` |
 | stop            |                                 | stops all workers                         |
 | cancel          | number                          | cancels that operation                    |
@@ -23,6 +24,8 @@ A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` 
 A series sends the numbers from 0 with `call`, `push` or `publish`, and none waits for an earlier
 one. Without a count, it goes on until the gate opens. A subscription with `drain` reads nothing
 until then. The gate is the file that the variable GATE names.
+
+The events `ready` and `gap` of a follower have its cursor as their text.
 
 A handler returns its body. It waits for the gate if the body begins with `hold`, fails for `fail`,
 and returns 2 MB for `large`.
@@ -68,6 +71,12 @@ class Operation:
 
     def expect_value(self, topic: str, value: str) -> None:
         until(f"{topic}={value} from `{self.title}`", lambda: self.values().get(topic) == value)
+
+    def followed(self, count: int) -> list[str]:
+        """Waits for this number of a follower's messages. Returns the bodies, and each `gap`."""
+        self.expect("entry", count)
+        entries = (it for it in self.events if it[0] in ("entry", "gap"))
+        return [name if name == "gap" else text.partition(" ")[2] for name, text in entries]
 
     def result(self) -> str:
         return self.expect("ok")[0]

@@ -5,6 +5,7 @@ import json
 import re
 import threading
 import time
+import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -42,6 +43,7 @@ WORDS = {
     "get": ["get", "--json"],
     "delete": ["delete", "--yes"],
     "subscribe": ["sub", "--json"],
+    "follow": ["sub", "--json"],
     "serve": ["serve", f"--command={HANDLER}"],
     "work": ["work", f"--command={HANDLER}"],
 }
@@ -72,9 +74,16 @@ class Commands(Client):
         if verb == "work" and "group" in keys:
             # A member prints its messages, and acks each when it is printed.
             words[:2] = WORDS["subscribe"]
+        cursor_file = self.lab.folder / f"{uuid.uuid4()}.cursor"
+        if verb == "follow":
+            words.append(f"--cursor-file={cursor_file}")
+            if keys.get("after") == "now":
+                words.append("--from-now")
+            elif "after" in keys:
+                cursor_file.write_text(keys["after"])
         process = self.lab.start(f"{self.title}-{verb}", [self.lab.zmesh, *words], self.variables)
         self._processes.append((verb, process))
-        command = Command(operation, verb, process)
+        command = Command(operation, verb, process, cursor_file)
         if verb in ("series", "unacked"):
             _in_thread(lambda: command.feed(self._series(keys), keys.get("of") == "call"))
         _in_thread(command.follow)
@@ -95,10 +104,12 @@ class Commands(Client):
 class Command:
     """Turns the output of a command into events."""
 
-    def __init__(self, operation: Operation, verb: str, process: Process) -> None:
+    def __init__(
+        self, operation: Operation, verb: str, process: Process, cursor_file: Path
+    ) -> None:
         self._events, self._verb, self._process = operation.events, verb, process
         self._result = self._error = ""
-        self._sent = 0
+        self._cursor_file, self._sent = cursor_file, 0
 
     def feed(self, lines: Iterable[str], is_answered: bool) -> None:
         with suppress(BrokenPipeError):
@@ -134,6 +145,8 @@ class Command:
         for pattern, template in NOTICES.items():
             if found := re.search(pattern, line):
                 event, text = found.expand(template).split(" ", 1)
+                if self._verb == "follow":
+                    text = self._cursor_file.read_text().strip()
                 is_member = (self._verb, event) == ("work", "ready")
                 self._events.append(("joined" if is_member else event, text))
 
@@ -150,6 +163,10 @@ class Command:
                 self._result = str(receivers)
             case "subscribe", {"frames": [*_, body]}:
                 self._events.append(("message", body.strip()))
+            case "follow", {"frames": [*_, body], "cursor": cursor}:
+                self._events.append(("entry", f"{cursor} {body.strip()}"))
+            case "follow", {"gap": True, "cursor": cursor}:
+                self._events.append(("gap", cursor))
             case "work", {"frames": [*_, body]}:
                 self._events.extend([("begin", body), ("end", body)])
             case "get", {"values": values}:

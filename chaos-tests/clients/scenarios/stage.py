@@ -19,6 +19,7 @@ CLIENTS: dict[str, type[Client]] = {
     "commands": Commands,
 }
 QUEUE_ROOM = 5
+HISTORY = 20
 
 
 @dataclass(frozen=True)
@@ -56,7 +57,7 @@ def start_mesh(
         "key": [f"{key}.key_secret"] if key else [],
         "max-message": "1MiB",
         "drain-timeout": "2m",
-        "topic": [{"prefix": "kept.", "keep": 1}],
+        "topic": [{"prefix": "kept.", "keep": 1}, {"prefix": "history.", "keep": HISTORY}],
         "queue": [{"prefix": "slow.", "policy": "drop-oldest", "size": "512KiB"}],
         "service": [
             {"prefix": "plain.", "deadline": "1m"},

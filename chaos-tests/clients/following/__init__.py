@@ -1,0 +1,1 @@
+"""Tests of reading from a cursor, with plain sockets and with `zmesh sub`."""
