@@ -65,6 +65,18 @@ fn edges_work_as_real_processes() {
 }
 
 #[test]
+fn plain_sockets_and_the_command_resume_from_cursors() {
+    let mut pytest = module("pytest");
+    pytest.env("TEST_ZMESH", options::program());
+    passes(pytest.args(["--tb=short", "-p", "no:cacheprovider", "following"]));
+}
+
+#[test]
+fn the_followers_print_what_their_page_shows() {
+    passes(suite("guides").arg("docs/following.md"));
+}
+
+#[test]
 fn the_judge_of_operations_finds_planted_faults() {
     let mut pytest = module("pytest");
     pytest.env("CHAOS_TESTS", env!("CARGO_BIN_EXE_chaos-tests"));
