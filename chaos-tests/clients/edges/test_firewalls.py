@@ -105,6 +105,9 @@ def test_each_failure_at_a_proxy_names_its_remedy(site: Site) -> None:
 def test_each_failure_at_an_ingress_names_its_remedy(site: Site) -> None:
     (hub,), keyless = site.hub(1), Node(site, "keyless")
     plain = Nginx(site, [hub.address], ("proxy_set_header Upgrade $http_upgrade;", ""))
+    expire = "openssl x509 -in hub.crt -signkey hub.pem -days -1 -out expired.crt"
+    site.start("openssl", expire.split()).succeed()
+    expired = Nginx(site, [hub.address], ("hub.crt", "expired.crt"))
     with serving(answer('401 Unauthorized\r\nWWW-Authenticate: Basic realm="zmesh"')) as old:
         nginx = Nginx(site, [old, keyless.address, f"127.0.0.1:{site.new_port('')}"])
         urls = nginx.urls()
@@ -114,6 +117,7 @@ def test_each_failure_at_an_ingress_names_its_remedy(site: Site) -> None:
             urls[2]: "the ingress cannot reach the hub",
             f"wss://localhost:{nginx.port}/metrics": "does not know this path",
             plain.urls()[0]: "the ingress does not upgrade",
+            expired.urls()[0]: "correct the clock",
             nginx.urls("127.0.0.1")[0]: "is for another name",
             f"wss://{hub.address}": "HTTPS port",
             f"127.0.0.1:{plain.port}": "the wss:// URL of its ingress",

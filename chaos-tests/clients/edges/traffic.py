@@ -75,7 +75,7 @@ class Direction:
         with suppress(AssertionError):
             until(lambda: not self.missing(awaited), PAUSE)
             return
-        raise AssertionError(f"lost: {self.missing(awaited)}")
+        raise AssertionError(f"unacked, late or lost: {self.missing(awaited)}")
 
 
 def arrived(socket: Socket) -> Iterator[list[str]]:

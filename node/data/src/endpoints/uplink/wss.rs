@@ -55,7 +55,8 @@ pub(super) async fn connect(
 
 fn explain_tls(error: &io::Error) -> String {
     use CertificateError::{
-        BadSignature, ExpiredContext, NotValidForNameContext, NotValidYetContext, UnknownIssuer,
+        BadSignature, Expired, ExpiredContext, NotValidForNameContext, NotValidYetContext,
+        UnknownIssuer,
     };
     let invalid = match error.get_ref().and_then(|it| it.downcast_ref()) {
         Some(Error::InvalidCertificate(invalid)) => invalid,
@@ -73,7 +74,9 @@ fn explain_tls(error: &io::Error) -> String {
              inspects TLS. For a public CA, install ca-certificates, and let the ingress send its \
              whole chain"
         }
-        ExpiredContext { .. } => "has expired: renew it, or correct the clock of this edge",
+        Expired | ExpiredContext { .. } => {
+            "has expired: renew it, or correct the clock of this edge"
+        }
         NotValidYetContext { .. } => "is not valid yet: correct the clock of this edge",
         NotValidForNameContext { .. } => {
             "is for another name: the URL's host must be in its subjectAltName"
