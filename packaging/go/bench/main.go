@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"sort"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,7 @@ const (
 var (
 	rounds   = flag.Int("rounds", 5, "the number of rounds, whose median is printed")
 	duration = flag.Duration("time", time.Second, "the time of each measurement")
+	only     = flag.String("only", "", "run only the rows whose title has this text")
 	payload  = make([]byte, 100)
 )
 
@@ -55,6 +57,9 @@ func main() {
 	systems := []system{startZmesh(&running), startNats(&running)}
 	fmt.Printf("%-34s %10s %10s %6s\n", "", "zmesh", "NATS", "ratio")
 	for number, it := range measurements {
+		if !strings.Contains(it.title, *only) {
+			continue
+		}
 		var results [2][]float64
 		for round := 0; round < *rounds; round++ {
 			// Each name can have another owner or leader.
