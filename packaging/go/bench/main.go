@@ -23,8 +23,8 @@ const (
 )
 
 var (
-	rounds   = flag.Int("rounds", 5, "the number of rounds, whose median is printed")
-	duration = flag.Duration("time", time.Second, "the time of each measurement")
+	rounds   = flag.Int("rounds", 15, "the number of rounds, whose median is printed")
+	duration = flag.Duration("time", 300*time.Millisecond, "the time of each measurement")
 	only     = flag.String("only", "", "run only the rows whose title has this text")
 	payload  = make([]byte, 100)
 )
