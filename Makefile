@@ -13,7 +13,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-csharp test-java \
-	lint-go test-go test-go-windows fuzz-go go-performance \
+	lint-go lint-go-plain test-go test-go-windows fuzz-go go-performance \
 	test-edges test-firewalls test-many-edges sim-edges edge-performance wss-performance test-watchers test-week
 
 help: ## Show this list
@@ -215,6 +215,9 @@ test-go: build setup ## Test the Go library with the race detector, and its exam
 
 test-go-windows: build setup ## Run the Go worker as a Windows service under Wine; needs wine64
 	$(GO_TEST) -tags=wine -run=Windows -v ../../examples/go
+
+lint-go-plain: ## Check the Go example with a plain socket; needs a module proxy, pkg-config and libzmq
+	cd examples/go/plain_socket && go vet .
 
 FUZZ_TIME ?= 5m
 fuzz-go: setup ## Fuzz all that the Go library reads from nodes, FUZZ_TIME=5m for each of three targets

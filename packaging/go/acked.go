@@ -46,6 +46,9 @@ func (c *Client) PublishWith(
 
 // PublishAsync is like [Client.PublishWith], but does not wait for the ack. Messages are sent in
 // the order of the calls. The method blocks only while 20,000 messages or 64 MiB are unacked.
+//
+// A message that the mesh answers with busy or timeout is resent after later messages. So wait for
+// the ack of a last value before you publish the next value of its topic.
 func (c *Client) PublishAsync(
 	ctx context.Context, topic string, options PublishOptions, body ...[]byte,
 ) Pending {
@@ -72,6 +75,9 @@ func (c *Client) PushWith(
 
 // PushAsync is like [Client.PushWith], but does not wait for the ack. The tasks of a queue are sent
 // in the order of the calls. The method blocks only while 20,000 of them or 64 MiB are unacked.
+//
+// The order holds at a full queue and across a move. But a task that the mesh answers with another
+// busy, or with timeout, is resent after later tasks.
 func (c *Client) PushAsync(
 	ctx context.Context, queue string, options PushOptions, body ...[]byte,
 ) Pending {

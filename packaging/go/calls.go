@@ -12,9 +12,9 @@ const deadlineMargin = 2 * time.Second
 
 // CallOptions are the options of a request.
 type CallOptions struct {
-	// Deadline replaces the deadline of the service for each attempt, from 10 ms up to the
+	// AttemptTimeout replaces the deadline of the service, from 10 ms up to the
 	// max-deadline of its rule. A context can only end the wait earlier.
-	Deadline time.Duration
+	AttemptTimeout time.Duration
 	// Retry repeats the request after [ErrNoWorker], [ErrWorkerLost], [ErrNodeLost], [ErrBusy] and
 	// [ErrTimeout]. The request must be idempotent.
 	Retry bool
@@ -30,13 +30,14 @@ func (c *Client) CallWith(
 	ctx context.Context, service string, options CallOptions, body ...[]byte,
 ) (Body, error) {
 	head := []string{"$zmesh.request", c.newID(), service}
-	if options.Deadline != 0 {
-		head = []string{"$zmesh.request-within", head[1], service, milliseconds(options.Deadline)}
+	if options.AttemptTimeout != 0 {
+		deadline := milliseconds(options.AttemptTimeout)
+		head = []string{"$zmesh.request-within", head[1], service, deadline}
 	}
 	op := c.calls.prepare(ctx, orEmpty(body), head...)
 	op.retries = options.Retry
-	extension := options.Deadline + deadlineMargin - c.timeout
-	if options.Deadline > 0 && extension > 0 && !op.deadline.IsZero() {
+	extension := options.AttemptTimeout + deadlineMargin - c.timeout
+	if options.AttemptTimeout > 0 && extension > 0 && !op.deadline.IsZero() {
 		op.deadline = op.deadline.Add(extension)
 	}
 	return op.begin().wait()

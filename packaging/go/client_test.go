@@ -84,7 +84,7 @@ func TestErrorsMatchTheirKindAndTheirContext(t *testing.T) {
 	is(t, client.PublishUnacked(ctx, "$zmesh.a"), zmesh.ErrBadRequest)
 	is(t, client.Serve(ctx, "s", 0, echo), zmesh.ErrBadRequest)
 	is(t, client.Serve(ctx, "", 1, echo), zmesh.ErrBadRequest)
-	is(t, errorOf(client.SubscribeGroup(ctx, "a", "")), zmesh.ErrBadRequest)
+	is(t, errorOf(client.SubscribeGroup(ctx, zmesh.Group{Name: "g"})), zmesh.ErrBadRequest)
 	is(t, errorOf(zmesh.New("5555")), zmesh.ErrBadOption)
 	is(t, errorOf(zmesh.New("a", zmesh.WithKeyFile("missing"))), os.ErrNotExist)
 
@@ -176,7 +176,8 @@ func TestADrainLosesNoUnackedMessageOfSlowReaders(t *testing.T) {
 	mesh := zmeshtest.Start(t, 2)
 	client, count := mesh.Client(), 0
 	readers := []*zmesh.Subscription{
-		must(client.Subscribe(ctx, "t")), must(client.SubscribeGroup(ctx, "t", "g")),
+		must(client.Subscribe(ctx, "t")),
+		must(client.SubscribeGroup(ctx, zmesh.Group{Name: "g", Prefixes: []string{"t"}})),
 	}
 	publish := func(more int) {
 		for end := count + more; count < end; count++ {

@@ -19,7 +19,7 @@ const (
 	// EventDisconnected means that a connection to Node has ended, or gets no new work.
 	EventDisconnected EventKind = "disconnected"
 	// EventWarning has an Err that no method returns: no node answers, a handler has failed, a node
-	// has refused a worker's message, or messages for a subscriber were dropped.
+	// has refused a worker's message, a follower is stalled, or messages were dropped.
 	EventWarning EventKind = "warning"
 	// EventJoined means that every node knows all prefixes of Group.
 	EventJoined EventKind = "joined"

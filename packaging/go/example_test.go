@@ -117,7 +117,10 @@ func ExampleClient_Watch() {
 }
 
 func ExampleClient_Follow() {
-	saved, _ := os.ReadFile("cursor") // an empty cursor is zmesh.Oldest
+	saved, err := os.ReadFile("cursor") // an empty cursor is zmesh.Oldest
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		log.Fatal(err)
+	}
 	follower, err := client.Follow(ctx, "CHAT.lobby", zmesh.Cursor(saved))
 	if err != nil {
 		log.Fatal(err)
@@ -129,7 +132,10 @@ func ExampleClient_Follow() {
 		} else {
 			fmt.Println(entry.Body)
 		}
-		return os.WriteFile("cursor", []byte(entry.Cursor), 0o600)
+		if err := os.WriteFile("cursor.new", []byte(entry.Cursor), 0o600); err != nil {
+			return err
+		}
+		return os.Rename("cursor.new", "cursor") // a kill never leaves half a cursor
 	})
 	log.Print(err)
 }

@@ -4,9 +4,13 @@ package zmesh
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 )
+
+// A follower warns if its read fails for so long.
+const stalledTicks = 15 * ticksPerSecond
 
 // A Cursor is a position in the history of one topic. A program can store it as text.
 type Cursor string
@@ -101,8 +105,11 @@ func (f *Follower) Each(ctx context.Context, handler func(Entry) error) error {
 // Cursor returns the position after the last entry that Next has returned.
 func (f *Follower) Cursor() Cursor { return *f.cursor.Load() }
 
-// Close ends the follower.
-func (f *Follower) Close() { f.cancel() }
+// Close ends the follower. It always returns nil.
+func (f *Follower) Close() error {
+	f.cancel()
+	return nil
+}
 
 func (f *Follower) moveTo(cursor Cursor) { f.cursor.Store(&cursor) }
 
@@ -114,7 +121,20 @@ func (f *Follower) readAhead() {
 	if f.read == nil {
 		f.read = f.prepare(f.ctx)
 		f.read.deadline = time.Time{}
+		f.warnIfStalled(f.read)
 		f.read.begin()
+	}
+}
+
+func (f *Follower) warnIfStalled(read *operation) {
+	ticks := 0
+	read.onTick = func() {
+		// A read that only waits for its turn is not stalled.
+		if ticks++; ticks >= stalledTicks && (read.err != nil || !read.lane.isConnected()) {
+			reason := read.explain(context.DeadlineExceeded)
+			f.client.warn(fmt.Errorf("zmesh: the follower of %q is stalled: %w", f.topic, reason))
+			read.onTick = nil
+		}
 	}
 }
 

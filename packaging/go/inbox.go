@@ -88,11 +88,12 @@ func (in *inbox) end(err error) {
 	}
 }
 
-func (in *inbox) close() {
+func (in *inbox) close() error {
 	in.Lock()
 	defer in.Unlock()
 	in.end(ErrClosed)
 	in.unread = fifo[unreadChange]{}
+	return nil
 }
 
 func (in *inbox) drain() {
@@ -138,6 +139,10 @@ func (in *inbox) handle(f *feed, c *conn, message Body) {
 	case len(topic) > 0 && topic[0] == '$' && in.handleSystemTopic(c, message):
 	case in.reconciler != nil:
 		in.askForSnapshot(c, in.reconciler.handleValue(parseValue(message)))
+		if len(in.reconciler.topics) > maxTopics {
+			const text = "%q has over %d topics: watch a longer prefix"
+			in.end(newError(ErrBadRequest, text, in.prefix, maxTopics))
+		}
 	default:
 		if in.lastTopic != string(topic) {
 			in.lastTopic = string(topic)

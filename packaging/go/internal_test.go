@@ -29,8 +29,8 @@ func TestAddressesHaveTheFormsOfTheCommands(t *testing.T) {
 
 func TestWatchersReconcileLikeThoseOfTheOtherLibraries(t *testing.T) {
 	text, err := os.ReadFile("../../node/client/tests/snapshots.txt")
-	if err != nil {
-		t.Fatal(err)
+	if !bytes.Contains(text, []byte(" -> ")) {
+		t.Fatal("no cases were found:", err)
 	}
 	for _, line := range strings.Split(string(text), "\n") {
 		if script, expected, ok := strings.Cut(line, " -> "); ok && reconcile(script) != expected {
@@ -109,6 +109,22 @@ func TestALaterTermWaitsForTheEndOfTheEarlierTermOrForItsSilence(t *testing.T) {
 	}
 }
 
+func TestAStalledFollowerWarnsOnceAndAStandbyDoesNot(t *testing.T) {
+	var events []Event
+	c, _ := New("unused", WithEventHandler(func(event Event) { events = append(events, event) }))
+	standby := newTestInbox(c, false).feeds[1]
+	standby.fail([]*Error{newError(ErrTimeout, "refused")}, 0)
+	connectToNothing(c.reads.link)
+	follower, _ := c.Follow(context.Background(), "t", "c0")
+	for i := 0; i < 3*stalledTicks; i++ {
+		play(c.reads.link, "$zmesh.error busy reason "+follower.read.id)
+		c.reads.tick()
+	}
+	if c.Close(); len(events) != 1 || !strings.Contains(events[0].String(), "busy: reason") {
+		t.Fatal(events)
+	}
+}
+
 // FuzzMessages passes any messages to each kind of link.
 func FuzzMessages(f *testing.F) {
 	for _, seed := range []string{
@@ -126,7 +142,7 @@ func FuzzMessages(f *testing.F) {
 		c, _ := New("unused", WithEventHandler(nil))
 		defer c.Close()
 		w := newWorker(c.ctx, c, role{subjects: [][]string{{"q"}}, credit: 1}, nil, func() {})
-		w.runners.isWaking = true
+		w.runners.isWaking, w.isService = true, len(script)%2 == 0
 		links := []*link{w.link, c.publisher.link, c.calls.link, c.acks.link, c.gets.link}
 		for _, l := range links {
 			connectToNothing(l)
@@ -139,6 +155,9 @@ func FuzzMessages(f *testing.F) {
 			}
 		}
 		subscriber, watcher := newTestInbox(c, false), newTestInbox(c, true)
+		if subscriber.isConsumer = len(script)%3 == 0; len(script)%5 == 0 {
+			subscriber.drain()
+		}
 		for _, line := range strings.Split(script, "\n") {
 			either := watcher.feeds[len(line)%2].link
 			for _, l := range append(links, subscriber.feeds[0].link, either) {

@@ -208,24 +208,42 @@ func (l *lane) handleUnknownCommand(c *conn, err *Error) {
 }
 
 func (l *lane) handleAnswer(op *operation, message Body) {
-	switch string(message.Frame(0)) {
-	case "$zmesh.error":
+	isPart := message.has(0, "$zmesh.value") || message.has(0, "$zmesh.reply") ||
+		message.has(0, "$zmesh.no-reply")
+	switch {
+	case message.has(0, lastAnswerTo(op.command)):
+		op.answer = l.slab.clone(message.from(2))
+		op.window.noteAck()
+		l.finish(op, nil)
+	case message.has(0, "$zmesh.error"):
 		l.handleError(op, message)
-		return
-	case "$zmesh.value", "$zmesh.reply", "$zmesh.no-reply":
-		if op.parts == nil {
-			break
-		}
-		if size := message.memory(); size > maxPartsBytes-op.parts.bytes {
-			l.finish(op, newError(ErrBadRequest, "the answer exceeds 1 GiB: ask for less"))
-		} else {
-			*op.parts = parts{append(op.parts.messages, message.clone()), op.parts.bytes + size}
-		}
-		return
+	case !isPart || op.parts == nil:
+		const text = "%s has answered %s with %.40q: check its version"
+		l.finish(op, newError(ErrNodeLost, text, op.conn.node, op.command, message.Frame(0)))
+	case message.memory() > maxPartsBytes-op.parts.bytes:
+		l.finish(op, newError(ErrBadRequest, "the answer exceeds 1 GiB: ask for less"))
+	default:
+		op.parts.messages = append(op.parts.messages, message.clone())
+		op.parts.bytes += message.memory()
 	}
-	op.answer = l.slab.clone(message.from(2))
-	op.window.noteAck()
-	l.finish(op, nil)
+}
+
+func lastAnswerTo(command string) string {
+	switch command {
+	case "$zmesh.request", "$zmesh.request-within":
+		return "$zmesh.reply"
+	case "$zmesh.request-all":
+		return "$zmesh.replied"
+	case "$zmesh.publish", "$zmesh.publish-keyed":
+		return "$zmesh.published"
+	case "$zmesh.cancel":
+		return "$zmesh.cancellation"
+	case "$zmesh.get", "$zmesh.get-topic":
+		return "$zmesh.end"
+	case "$zmesh.read":
+		return "$zmesh.messages"
+	}
+	return "$zmesh.pushed"
 }
 
 func (l *lane) handleError(op *operation, message Body) {
@@ -277,6 +295,9 @@ func (l *lane) handleTick() {
 	now := time.Now()
 	recalls := l.isHandingOver() && l.current != nil && l.ticks >= handoverTicks
 	l.each(func(op *operation) {
+		if op.onTick != nil {
+			op.onTick()
+		}
 		if err := op.ctx.Err(); err != nil {
 			l.finish(op, op.explain(err))
 		} else if !op.deadline.IsZero() && now.After(op.deadline) {

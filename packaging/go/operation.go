@@ -28,6 +28,8 @@ type operation struct {
 	retries bool
 	// The parts of an answer that has several messages, or nil.
 	parts *parts
+	// It runs under the lock, and can be nil.
+	onTick func()
 
 	number uint64
 	window *window

@@ -35,6 +35,9 @@ func (c *Client) PublishUnacked(ctx context.Context, topic string, body ...[]byt
 
 // Flush waits until a node has read the messages of [Client.PublishUnacked] so far. It returns
 // [ErrNodeLost] if some messages since the last flush may not have arrived.
+//
+// A loss is reported once for the whole client. A goroutine that must learn of its own losses
+// needs a client of its own, or [Client.PublishAsync].
 func (c *Client) Flush(ctx context.Context) error {
 	c.publisher.Lock()
 	defer c.publisher.Unlock()

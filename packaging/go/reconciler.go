@@ -12,6 +12,8 @@ const (
 	marksAlone = 3
 	// A watcher remembers so many topics beyond twice those of its last snapshot.
 	spareTopics = 1_000_000
+	// A watcher fails beyond so many topics, which take some GiB.
+	maxTopics = 50_000_000
 	// A watcher that has not caught up remembers so many sources.
 	maxSources = 1000
 )

@@ -55,8 +55,10 @@ func (c *Client) runWorker(ctx context.Context, role role, handler func(*job) (B
 	if w.until(c.ctx, w.hasFinished) != nil || running.Err() == nil {
 		w.err, w.isAborted = ErrClosed, true
 		cancelJobs()
-		w.until(context.Background(), func() bool { return w.running == 0 })
+		w.until(context.Background(), func() bool { return w.running == w.expired })
 	}
+	// Any job that still waits, or arrives late, goes to another worker.
+	w.isAborted = true
 	linger, cancel := context.WithTimeout(context.Background(), lingerTime)
 	defer cancel()
 	if w.until(linger, w.isConfirmed) != nil && w.err == nil {
@@ -78,14 +80,15 @@ func (c *Client) prepareForJobs() {
 	}
 }
 
-// hasFinished reports whether a stopping worker has no job, and will get none.
+// hasFinished reports whether a stopping worker has no job, and will get none. A job beyond its
+// time limit may hang for ever, and so do the jobs that wait for its runner.
 func (w *worker) hasFinished() bool {
 	for _, r := range w.registrations {
 		if !r.hasLeft() {
 			return false
 		}
 	}
-	return w.running+w.waiting.len() == 0
+	return w.running == w.expired && (w.waiting.len() == 0 || w.expired == w.credit)
 }
 
 // isConfirmed reports whether the nodes have read all outcomes. Repeated acks do not wait for a

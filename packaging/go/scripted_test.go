@@ -174,3 +174,32 @@ func TestAFollowerLeavesAnOldNodeAndPassesOnAGap(t *testing.T) {
 	equal(t, follower.Cursor(), "c2")
 	node.expect("*t c3")
 }
+
+func TestOnlyTheExpectedAnswerIsAnAck(t *testing.T) {
+	client, accept := scripted(t)
+	push, node := client.PushAsync(ctx, "q", zmesh.PushOptions{}), accept()
+	node.send("$zmesh.no-reply", node.expect("$zmesh.push"))
+	is(t, push.Wait(), zmesh.ErrNodeLost)
+}
+
+func TestAStopDoesNotWaitForAJobBeyondItsTimeLimit(t *testing.T) {
+	client, accept := scripted(t)
+	running, stop := context.WithCancel(ctx)
+	release := make(chan error)
+	defer close(release)
+	hang := func(context.Context, zmesh.Task) error { return <-release }
+	result, node := background(func() error { return client.Work(running, "q", 1, hang) }), accept()
+	node.send("7", "")
+	node.expect("$zmesh.working 7")
+	stop()
+	node.expect("$zmesh.unwork")
+	node.send("$zmesh.synced", node.expect("$zmesh.sync"))
+	node.send("$zmesh.error", "time_limit", "", "7")
+	is(t, receive(t, result), nil)
+}
+
+func TestAStickyConsumerSaysSo(t *testing.T) {
+	client, accept := scripted(t)
+	go client.WorkGroup(ctx, zmesh.Group{Name: "g", Prefixes: []string{"a"}, Sticky: true}, 2, nil)
+	accept().expect("$zmesh.subscribe a g 2 sticky")
+}

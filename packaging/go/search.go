@@ -84,12 +84,22 @@ func (l *link) fail(failures []*Error, refusals int) int {
 	} else {
 		failure = refused[0]
 	}
-	if (l.failure == nil || !l.failure.Is(failure)) && !isAnyTaken(failures) {
+	if (l.failure == nil || !l.failure.Is(failure)) && !l.hasConnectedRival() {
 		l.client.warn(failure)
 	}
 	l.failure = failure
 	l.step()
 	return refusals
+}
+
+// hasConnectedRival reports whether a subscription works without this link.
+func (l *link) hasConnectedRival() bool {
+	for _, rival := range l.dialer.rivals {
+		if rival.isConnected() {
+			return true
+		}
+	}
+	return false
 }
 
 func isAnyTaken(failures []*Error) bool {

@@ -23,12 +23,17 @@ func (c *Client) Subscribe(ctx context.Context, prefix string) (*Subscription, e
 	return &Subscription{in}, nil
 }
 
-// SubscribeGroup shares the messages of a prefix with the other consumers of a group, without acks.
-// Unread messages are lost at Close, or if the node dies. [Client.WorkGroup] loses none.
-func (c *Client) SubscribeGroup(ctx context.Context, prefix, group string) (*Subscription, error) {
+// SubscribeGroup shares the messages of one prefix with the other consumers of a group, without
+// acks. Unread messages are lost at Close, or if the node dies. [Client.WorkGroup] loses none.
+func (c *Client) SubscribeGroup(ctx context.Context, group Group) (*Subscription, error) {
+	if len(group.Prefixes) != 1 || group.Sticky {
+		return nil, newError(ErrBadRequest,
+			"a consumer without acks has one prefix, and is not sticky: use WorkGroup")
+	}
+	prefix := group.Prefixes[0]
 	in := &inbox{client: c, prefix: prefix, isConsumer: true}
-	in.greeting = [][]string{{"$zmesh.subscribe", prefix, group}}
-	in.farewell = [][]string{{"$zmesh.unsubscribe", prefix, group}, {"$zmesh.sync", "1"}}
+	in.greeting = [][]string{{"$zmesh.subscribe", prefix, group.Name}}
+	in.farewell = [][]string{{"$zmesh.unsubscribe", prefix, group.Name}, {"$zmesh.sync", "1"}}
 	if err := in.open(ctx, "DEALER", 1); err != nil {
 		return nil, err
 	}
@@ -59,8 +64,8 @@ func (s *Subscription) Dropped() uint64 {
 // waited at the node. It waits at most 5 s for a silent node.
 func (s *Subscription) Drain() { s.inbox.drain() }
 
-// Close unsubscribes, and discards the unread messages.
-func (s *Subscription) Close() { s.inbox.close() }
+// Close unsubscribes, and discards the unread messages. It always returns nil.
+func (s *Subscription) Close() error { return s.inbox.close() }
 
 // A ChangeKind says what a [Change] means.
 type ChangeKind int
@@ -103,8 +108,8 @@ func (w *Watcher) Each(ctx context.Context, handler func(Change) error) error {
 	return each(ctx, w.Next, handler)
 }
 
-// Close ends the watcher.
-func (w *Watcher) Close() { w.inbox.close() }
+// Close ends the watcher. It always returns nil.
+func (w *Watcher) Close() error { return w.inbox.close() }
 
 func each[T any](
 	ctx context.Context, next func(context.Context) (T, error), handler func(T) error,

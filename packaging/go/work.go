@@ -63,7 +63,8 @@ func (c *Client) Serve(
 //
 // When the context ends, Work asks for no more tasks. It finishes those that it has or that are on
 // their way, and returns nil when a node has their acks. It returns an error if a node refuses the
-// worker, if no node takes the acks within 10 s, or if the client is closed.
+// worker, if no node takes the acks within 10 s, or if the client is closed. It does not wait for
+// a handler that has exceeded the time-limit of its queue.
 func (c *Client) Work(
 	ctx context.Context, queue string, concurrency int, handler TaskHandler,
 ) error {

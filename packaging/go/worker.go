@@ -23,7 +23,8 @@ type job struct {
 	// The registration whose credit the job uses.
 	source *registration
 	// It is set when a task begins.
-	cancel context.CancelFunc
+	cancel    context.CancelFunc
+	isExpired bool
 }
 
 type worker struct {
@@ -38,7 +39,8 @@ type worker struct {
 	registrations map[*conn]*registration
 	waiting       fifo[*job]
 	waitingBytes  int
-	running       int
+	// The running jobs, and those of them that have exceeded their time limit.
+	running, expired int
 	// The waiting and running tasks within their time limit, by their ids without a mark.
 	tasks map[string]*job
 	// Outcomes that wait for a connection. A lost node has already read the repeats.
@@ -118,6 +120,8 @@ func (w *worker) expire(id string) {
 	if j := w.tasks[unmarked(id)]; j != nil && j.cancel != nil && j.id == id {
 		delete(w.tasks, unmarked(id))
 		j.cancel()
+		j.isExpired = true
+		w.expired++
 		const text = "the task %s of %s has exceeded the time-limit of its queue"
 		w.client.warn(newError(ErrTimeout, text, id, w.subjects[0][0]))
 	}
@@ -149,7 +153,9 @@ func (w *worker) beginJob() *job {
 }
 
 func (w *worker) finishJob(j *job, result outcome) {
-	w.running--
+	if w.running--; j.isExpired {
+		w.expired--
+	}
 	j.source.open--
 	if !w.isService {
 		if j.cancel(); w.tasks[unmarked(j.id)] == j {

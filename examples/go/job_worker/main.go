@@ -25,7 +25,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
+	// The program ends without Close, which would wait for a job that ignores its time limit.
 	if err := client.Work(ctx, "downloads", 4, download); err != nil {
 		log.Fatal(err)
 	}

@@ -14,11 +14,14 @@ func TestUpperSurvivesACrash(t *testing.T) {
 	mesh := zmeshtest.Start(t, 3)
 	client, ctx := mesh.Client(), context.Background()
 	go client.Serve(ctx, "upper", 1, upper)
-
-	mesh.Nodes[0].Kill()
-
-	reply, err := client.CallWith(ctx, "upper", zmesh.CallOptions{Retry: true}, []byte("hello"))
-	if err != nil || reply.String() != "HELLO" {
-		t.Fatal(reply, err)
+	call := func() {
+		reply, err := client.CallWith(ctx, "upper", zmesh.CallOptions{Retry: true}, []byte("hello"))
+		if err != nil || reply.String() != "HELLO" {
+			t.Fatal(reply, err)
+		}
 	}
+
+	call()
+	mesh.Nodes[0].Kill()
+	call()
 }

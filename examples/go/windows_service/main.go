@@ -28,7 +28,7 @@ func work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer client.Close()
+	// The program ends without Close, which would wait for a job that ignores its time limit.
 	// Put your job here. This job asks a service for the price of an order.
 	return client.Work(ctx, "invoices", 4, func(ctx context.Context, task zmesh.Task) error {
 		price, err := client.Call(ctx, "price", task.Body...)

@@ -100,7 +100,7 @@ func (o operation) perform(ctx context.Context) (any, error) {
 	push := zmesh.PushOptions{IdempotencyKey: o.keys["key"], ID: o.keys["id"]}
 	switch o.verb {
 	case "call":
-		options := zmesh.CallOptions{Deadline: o.seconds("deadline")}
+		options := zmesh.CallOptions{AttemptTimeout: o.seconds("deadline")}
 		reply, err := client.CallWith(ctx, o.name, options, body)
 		return last(reply), err
 	case "push":
