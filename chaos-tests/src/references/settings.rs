@@ -5,17 +5,22 @@ use zmesh::reference::{Key, NodeSetting, Table};
 use super::{head, table};
 
 const INTRODUCTION: &str = "\
-Each setting is a key in the TOML file (`--config FILE` or `ZMESH_CONFIG`), a flag of `zmesh node`
-with the same name, and an environment variable: `queue-size`, `--queue-size`, `ZMESH_QUEUE_SIZE`.
-Flags override variables, and variables override the file. A reload (SIGHUP) applies the settings
-that are marked so, and reads the files that they name again. The others need a restart. See
-[operations](operations.md) for the procedures, and [limits](limits.md) for what happens at each
-limit.
+You can give each setting in three ways: as a key in the settings file, as a flag of `zmesh node`,
+or as an environment variable. For example, `queue-size`, `--queue-size` and `ZMESH_QUEUE_SIZE` are
+the same setting. The settings file is in TOML, and you pass its path with `--config FILE` or
+`ZMESH_CONFIG`. Flags override variables, and variables override the settings file.
+
+A running node reloads its settings when it receives SIGHUP. A reload applies the settings that have
+a yes in the reload column below. If such a setting names a file, such as a key file, the node also
+reads that file again. To change any other setting, restart the node. [Operations](operations.md)
+explains how to reload and restart nodes, and [Limits](limits.md) says what happens at each limit.
 
 - Write sizes as `64KiB`, `4MiB` or `1.5GiB`, and times as `250ms`, `5s`, `1m30s`, `1h` or `7d`.
-- For a list, repeat the flag, or separate the values with commas.
-- Relative paths in the file, also those of `ipc://`, start at its folder.
-- A flag or variable replaces the whole list, or all tables of its kind, in the file.
+- To give a setting several values, repeat its flag, or separate the values with commas.
+- A relative path in the settings file starts at the folder that contains the settings file. This
+  also applies to the path in an `ipc://` address.
+- A flag or variable replaces a list in the settings file, and does not add to that list. For
+  example, one `--topic` flag replaces all `[[topic]]` sections.
 ";
 
 /// The tables that most users need come first.
@@ -23,7 +28,7 @@ const FIRST_TABLES: [&str; 4] = ["topic", "queue", "service", "work-queue"];
 
 pub(super) fn page(settings: &[NodeSetting]) -> String {
     let mut page = head("Configuration", "the code") + INTRODUCTION;
-    page += "\n## Node\n\nIn the file, these keys must stand above the first table.\n";
+    page += "\n## Node\n\nIn the settings file, put these keys above any `[[…]]` section.\n";
     let plain = Vec::from_iter(settings.iter().filter(|it| it.table.is_none()));
     for section in plain.chunk_by(|one, other| one.heading == other.heading) {
         page += &format!("\n### {}\n\n", section[0].heading);
@@ -59,11 +64,12 @@ fn row(setting: &NodeSetting) -> [String; 5] {
 fn section(setting: &NodeSetting, keys: &Table) -> String {
     let (name, variable) = (setting.key.name, &setting.variable);
     let change = match setting.is_reloaded {
-        true => "A reload applies all changes.",
+        true => "To apply changes to these settings, reload the node.",
         false => "A change needs a restart.",
     };
     let flag = format!(
-        "As a flag, or in `{variable}`: `--{name} {}`. {}",
+        "As a flag, this example is `--{name} {}`. The variable `{variable}` takes the same \
+         value as the flag. {}",
         keys.in_flag, keys.flag_details
     );
     let row = |it: &Key| [format!("`{}`", it.name), it.default.clone(), meaning(it)];

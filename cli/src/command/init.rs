@@ -247,8 +247,9 @@ data-dir = {data_dir}
 {min_copies}
 # Add further settings above this line, and further tables below.
 
-# A failed task is retried for about eight hours before it becomes a dead letter. A queue with
-# a rule of its own takes nothing from this one: repeat these keys there.
+# A failed task is retried for about eight hours before it becomes a dead letter. If you add
+# a rule for one queue, this rule no longer applies to that queue. So copy the retry settings
+# below into the new rule.
 [[work-queue]]
 prefix = ""
 attempts = 20
@@ -256,7 +257,8 @@ retry-delay = "1s"
 max-retry-delay = "1h"
 outage = "6h"
 
-# The same for groups. If their members have a credit, they collect messages for a day without them.
+# Groups retry in the same way. A group whose consumers ack also keeps collecting messages for
+# a day after its last consumer has disconnected.
 [[work-queue]]
 group-prefix = ""
 absence = "24h"

@@ -79,7 +79,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "name",
         value_name: "NAME",
         help: "Name of this node, unique in its cluster (default: the host name)",
-        details: "It must stay the same after a restart.",
+        details: "The name must stay the same after a restart.",
         heading: IDENTITY,
         repeated: false,
         apply: |s, given| given.word(1..=64).map(|name| s.node.name = name),
@@ -88,7 +88,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "cluster",
         value_name: "NAME",
-        help: "Nodes of different clusters refuse each other",
+        help: "Name of the mesh; nodes with different cluster names refuse each other",
         details: "",
         heading: IDENTITY,
         repeated: false,
@@ -99,8 +99,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "seed",
         value_name: "HOST:GOSSIPPORT",
         help: "Gossip address of another node, to join its mesh; repeatable",
-        details: "It can begin with `tcp://`. After a reload, new seeds are contacted at once, and \
-                  removing a seed removes no member.",
+        details: "The address can begin with `tcp://`. After a reload, the node contacts new seeds \
+                  at once. A node that you remove from this list stays a member of the mesh.",
         heading: IDENTITY,
         repeated: true,
         apply: |s, given| given.addresses().map(|seeds| s.node.seeds = seeds),
@@ -110,7 +110,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "join-timeout",
         value_name: "DURATION",
         help: "How long to wait for a seed before the node starts alone",
-        details: "Until then, it is not ready.",
+        details: "While the node waits, it reports that it is not ready.",
         heading: IDENTITY,
         repeated: false,
         apply: |s, given| {
@@ -123,9 +123,9 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "weight",
         value_name: "0..16",
-        help: "Share of services, work queues and topics with one order relative to other nodes",
-        details: "With 0, the node is on standby: it is neither owner nor replica while another \
-                  node can be.",
+        help: "Relative share of the services, work queues and ordered topics that this node owns",
+        details: "With 0, the node is on standby: it becomes an owner or a replica only if no \
+                  other node can take that role.",
         heading: IDENTITY,
         repeated: false,
         apply: |s, given| {
@@ -139,7 +139,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "zone",
         value_name: "LABEL",
         help: "Label for nodes that can fail together: replicas go to another zone",
-        details: "For example, a rack.",
+        details: "For example, use the name of the node's rack.",
         heading: IDENTITY,
         repeated: false,
         apply: |s, given| given.word(0..=64).map(|zone| s.node.zone = zone),
@@ -150,8 +150,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "bind",
         value_name: "IP",
-        help: "Address to listen on; 0.0.0.0 opens it to the network",
-        details: "So does `::`.",
+        help: "Address to listen on; 0.0.0.0 opens the node to the network",
+        details: "The IPv6 address `::` has the same effect.",
         heading: ADDRESSES,
         repeated: false,
         apply: |s, given| given.ip().map(|ip| s.node.bind = ip),
@@ -160,7 +160,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "port",
         value_name: "PORT",
-        help: "Port for clients and HTTP; with 0, all ports are free ones",
+        help: "Port for clients and HTTP; with 0, the node chooses free ports",
         details: "",
         heading: ADDRESSES,
         repeated: false,
@@ -191,9 +191,10 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "advertise",
         value_name: "HOST[:PORT]",
         help: "Host under which others reach this node, and its mapped ports (default: as bound)",
-        details: "The forms are `HOST`, `HOST:PORT` (the other two ports follow it) and \
-                  `HOST:PORT,GOSSIPPORT,LINKPORT`. If it is unset and `bind` is `0.0.0.0` or `::`, \
-                  the node chooses an address.",
+        details: "The forms are `HOST`, `HOST:PORT` and `HOST:PORT,GOSSIPPORT,LINKPORT`. With \
+                  `HOST:PORT`, the gossip port is PORT + 1, and the link port is PORT + 2. If \
+                  `advertise` is unset and `bind` is `0.0.0.0` or `::`, the node chooses an \
+                  address.",
         heading: ADDRESSES,
         repeated: false,
         apply: |s, given| {
@@ -211,7 +212,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "http-host",
         value_name: "HOST",
         help: "Additional host name that web pages may use for this node; repeatable",
-        details: "For example, the name of a proxy. Only [browsers](browsers.md) need it.",
+        details: "For example, the name of a proxy. Only [browsers](browsers.md) need this \
+                  setting.",
         heading: ADDRESSES,
         repeated: true,
         apply: |s, given| given.hosts().map(|hosts| s.node.http_hosts = hosts),
@@ -255,9 +257,12 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: rules::NAME,
         value_name: "PREFIX=POLICY[:SIZE]",
         help: "Policy and size for topics with this prefix; repeatable",
-        details: "A rule gives the topics with a prefix their own policy, and their own space in \
-                  each [subscriber's queue](publish-subscribe.md). The rule with the longest \
-                  matching prefix applies. For tasks, see [work queues](#work-queues).",
+        details: "A node holds the unread messages of each subscriber in a \
+                  [buffer](publish-subscribe.md), which the settings call a queue. A `[[queue]]` \
+                  rule sets aside separate space in each buffer for the topics that begin with a \
+                  prefix. The rule's policy decides what happens when this space is full. If \
+                  several rules match a topic, the rule with the longest prefix applies. These \
+                  rules do not affect tasks, which wait in [work queues](#work-queues).",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| rules::read(given).map(|rules| s.node.queue_rules = rules),
@@ -267,9 +272,11 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: topics::NAME,
         value_name: "PREFIX=ORDER|keep=N",
         help: "Topics with one order for all publishers, or with messages kept for new subscribers",
-        details: "A rule gives the topics with a prefix one order, or last values. It needs \
-                  `order` or `keep`. The rule with the longest matching prefix applies. Give all \
-                  nodes the same rules.",
+        details: "A `[[topic]]` rule applies to all topics that begin with its prefix. With \
+                  `order`, the rule can make all subscribers receive a topic's messages in the \
+                  same order. With `keep`, it makes the mesh store last values. Each rule must set \
+                  at least one of these two keys. If several rules match a topic, the rule with \
+                  the longest prefix applies. Give all nodes the same rules.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| topics::read(given).map(|rules| s.node.topic_rules = rules),
@@ -279,7 +286,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "kept-size",
         value_name: "SIZE",
         help: "Memory for messages that are kept for new subscribers",
-        details: "It includes the replicas of [last values](last-values.md) for other nodes.",
+        details: "This includes the copies of [last values](last-values.md) that the node holds \
+                  for other nodes.",
         heading: LIMITS,
         repeated: false,
         apply: |s, given| {
@@ -294,9 +302,10 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         value_name: "NAME:KEY=VALUE…",
         help: "Deadline, max-deadline, in-flight, idempotent, breaker or rep-port of a service, \
                or of prefix=PREFIX; repeatable",
-        details: "A rule changes the defaults of a [service](request-reply.md). Only one rule \
-                  applies: that with its name, or else that with the longest prefix. Give all \
-                  nodes the same rules.",
+        details: "A `[[service]]` rule changes the default settings of a \
+                  [service](request-reply.md). Each service uses only one rule. If a rule has the \
+                  exact name of the service, that rule applies. Otherwise, the rule with the \
+                  longest matching prefix applies. Give all nodes the same rules.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.service_rules = rules),
@@ -307,9 +316,11 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         value_name: "NAME:KEY=VALUE…",
         help: "Time, time-limit, attempts, retry-delay, outage, max-age, warn-after, tasks, size \
                or pull-port of a work queue, or of prefix=PREFIX or group=GROUP; repeatable",
-        details: "A rule changes the defaults of a [work queue or group](work-queues.md). Only one \
-                  rule applies: that with its name, or else that with the longest prefix. Give all \
-                  nodes the same rules, because a queue follows those of its current owner.",
+        details: "A `[[work-queue]]` rule changes the default settings of a [work queue or \
+                  group](work-queues.md). Each queue or group uses only one rule. If a rule has \
+                  the exact name of the queue or group, that rule applies. Otherwise, the rule \
+                  with the longest matching prefix applies. Give all nodes the same rules, because \
+                  a queue uses the rules of whichever node currently owns it.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.work_queue_rules = rules),
@@ -336,7 +347,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         value_name: "LEVEL",
         help: "off, error, warn, info, debug, trace or MODULE=LEVEL,…",
         details: "For example, `info,zmesh_node=debug`. The node never waits for its log: if \
-                  stderr is not read in time, it drops lines and counts them.",
+                  stderr is not read in time, the node drops lines and counts them.",
         heading: LOGGING,
         repeated: false,
         apply: |s, given| given.log_filter().map(|filter| s.log = filter),

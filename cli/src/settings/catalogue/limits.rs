@@ -10,7 +10,8 @@ pub(super) const MEMORY_LIMIT: Setting = Setting {
     name: "memory-limit",
     value_name: "SIZE",
     help: "Memory that the default budgets must fit into (default: cgroup and ulimit)",
-    details: "It lowers only the defaults, never a size that you set.",
+    details: "The node lowers the default sizes in this table to fit this limit, but never lowers \
+              a size that you have set.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {
@@ -55,7 +56,7 @@ pub(super) const MAX_CONNECTIONS: Setting = Setting {
     name: "max-connections",
     value_name: "N",
     help: "Maximum number of connections, including HTTP",
-    details: "A full node still answers health checks.",
+    details: "A node that has reached this limit still answers health checks.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {
@@ -129,9 +130,9 @@ pub(super) const NODE_BUDGET: Setting = Setting {
 pub(super) const TASKS_BUDGET: Setting = Setting {
     name: "tasks-budget",
     value_name: "SIZE",
-    help: "Size of all work queues here, above which the largest accept no more tasks",
-    details: "It covers the queues that the node owns. Replicas count only if `memory-limit` has \
-              lowered the default.",
+    help: "Memory for all work queues; when it is full, the largest queues accept no tasks",
+    details: "The budget covers the queues that the node owns. Copies of other nodes' queues \
+              count, too, but only if `memory-limit` has lowered the default of this setting.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {
@@ -176,8 +177,9 @@ pub(super) const QUEUE_POLICY: Setting = Setting {
     name: "queue-policy",
     value_name: "POLICY",
     help: "Full queue: drop-newest, drop-oldest, disconnect, block",
-    details: "The first two drop messages of a slow subscriber, `disconnect` closes its \
-              connection, and `block` makes the publishers wait.",
+    details: "The policy applies when the buffer of a slow subscriber is full. The first two \
+              policies drop messages, `disconnect` closes the subscriber's connection, and `block` \
+              makes the publishers wait.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {

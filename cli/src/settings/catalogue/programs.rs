@@ -7,8 +7,8 @@ pub(super) const ENDPOINT: Setting = Setting {
     name: endpoints::NAME,
     value_name: "KEY=VALUE,…",
     help: "Address to bind or connect to for an unchanged ZeroMQ program; repeatable",
-    details: "An endpoint is an address that a node binds or connects to for an [unchanged ZeroMQ \
-              program](from-plain-zeromq.md).",
+    details: "An endpoint is an extra address that a node binds or connects to, in order to \
+              exchange messages with an [unchanged ZeroMQ program](from-plain-zeromq.md).",
     heading: ADDRESSES,
     repeated: true,
     apply: |s, given| endpoints::read(given).map(|all| s.endpoints = all),
@@ -20,8 +20,9 @@ pub(super) const TUNNEL: Setting = Setting {
     value_name: "KEY=VALUE,…",
     help: "End of a tunnel for whole connections: name, and bind or connect; repeatable",
     details: "A [tunnel](from-plain-zeromq.md) carries whole connections of a program from one \
-              node to another. Each end has its own table. A reload keeps the connections of \
-              unchanged tunnels.",
+              node to another. Each of the two nodes needs a `[[tunnel]]` section for its end of \
+              the tunnel. If the settings of a tunnel have not changed, its connections stay open \
+              during a reload.",
     heading: ADDRESSES,
     repeated: true,
     apply: |s, given| tunnels::read(given).map(|all| s.tunnels = all),

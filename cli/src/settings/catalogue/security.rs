@@ -19,7 +19,8 @@ pub(super) const KEY: Setting = Setting {
     name: "key",
     value_name: "FILE",
     help: "Secret key of the mesh, from `zmesh key`: encrypts all connections; repeatable",
-    details: "The node uses the first key, and accepts all. See [security](security.md).",
+    details: "The node uses the first key, but accepts connections with any key in the list. See \
+              [security](security.md).",
     heading: SECURITY,
     repeated: true,
     apply: |s, given| given.files().map(|files| s.key_files.keys = files),
@@ -50,9 +51,11 @@ pub(super) const CLIENT: Setting = Setting {
     name: ClientRule::NAME,
     value_name: "NAME:RIGHT=PREFIXES…",
     help: "Permissions of a client: publish, subscribe, request, serve, push, work; repeatable",
-    details: "A rule limits what a client [may do](security.md). An empty list allows nothing, and \
-              a client without a rule may do everything. A client's own rule comes first, then the \
-              longest prefix, then `*`. Rules are not combined.",
+    details: "A `[[client]]` rule limits what a client [may do](security.md). Each permission, \
+              such as `publish`, is a list of allowed prefixes, so an empty list forbids that \
+              action. A client uses only one rule. The node first looks for a rule with the \
+              client's exact name, then for the rule with the longest matching prefix, and then \
+              for the rule named `*`. If no rule matches, the client may do everything.",
     heading: SECURITY,
     repeated: true,
     apply: |s, given| named::read(given).map(|rules| s.node.security.rules = rules),
@@ -142,7 +145,7 @@ pub(super) const TLS_CERT: Setting = Setting {
 pub(super) const TLS_KEY: Setting = Setting {
     name: "tls-key",
     value_name: "FILE",
-    help: "Private key of this certificate, as PEM",
+    help: "Private key of the certificate in tls-cert, as PEM",
     details: "",
     heading: SECURITY,
     repeated: false,

@@ -17,7 +17,7 @@ pub(super) const MIN_COPIES: Setting = Setting {
     name: "min-copies",
     value_name: "1|2",
     help: "With 2, a node that is alone acks no tasks and last values; use it on all nodes",
-    details: "Its acks wait for a replica.",
+    details: "Such a node holds its acks back until a second node has the data.",
     heading: IDENTITY,
     repeated: false,
     apply: |s, given| {

@@ -9,7 +9,7 @@ const EDGE: &str = "Edge";
 pub(super) const UPLINK: Setting = Setting {
     name: "uplink",
     value_name: "HOST:PORT",
-    help: "Client address or wss:// URL of a hub's node: makes this mesh its edge; repeatable",
+    help: "Client address or wss:// URL of a hub's node: makes this mesh an edge; repeatable",
     details: "See [edges](edges.md).",
     heading: EDGE,
     repeated: true,
@@ -21,7 +21,7 @@ pub(super) const KEY: Setting = Setting {
     name: "uplink-key",
     value_name: "FILE",
     help: "Secret key of this edge, as a client of the hub",
-    details: "It needs `uplink-server-key`.",
+    details: "You must also set `uplink-server-key`.",
     heading: EDGE,
     repeated: false,
     apply: |s, given| given.path().map(|it| s.key_files.uplink = Some(it)),
@@ -79,7 +79,7 @@ pub(super) const CA: Setting = Setting {
 pub(super) const PING: Setting = Setting {
     name: "uplink-ping",
     value_name: "DURATION",
-    help: "Time between the pings of an idle uplink; a break is noticed after three",
+    help: "Time between the pings of an idle uplink; three missed pings count as a break",
     details: "",
     heading: EDGE,
     repeated: false,

@@ -31,8 +31,8 @@ fn endpoint() -> Table {
         key(
             "socket",
             NONE,
-            "Type of the program's socket. Required with `connect`. Without it, the endpoint works \
-             like the client port.",
+            "Type of the program's socket. Required with `connect`. Without `socket`, the endpoint \
+             works like the client port.",
         ),
         key(
             "failover",
@@ -52,8 +52,10 @@ fn endpoint() -> Table {
             "prefixes = [\"hashblock\", \"hashtx\"]",
         ],
         in_flag: "connect=tcp://127.0.0.1:28332,socket=PUB,prefix=hashblock,prefix=hashtx",
-        flag_details: "Each `bind=` or `connect=` begins a new endpoint. A value with a comma \
-                       needs the file. An empty `--endpoint=` turns the file's endpoints off.",
+        flag_details: "Each `bind=` or `connect=` begins a new endpoint. Commas separate the keys, \
+                       so if a value itself contains a comma, define that endpoint in the settings \
+                       file instead. If you pass `--endpoint=` without a value, the node ignores \
+                       all endpoints in the settings file.",
         accepted: endpoints::KEYS.into(),
         keys,
     }
@@ -71,14 +73,14 @@ fn endpoint_patterns() -> [Key; 7] {
         key(
             "prefixes",
             "all topics",
-            "For PUB, XPUB, SUB and XSUB: only messages that begin with one of these cross the \
-             endpoint. The list cannot be empty.",
+            "For PUB, XPUB, SUB and XSUB: only messages that begin with one of these prefixes \
+             cross the endpoint. The list cannot be empty.",
         ),
         key(
             "group",
             NONE,
-            "For SUB and XSUB: the node joins this group for the program, which makes it a \
-             [durable subscriber](from-plain-zeromq.md#durable-subscribers).",
+            "For SUB and XSUB: the node joins this group for the program, which makes the program \
+             a [durable subscriber](from-plain-zeromq.md#durable-subscribers).",
         ),
         key(
             "service",
@@ -111,7 +113,7 @@ fn endpoint_security() -> [Key; 5] {
         key(
             "key",
             "the mesh's key for `bind`, else a random key",
-            "File with the node's secret key for this endpoint. With `connect`, it needs \
+            "File with the node's secret key for this endpoint. With `connect`, you must also set \
              `server-key`.",
         ),
         key(
@@ -127,7 +129,8 @@ fn endpoint_security() -> [Key; 5] {
         key(
             "client",
             NONE,
-            "Name of the `[[client]]` rule that applies to the program. This rule needs no key.",
+            "Name of the `[[client]]` rule that applies to the program. The rule needs no key file \
+             in the folder `clients`.",
         ),
     ]
 }
@@ -136,13 +139,17 @@ fn mode() -> Key {
     key(
         "mode",
         code(format!("\"{IPC_MODE:o}\"")),
-        "For `bind` with `ipc://`: the permissions of the file, always in octal.",
+        "For `bind` with `ipc://`: the permissions of the socket file, always in octal.",
     )
 }
 
 fn tunnel() -> Table {
     let keys = vec![
-        key("name", "required", "The same at both ends."),
+        key(
+            "name",
+            "required",
+            "Name of the tunnel, the same at both ends.",
+        ),
         key(
             "connect",
             "",
@@ -153,8 +160,8 @@ fn tunnel() -> Table {
             "bind",
             "",
             "At a client's node, instead of `connect`: the address that clients connect to. On the \
-             server's host, it must differ from the server's address. Beyond loopback, \
-             `plain-clients` applies.",
+             server's host, it must differ from the server's address. Unless this is a loopback \
+             address, `plain-clients` decides who may connect.",
         ),
         mode(),
     ];
@@ -180,29 +187,40 @@ fn client() -> Table {
         key(
             "prefix",
             "",
-            "Instead of `name`: all clients in that folder whose names begin with this. In the \
-             rights, `{name}` followed by a separator such as `.` stands for the client's name.",
+            "Instead of `name`: all clients in the folder `clients` whose names begin with this \
+             prefix. In the permissions below, `{name}` followed by a separator such as `.` stands \
+             for the client's name.",
         ),
-        right("publish", "Prefixes of the topics that it may publish."),
+        right(
+            "publish",
+            "Prefixes of the topics that the client may publish.",
+        ),
         right(
             "subscribe",
-            "Prefixes of the topics that it may receive, also in groups and with `$zmesh.get`.",
+            "Prefixes of the topics that the client may receive, also in groups and with \
+             `$zmesh.get`.",
         ),
-        right("request", "Prefixes of the services that it may call."),
-        right("serve", "Prefixes of the services that it may serve."),
+        right(
+            "request",
+            "Prefixes of the services that the client may call.",
+        ),
+        right(
+            "serve",
+            "Prefixes of the services that the client may serve.",
+        ),
         right(
             "push",
-            "Prefixes of the work queues in which it may push and cancel tasks.",
+            "Prefixes of the work queues in which the client may push and cancel tasks.",
         ),
         right(
             "work",
-            "Prefixes of the work queues whose tasks it may receive.",
+            "Prefixes of the work queues whose tasks the client may receive.",
         ),
         key(
             "idempotency-scope",
             "none",
             "A name such as `web`. Clients with the same scope share their [idempotency \
-             keys](publish-subscribe.md#idempotency-keys), also across rules.",
+             keys](publish-subscribe.md#idempotency-keys), even if they have different rules.",
         ),
     ];
     Table {

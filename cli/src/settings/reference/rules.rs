@@ -39,8 +39,8 @@ fn topic() -> Table {
         key(
             "keep",
             code(rule.keep),
-            "Number of [last values](last-values.md) that the mesh keeps for each topic. A topic \
-             with last values has one order.",
+            "Number of [last values](last-values.md) that the mesh keeps for each topic. If a \
+             topic keeps last values, all subscribers receive its messages in the same order.",
         ),
         key(
             "keep-for",
@@ -51,8 +51,8 @@ fn topic() -> Table {
             "when-full",
             code(topics::WHEN_FULL[usize::from(rule.is_protected)].0),
             "What happens when `kept-size` is used up: `evict` removes the topics that have been \
-             silent longest, and `refuse` protects these values and refuses new ones. Needs \
-             `keep`.",
+             silent longest, and `refuse` keeps the stored values of this rule and refuses new \
+             values. Needs `keep`.",
         ),
         key(
             "notify-expiry",
@@ -64,7 +64,8 @@ fn topic() -> Table {
         title: "Topics",
         in_file: &["prefix = \"STATE.\"", "keep = 1", "keep-for = \"1h\""],
         in_flag: "STATE.=keep=1:keep-for=1h",
-        flag_details: "For one order, write `ORDER.=topic`. Separate several rules with commas.",
+        flag_details: "To set `order` to `topic` for the prefix `ORDER.`, write `ORDER.=topic`. \
+                       Separate several rules with commas.",
         accepted: topics::KEYS.into(),
         keys,
     }
@@ -85,8 +86,8 @@ fn subscriber_queue() -> Table {
         key(
             "size",
             code("queue-size"),
-            "Maximum bytes of these topics that are queued for one subscriber, in addition to \
-             other messages.",
+            "Maximum bytes of these topics that are queued for one subscriber. Messages on other \
+             topics do not count toward this size.",
         ),
     ];
     Table {
@@ -110,7 +111,7 @@ fn service() -> Table {
         key(
             "prefix",
             "",
-            "Instead of `name`: all services whose names begin with this.",
+            "Instead of `name`: all services whose names begin with this prefix.",
         ),
         key(
             "deadline",
@@ -120,28 +121,30 @@ fn service() -> Table {
         key(
             "max-deadline",
             rule.max_deadline.map_or(code("deadline"), time),
-            "Longest deadline that a requester can choose, at least `deadline`. A longer one gets \
-             `bad_request`. The hub of an edge ends a request at its own `deadline`.",
+            "Longest deadline that a requester can choose. It must not be shorter than `deadline`. \
+             A request that asks for more time gets `bad_request`. When a request goes from an \
+             edge to its hub, the hub's rule also limits the deadline.",
         ),
         key(
             "in-flight",
             code(rule.in_flight),
-            "Maximum number of open requests in the whole mesh. Further ones fail with `busy`. If \
-             it is set, all requests pass through the service's owner, even if a worker is at the \
-             requester's node.",
+            "Maximum number of open requests in the whole mesh. Further requests fail with `busy`. \
+             If you set this key, all requests pass through the service's owner, even if a worker \
+             is at the requester's node.",
         ),
         key(
             "idempotent",
             code(rule.idempotent),
-            "Set it to `true` if a request can safely run twice. If its worker or owner is lost, \
-             the request is then retried until its deadline.",
+            "Set it to `true` if a request can safely run twice. If the worker or the service's \
+             owner is lost, the mesh then retries the request until the deadline.",
         ),
         key(
             "breaker",
             code(rule.breaker),
             "Circuit breaker: after this many `timeout` and `worker_lost` errors in a row, \
              requests at this node fail with `busy` at once, except for trial requests. The first \
-             reply or `$zmesh.fail-request` closes the breaker. 0 turns it off.",
+             reply or `$zmesh.fail-request` from a worker lets all requests pass again. The value \
+             0 turns the breaker off.",
         ),
         key(
             "rep-port",
@@ -158,8 +161,8 @@ fn service() -> Table {
             "idempotent = true",
         ],
         in_flag: "prices:deadline=2s:idempotent=true",
-        flag_details: "For a prefix, write `prefix=risk.:deadline=2s`. Separate several rules with \
-                       commas.",
+        flag_details: "To apply a rule to all services with a prefix, write \
+                       `prefix=risk.:deadline=2s`. Separate several rules with commas.",
         accepted: [ServiceRule::SUBJECTS, ServiceRule::KEYS].concat(),
         keys,
     }
@@ -173,7 +176,7 @@ fn work_queue() -> Table {
         key(
             "prefix",
             "",
-            "Instead of `name`: all queues whose names begin with this.",
+            "Instead of `name`: all queues whose names begin with this prefix.",
         ),
         key(
             "group",
@@ -183,17 +186,18 @@ fn work_queue() -> Table {
         key(
             "group-prefix",
             "",
-            "Instead of `name`: all groups whose names begin with this. `prefix` covers no groups.",
+            "Instead of `name`: all groups with this prefix. A `prefix` rule never matches groups.",
         ),
         key(
             "tasks",
             code(rule.tasks.unwrap_or(limits.queue_tasks)),
-            "Maximum number of tasks in the queue, without dead letters. Then pushers wait.",
+            "Maximum number of tasks in the queue, not counting dead letters. When the queue is \
+             full, pushers wait.",
         ),
         key(
             "size",
             code(units::show_size(bytes as u64)),
-            "Maximum size of these tasks.",
+            "Maximum total size of the tasks in the queue.",
         ),
         key(
             "max-age",
@@ -203,15 +207,16 @@ fn work_queue() -> Table {
         key(
             "warn-after",
             time(WARN_AFTER),
-            "Tasks that have waited this long for a free worker, or have only failed, are a \
-             [finding](monitoring.md#alerts-for-work-queues). A delay does not count as a wait. \
-             If you set it, tasks may also wait this long without any worker.",
+            "Tasks that have waited this long for a free worker, or have kept failing for this \
+             long, raise a [finding](monitoring.md#alerts-for-work-queues). The delay of a delayed \
+             task does not count as waiting. If you set this key, the finding for a queue without \
+             workers also appears only after this time.",
         ),
         key(
             "absence",
             time(ABSENCE),
-            "How long a group without members still gets new messages. Needs `group`, or \
-             `group-prefix` and members with a credit.",
+            "How long a group without consumers keeps collecting messages. Needs `group` or \
+             `group-prefix`. With `group-prefix`, it applies only to groups whose consumers ack.",
         ),
         key(
             "pull-port",
@@ -226,8 +231,9 @@ fn work_queue() -> Table {
         title: "Work queues",
         in_file: &["name = \"thumbs\"", "time = \"2m\"", "attempts = 3"],
         in_flag: "thumbs:time=2m:attempts=3",
-        flag_details: "For a prefix or group, write `prefix=img.:time=2m` or \
-                       `group=billing:attempts=3`. Separate several rules with commas.",
+        flag_details: "To apply a rule to all queues with a prefix, write `prefix=img.:time=2m`. \
+                       To apply a rule to a group, write `group=billing:attempts=3`. Separate \
+                       several rules with commas.",
         accepted: [WorkQueueRule::SUBJECTS, WorkQueueRule::KEYS].concat(),
         keys,
     }
@@ -240,8 +246,8 @@ fn retries(rule: &WorkQueueRule) -> [Key; 6] {
         key(
             "time",
             time(rule.time),
-            "A task that is not done within this time is redelivered to another worker. It does \
-             not time out while a slow link still carries it.",
+            "A task that is not done within this time is redelivered to another worker. A task \
+             does not time out while it is still on its way over a slow link.",
         ),
         key(
             "time-limit",
@@ -256,17 +262,18 @@ fn retries(rule: &WorkQueueRule) -> [Key; 6] {
         key(
             "retry-delay",
             time(RETRY_DELAY),
-            "Delay after the first failure. It doubles with each further one.",
+            "Delay after the first failure. The delay doubles with each further failure.",
         ),
         key(
             "max-retry-delay",
             format!("{usual}, or {longest} if `retry-delay` is set"),
-            "The longest of these delays, at least `retry-delay`.",
+            "The longest delay between two attempts. It must not be shorter than `retry-delay`.",
         ),
         key(
             "outage",
             format!("{}, or `0s` if `attempts` is set", time(OUTAGE)),
-            "While all tasks of the queue fail, failures do not count as attempts for this long.",
+            "When all tasks fail, the queue stops counting failures as attempts, for at most this \
+             time.",
         ),
     ]
 }
