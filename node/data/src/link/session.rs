@@ -26,7 +26,6 @@ use crate::zmtp::frames::{FrameError, FrameLimits, Span, WIDEST, command_parts};
 use crate::zmtp::heartbeat;
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::pipe::Pipe;
-use crate::zmtp::tls::Records;
 
 /// After this many received bytes, an ack is sent at once.
 const REPLY_BYTES: usize = 128 << 10;
@@ -64,8 +63,7 @@ impl<'a> Link<'a> {
     }
 
     pub(super) fn over_tls(driver: &'a Driver, secured: Secured<TcpStream>) -> Self {
-        let records = Records::new(secured.connection);
-        Self::with(driver, Pipe::over_tls(secured.stream, records))
+        Self::with(driver, Pipe::over_tls(secured.stream, secured.records))
     }
 
     fn with(driver: &'a Driver, pipe: Pipe) -> Self {
