@@ -161,14 +161,21 @@ impl<V: Copy> Chunk<V> {
 }
 
 /// Locates a task number. Returns the index of its chunk, and its index within that chunk as
-/// `binary_search` would. Usually no search is needed, because the number is in the first or last
-/// chunk, among consecutive numbers.
+/// `binary_search` would. Usually no search is needed, because the number is in the first
+/// chunk, or only consecutive numbers follow it.
 fn find<V: Copy>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usize, usize>) {
     let has_begun = |it: &Chunk<V>| it.first() <= number;
     let chunk = match chunks.len() - 1 {
         last if last == 0 || has_begun(&chunks[last]) => last,
         _ if !has_begun(&chunks[1]) => 0,
-        _ => chunks.partition_point(has_begun) - 1,
+        last => {
+            let behind = (chunks[last].first() - number).div_ceil(CHUNK as u64);
+            let guess = (last as u64).saturating_sub(behind) as usize;
+            match has_begun(&chunks[guess]) && !has_begun(&chunks[guess + 1]) {
+                true => guess,
+                false => chunks.partition_point(has_begun) - 1,
+            }
+        }
     };
     let found = &chunks[chunk];
     let (entries, guess) = (&found.entries, number.wrapping_sub(found.first()) as usize);

@@ -153,6 +153,8 @@ impl Journal {
         let (stored, queues) = (&self.stored, &mut self.batches.next_mut().queues);
         let changed = queues.entry(queue.clone()).or_default();
         let ids = piece.ids().filter(|id| !stored.tasks.contains(id));
+        changed.listed.reserve(piece.tasks.len());
+        changed.message_ids.reserve(piece.message_ids.len());
         changed.note_tasks(ids);
         if !piece.notes.is_empty() {
             // The piece may change the state of tasks that it does not contain, such as their delay
@@ -284,6 +286,7 @@ impl Journal {
                 batch.header.sequence += BACKLOG_POSITIONS;
                 *positions = first..batch.header.sequence;
             }
+            rows.tasks.reserve(changed.tasks.len());
             for id in changed.tasks {
                 let task = self.task_row(queue, &stores, id, batch, now);
                 rows.tasks.push(((id.origin, id.number), task));

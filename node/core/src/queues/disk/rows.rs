@@ -130,7 +130,7 @@ pub(super) fn message_id_row(id: MessageId, clocks: Clocks) -> MessageIdRow {
         key: id.key,
         at: clocks.elapsed.saturating_sub(id.age_ms.into()),
         is_closed: false,
-        tasks: id.tasks.iter().map(|it| (it.origin, it.number)).collect(),
+        tasks: Vec::from_iter(id.tasks.into_iter().map(|it| (it.origin, it.number))),
     }
 }
 

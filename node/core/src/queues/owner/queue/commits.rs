@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 
 use super::replicated::ReplicatedCopy;
 use crate::invariants::invariant;
@@ -157,9 +158,10 @@ impl Commits {
         let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = copy.name().starts_with(GROUP)
             || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
-        let origin = from.0;
-        let (mut piece, mut keys) = (Piece::default(), HashSet::new());
-        let first = self.unacked.len();
+        let mut keys = HashSet::with_capacity_and_hasher(acked.len(), FixedState::default());
+        let mut piece = Piece::of_message_ids(Vec::with_capacity(acked.len()));
+        piece.tasks.reserve(tasks.len());
+        let (origin, first) = (from.0, self.unacked.len());
         copy.ids().messages.expire(context.now);
         for NewEntry { previous, task } in tasks {
             let (copy, number) = (copy.content(), task.number);
@@ -173,7 +175,6 @@ impl Commits {
                 continue;
             }
             let mut is_again = task.again || is_in_doubt;
-
             // Read an idempotency key from the body only for published messages. The body of a
             // pushed task may contain similar bytes by chance.
             let key = is_group.then(|| key_in(&task.body)).flatten();
