@@ -402,6 +402,8 @@ fn the_benchmark_measures_both_meshes_and_leaves_no_file() {
     let result: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     for mesh in ["memory", "disk"] {
         assert!(result["acks_per_second"][mesh]["median"].as_f64() > Some(0.0));
+        let single = |figure: &str| result["one_at_a_time"][mesh][figure]["median"].as_f64();
+        assert!(single("p99_us") >= single("p50_us") && single("p50_us") > Some(0.0));
     }
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }

@@ -1,6 +1,8 @@
 //! `zmesh bench disk`: acked pushes to three nodes without disks, to three with disks, and to a
 //! JetStream work queue with three replicas on files.
 
+mod single;
+
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use serde_json::json;
 
+use self::single::Single;
 use super::jetstream::JetStream;
 use super::plan::Path::{Mesh, Nats};
 use super::spread::Spread;
@@ -20,6 +23,8 @@ use crate::stderr;
 
 /// How long an ack may take.
 const TIMEOUT_MS: i32 = 30_000;
+
+const JETSTREAM: &str = "JetStream";
 
 /// The parameters of a run.
 pub(super) struct Plan {
@@ -40,6 +45,50 @@ pub(super) trait Pusher {
     fn finish(&mut self) -> Result<()>;
 }
 
+/// One of the compared systems, and the results of its runs.
+struct Series {
+    name: &'static str,
+    address: SocketAddr,
+    rates: Vec<f64>,
+    single: Single,
+}
+
+impl Series {
+    fn new(name: &'static str, address: SocketAddr) -> Self {
+        Self {
+            name,
+            address,
+            rates: Vec::new(),
+            single: Single::default(),
+        }
+    }
+
+    fn rate(&self) -> Spread {
+        Spread::of(self.rates.iter().copied())
+    }
+
+    /// Creates a queue, passes its pusher and the body of a task to `measure`, and deletes the
+    /// queue. The same names have the same owners in both meshes.
+    fn with_queue<T>(
+        &self,
+        plan: &Plan,
+        queue: String,
+        measure: fn(&Plan, &mut dyn Pusher, &[u8]) -> Result<T>,
+    ) -> Result<T> {
+        let mut pusher: Box<dyn Pusher> = match self.name {
+            JETSTREAM => Box::new(JetStream::connect(self.address, queue)?),
+            _ => Box::new(MeshPusher::connect(self.address, queue)?),
+        };
+        let body = vec![b'x'; plan.size];
+        // The first task creates the queue.
+        pusher.push(plan.count, &body)?;
+        pusher.acks()?;
+        let result = measure(plan, &mut *pusher, &body)?;
+        pusher.finish()?;
+        Ok(result)
+    }
+}
+
 /// Runs the benchmark in a new subfolder, and returns the text to print.
 pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
     let folder = parent.join(format!("zmesh-bench-{}", super::unique()));
@@ -51,7 +100,7 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
     })?;
     let measured = sync_time(&folder).and_then(|sync| Ok((sync, measure(plan, &folder)?)));
     std::fs::remove_dir_all(&folder)?;
-    let (sync, (systems, rates)) = measured?;
+    let (sync, (systems, series)) = measured?;
     if as_json {
         let mut all = json!({
             "size": plan.size,
@@ -61,8 +110,10 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
             "systems": systems.json(),
             "sync_seconds": sync.as_secs_f64(),
         });
-        for (name, spread) in rates {
-            all["acks_per_second"][name.to_lowercase()] = spread.json();
+        for it in series {
+            let name = it.name.to_lowercase();
+            all["acks_per_second"][&name] = it.rate().json();
+            all["one_at_a_time"][&name] = it.single.json();
         }
         return Ok(all.to_string());
     }
@@ -71,8 +122,8 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
          takes {sync:.2?} here",
         plan.size, plan.in_flight
     );
-    let on_disk = rates[1].1.median;
-    for (name, it) in rates {
+    let on_disk = series[1].rate().median;
+    for (name, it) in series.iter().map(|it| (it.name, it.rate())) {
         let [median, min, max] = [it.median, it.min, it.max].map(|it| thousands(it as u64));
         text += &format!("\n{name:<10} {median:>9} ({min} to {max})");
         if name != "disk" {
@@ -81,6 +132,13 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
                 on_disk / it.median
             );
         }
+    }
+    text += "\n\none acked push at a time";
+    for it in &series {
+        text += &format!("\n{:<10} {}", it.name, it.single.text());
+    }
+    if series.iter().any(|it| it.name == JETSTREAM) {
+        text += "\n\nJetStream acks before it syncs. zmesh acks after two disks have synced.";
     }
     Ok(text)
 }
@@ -98,67 +156,51 @@ fn sync_time(folder: &Path) -> Result<Duration> {
     Ok(times[times.len() / 2])
 }
 
-fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<(&'static str, Spread)>)> {
+fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
     let mut started = Started::default();
     let mut all = vec![
-        ("memory", started.three_nodes(None)?, Vec::new()),
-        ("disk", started.three_nodes(Some(folder))?, Vec::new()),
+        Series::new("memory", started.three_nodes(None)?),
+        Series::new("disk", started.three_nodes(Some(folder))?),
     ];
-    all.extend(
-        started
-            .jetstream(folder)?
-            .map(|it| ("JetStream", it, Vec::new())),
-    );
+    let jetstream = started.jetstream(folder)?;
+    all.extend(jetstream.map(|it| Series::new(JETSTREAM, it)));
+    // Single pushes come first, because a disk goes on erasing a large queue after its deletion.
     for run in 1..=plan.runs {
-        for (name, address, rates) in &mut all {
-            // The same names have the same owners in both meshes.
-            let queue = format!("bench{run}");
-            let rate = match *name {
-                "JetStream" => one(plan, JetStream::connect(*address, queue)?)?,
-                _ => one(plan, MeshPusher::connect(*address, queue)?)?,
-            };
-            stderr::print(&format!(
-                "{name} {run}/{} {} tasks/s",
-                plan.runs,
-                thousands(rate as u64)
-            ));
-            rates.push(rate);
+        stderr::print(&format!("one at a time {run}/{}", plan.runs));
+        for it in &mut all {
+            let times = it.with_queue(plan, format!("single{run}"), single::times)?;
+            it.single.add_run(times);
+        }
+    }
+    for run in 1..=plan.runs {
+        for it in &mut all {
+            let rate = it.with_queue(plan, format!("bench{run}"), acks_per_second)?;
+            it.rates.push(rate);
+            let rate = thousands(rate as u64);
+            stderr::print(&format!("{} {run}/{} {rate} tasks/s", it.name, plan.runs));
         }
     }
     let mesh = Mesh {
-        from: all[0].1,
+        from: all[0].address,
         to: Vec::new(),
     };
-    let nats = all.get(2).map(|it| Nats {
-        from: it.1,
+    let nats = jetstream.map(|from| Nats {
+        from,
         to: Vec::new(),
     });
-    let rates = all
-        .into_iter()
-        .map(|it| (it.0, Spread::of(it.2.into_iter())));
-    Ok((
-        Systems::of([&mesh].into_iter().chain(&nats)),
-        rates.collect(),
-    ))
+    Ok((Systems::of([&mesh].into_iter().chain(&nats)), all))
 }
 
-/// One run. Returns the acks per second.
-fn one(plan: &Plan, mut pusher: impl Pusher) -> Result<f64> {
-    let body = vec![b'x'; plan.size];
-    // The first task creates the queue.
-    pusher.push(plan.count, &body)?;
-    pusher.acks()?;
+fn acks_per_second(plan: &Plan, pusher: &mut dyn Pusher, body: &[u8]) -> Result<f64> {
     let (start, mut sent, mut acked) = (Instant::now(), 0, 0);
     while acked < plan.count {
         while sent < plan.count.min(acked + plan.in_flight) {
-            pusher.push(sent, &body)?;
+            pusher.push(sent, body)?;
             sent += 1;
         }
         acked += pusher.acks()?;
     }
-    let rate = plan.count as f64 / start.elapsed().as_secs_f64();
-    pusher.finish()?;
-    Ok(rate)
+    Ok(plan.count as f64 / start.elapsed().as_secs_f64())
 }
 
 struct MeshPusher {
