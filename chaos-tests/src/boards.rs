@@ -37,23 +37,23 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_config_reloads_total",
-        "reloads are manual, and a refused one is a finding",
+        "reloads are manual, and a refused reload is reported as a finding",
     ),
     (
         "zmesh_config_hash",
-        "the value has no meaning by itself, and different settings are a finding",
+        "the value has no meaning by itself, and different settings are reported as a finding",
     ),
     (
         "zmesh_certificate_valid_seconds",
-        "few nodes have it, and a certificate that expires is a finding",
+        "few nodes have this metric, and an expiring certificate is reported as a finding",
     ),
     (
         "zmesh_uplink_up",
-        "only edges have it, and an uplink that is offline is a finding",
+        "only edges have this metric, and an offline uplink is reported as a finding",
     ),
     (
         "zmesh_uplink_overflow_total",
-        "only edges have it, and a full outbox is a finding",
+        "only edges have this metric, and a full outbox is reported as a finding",
     ),
     (
         "zmesh_key_last_used_timestamp_seconds",

@@ -14,14 +14,17 @@ const HEAD: &str = "\
 Every node serves `GET /metrics` at its client address. Every series also has the labels `cluster`
 and `node` (the node's name). Counters start at 0 when a node starts.
 
-An *interested node* is a node with a matching subscriber. Three equations hold in each node, at any
-time:
+An *interested node* is a node with a subscriber for a given message. Each node accounts for every
+message, so the three equations below hold at any time. Their terms are short for metrics in the
+table: for example, `taken` is `zmesh_messages_taken_total`.
 
-- at the publisher's node: `taken = done + dropped{place=\"origin\"} + undone`
-- where messages are sent to interested nodes:
-  `routed = acked + dropped{place=\"owner\"} + unacked`, without drops with the reason
-  `interest_unknown`
-- at the subscriber's node: `matched = delivered + dropped{place=\"subscriber\"} + queued`
+- A message that a node has taken from a publisher is acked by all interested nodes, dropped, or
+  still on its way: `taken = done + dropped{place=\"origin\"} + undone`.
+- A message that a node has sent to an interested node is acked, dropped, or still waiting for its
+  ack: `routed = acked + dropped{place=\"owner\"} + unacked`. In this equation, leave out
+  the drops that have the reason `interest_unknown`.
+- A message for one of the node's own subscribers is delivered, dropped, or still in that
+  subscriber's buffer: `matched = delivered + dropped{place=\"subscriber\"} + queued`.
 
 The dashboards are in [dashboards/grafana](../dashboards/grafana). This page is generated from the
 code and the dashboards: `cargo run -p chaos-tests -- metrics > docs/metrics.md`

@@ -201,16 +201,16 @@ pub const DRAIN_TIMEOUT: Metric = gauge(
 pub const CONFIG_HASH: Metric = gauge(
     "zmesh_config_hash",
     &[],
-    "Upper 48 bits of a hash of the settings that should be equal on all nodes. It excludes name, \
-     zone, weight, addresses, seeds, drain-timeout and logging.",
+    "Upper 48 bits of a hash of the settings that should be equal on all nodes. The hash excludes \
+     name, zone, weight, addresses, seeds, drain-timeout and logging.",
 );
 
 pub const KEY_USED: Metric = gauge(
     "zmesh_key_last_used_timestamp_seconds",
     &["key"],
-    "When a client or another node last used this key of the mesh; 0 if not since the start. The \
-     label is the beginning of the public key. An old key can be removed when it is no longer \
-     used.",
+    "When a client or another node last used this key of the mesh; 0 if the key has not been used \
+     since this node started. The label is the beginning of the public key. An old key can be \
+     removed when it is no longer used.",
 );
 pub const DENIED: Metric = counter(
     "zmesh_denied_total",
@@ -243,7 +243,8 @@ pub const LINK_MESSAGES: Metric = counter(
 pub const LINK_BYTES: Metric = counter(
     "zmesh_link_bytes_total",
     &["peer"],
-    "Bytes of these messages, and of control messages for requests and tasks.",
+    "Bytes of the client messages sent over the link to this member, and of control messages for \
+     requests and tasks.",
 );
 pub const LINK_PENDING: Metric = gauge(
     "zmesh_link_pending_bytes",
@@ -253,8 +254,8 @@ pub const LINK_PENDING: Metric = gauge(
 pub const LINK_RTT: Metric = gauge(
     "zmesh_link_rtt_seconds",
     &["peer"],
-    "Round-trip time of the last ping over the link to this member, including the time behind \
-     other messages.",
+    "Round-trip time of the last ping over the link to this member, including the time that the \
+     ping waited behind other messages.",
 );
 pub const LINK_SESSIONS: Metric = counter(
     "zmesh_link_sessions_total",
@@ -269,7 +270,7 @@ pub(crate) const COMPRESSION_INPUT: Metric = counter(
 pub(crate) const COMPRESSION_OUTPUT: Metric = counter(
     "zmesh_link_compression_output_bytes_total",
     &[],
-    "The same bytes after compression.",
+    "Size after compression of the bytes that links have tried to compress.",
 );
 pub(crate) const LINKS_REFUSED: Metric = counter(
     "zmesh_links_refused_total",
@@ -362,8 +363,8 @@ pub const DONE_SECONDS: Metric = histogram(
     "zmesh_message_done_seconds",
     &Times::BOUNDS,
     "Time from receiving a message from its publisher until all interested nodes have acked it, \
-     measured by the clock of this node. Time in which the node has not asked for an ack, \
-     because nobody waited, does not count.",
+     measured by the clock of this node. If nobody waits for the ack, the node may ask for it \
+     later, and this delay is not counted.",
 );
 pub const ROUTED: Metric = counter(
     "zmesh_messages_routed_total",
@@ -373,7 +374,7 @@ pub const ROUTED: Metric = counter(
 pub const ACKED: Metric = counter(
     "zmesh_messages_acked_total",
     &[],
-    "Routed messages that were acked.",
+    "Messages that this node has sent to interested nodes, and that these nodes have acked.",
 );
 pub const FORWARDED: Metric = counter(
     "zmesh_messages_forwarded_total",
@@ -385,7 +386,7 @@ pub const FORWARDED_BYTES: Metric =
 pub const MATCHED: Metric = counter(
     "zmesh_messages_matched_total",
     &[],
-    "Messages for this node's subscribers, counted once for each of them.",
+    "Messages for this node's subscribers, counted once for each subscriber.",
 );
 pub const DELIVERED: Metric = counter(
     "zmesh_messages_delivered_total",
@@ -431,14 +432,15 @@ pub const UNACKED_BYTES: Metric = gauge(
 pub const UNACKED_MESSAGES: Metric = gauge(
     "zmesh_unacked_messages",
     &[],
-    "Routed messages that are not acked yet.",
+    "Messages that this node has sent to interested nodes, and that are not acked yet.",
 );
 pub const TOPIC_MESSAGES: Metric = counter(
     "zmesh_topic_messages_total",
     &["topic"],
-    "Messages of the twenty busiest topics of this node's publishers, counted since the topic is \
-     one of them; all others have the topic _other. Above some thousand messages a second, this \
-     is an estimate from one record in sixteen.",
+    "Messages of the twenty busiest topics of this node's publishers, counted from the time when \
+     the topic entered the top twenty. All other topics are counted together as _other. Above a \
+     few thousand messages a second, the count is estimated from a sample of one record in \
+     sixteen.",
 );
 
 pub const PARTITIONS_OWNED: Metric = gauge(
@@ -465,7 +467,8 @@ pub const PARTITION_MOVE_WAIT: Metric = histogram(
 pub const MOVING_PARTITIONS: Metric = gauge(
     "zmesh_moving_partitions",
     &[],
-    "Partitions whose messages wait until the old owner is done, before they go to the new one.",
+    "Partitions whose messages wait to go to a new owner, because the old owner has not finished \
+     yet.",
 );
 
 pub(crate) const DATA_LAG: Metric = histogram(

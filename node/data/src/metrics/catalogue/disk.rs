@@ -12,17 +12,18 @@ pub(crate) const DISK_SYNC: Metric = histogram(
 pub const DISK_WAIT: Metric = gauge(
     "zmesh_disk_wait_seconds",
     &[],
-    "How long the current batch has waited for the disk without progress. Acks wait with it.",
+    "How long the current batch of changes has waited for the disk without progress. The acks for \
+     these changes wait, too.",
 );
 pub const DISK_FAILURES: Metric = counter(
     "zmesh_disk_failures_total",
     &[],
-    "Failed writes. They are repeated every second.",
+    "Failed writes to the disk. The node retries a failed write every second.",
 );
 pub const DISK_FILE: Metric = gauge(
     "zmesh_disk_file_bytes",
     &[],
-    "Size of the database. Only nodes with a `data-dir` have it.",
+    "Size of the database. Only nodes with a `data-dir` have this metric.",
 );
 pub const DISK_FREE: Metric = gauge(
     "zmesh_disk_free_bytes",

@@ -20,27 +20,31 @@ pub const EDGE_SILENCE: Metric = gauge(
 pub const EDGE_BACKLOG: Metric = gauge(
     "zmesh_edge_backlog",
     &["kind"],
-    "What all edges had not moved to the hub at their last contact: tasks, values, messages, or \
-     refused.",
+    "Items that the edges had not yet forwarded when they last contacted the hub, by kind: tasks, \
+     values, messages, or refused.",
 );
 pub const EDGE_INFO: Metric = gauge(
     "zmesh_edge_info",
     &["edge"],
-    "1 at the nodes of an edge, with the first of their names. Other nodes lack it.",
+    "Always 1. The label identifies the edge by the first of its nodes' names. Only the nodes of \
+     an edge have this metric.",
 );
 pub const UPLINK_UP: Metric = gauge(
     "zmesh_uplink_up",
     &[],
-    "1 if the node's edge is connected to its hub. Other nodes lack it.",
+    "1 if the node's edge is connected to its hub. Only the nodes of an edge have this metric.",
 );
 pub const UPLINK_WAIT: Metric = gauge(
     "zmesh_uplink_wait_seconds",
     &["to", "reason"],
-    "The age of the oldest item on its way to the hub or an edge, at both sides; 0 below 2 s. It \
-     waits because the edge is offline, for the line or the hub, or is refused or paused.",
+    "The age of the oldest item on its way to the hub or an edge, or 0 if the age is below 2 s. \
+     Both sides report this metric. The label reason says why the item waits: the edge is offline, \
+     the network is slow (line), the hub has not stored the item yet, the hub has refused it, or \
+     its queue is paused.",
 );
 pub const UPLINK_OVERFLOW: Metric = counter(
     "zmesh_uplink_overflow_total",
     &[],
-    "Acked messages that the full outbox of an edge has not stored. Other nodes lack it.",
+    "Acked messages that an edge could not store for its hub, because its outbox was full. Only \
+     the nodes of an edge have this metric.",
 );

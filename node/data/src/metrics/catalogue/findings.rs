@@ -5,14 +5,15 @@ use crate::metrics::metric::{Metric, gauge};
 pub const FINDING: Metric = gauge(
     "zmesh_finding",
     &["finding", "level", "subject"],
-    "Cases of each finding at this node, fifty at most. Twenty members, reasons, queues or \
-     services are named as the subject. The series without one counts the rest, and always exists.",
+    "How many cases of each finding (a detected problem) this node has, up to fifty. The label \
+     subject names the affected member, reason, queue or service, for up to twenty subjects. A \
+     series without a subject always exists, and counts the remaining cases.",
 );
 pub const FINDING_MUTED: Metric = gauge(
     "zmesh_finding_muted",
     &["finding", "subject"],
-    "Muted cases at this node, which zmesh_finding leaves out. Each entry of the setting mute \
-     always has a series, with the subject * if it names none.",
+    "Cases of muted findings at this node, which zmesh_finding leaves out. Each entry of the \
+     setting mute always has a series. If the entry names no subject, the label subject is *.",
 );
 pub const CERTIFICATE_VALID: Metric = gauge(
     "zmesh_certificate_valid_seconds",

@@ -13,10 +13,19 @@ pub const MEMBERS: Metric = gauge(
 pub const VIEW_HASH: Metric = gauge(
     "zmesh_view_hash",
     &[],
-    "Upper 48 bits of the hash of the view. Nodes with the same view have the same value.",
+    "Upper 48 bits of the hash of this node's view, which is its list of the members that share \
+     the partitions. Nodes with the same view have the same value.",
 );
-pub const VIEW_MEMBERS: Metric = gauge("zmesh_view_members", &[], "Members that share the topics.");
-pub const VIEW_CHANGES: Metric = counter("zmesh_view_changes_total", &[], "Changes of the view.");
+pub const VIEW_MEMBERS: Metric = gauge(
+    "zmesh_view_members",
+    &[],
+    "Members among which the partitions are divided, as this node sees them.",
+);
+pub const VIEW_CHANGES: Metric = counter(
+    "zmesh_view_changes_total",
+    &[],
+    "Changes of the list of members that share the partitions, as this node sees it.",
+);
 pub const SUSPICIONS: Metric = counter(
     "zmesh_gossip_suspicions_total",
     &[],
@@ -55,13 +64,14 @@ pub const STALLS: Metric = counter(
 pub const HEALTH: Metric = gauge(
     "zmesh_gossip_health",
     &[],
-    "How unreliable this node's own probes are, from 0 (reliable) to 8: it rises when probes fail \
-     or this process is late.",
+    "How unreliable this node's own probes (pings) are, from 0 (reliable) to 8. The value rises \
+     when probes fail or this process is delayed.",
 );
 pub const SYNCS: Metric = counter(
     "zmesh_gossip_syncs_total",
     &[],
-    "Member tables that this node requested because digests differed.",
+    "Times that this node requested another node's list of members, because the checksums of their \
+     lists differed.",
 );
 pub(crate) const JOINS_REFUSED: Metric = counter(
     "zmesh_joins_refused_total",
@@ -110,6 +120,6 @@ pub(crate) const GOSSIP_LAG: Metric = histogram(
 pub const STANDBY: Metric = gauge(
     "zmesh_standby",
     &["reason"],
-    "1 for the reason why this node should own no data (unreachable, disk_failing, flapping, \
-     weight_0), 0 for the others.",
+    "Why this node is on standby: 1 for the reason that applies (unreachable, disk_failing, \
+     flapping, weight_0), 0 for the others.",
 );

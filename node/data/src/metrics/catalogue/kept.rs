@@ -7,7 +7,11 @@ pub const KEPT_TOPICS: Metric = gauge(
     &[],
     "Topics whose last messages this node keeps, as the owner or as a replica.",
 );
-pub const KEPT_BYTES: Metric = gauge("zmesh_kept_bytes", &[], "Memory of kept messages.");
+pub const KEPT_BYTES: Metric = gauge(
+    "zmesh_kept_bytes",
+    &[],
+    "Memory used by the messages that this node keeps as last values.",
+);
 pub const KEPT_LIMIT: Metric = gauge(
     "zmesh_kept_limit_bytes",
     &[],
@@ -16,7 +20,8 @@ pub const KEPT_LIMIT: Metric = gauge(
 pub const KEPT_EVICTED: Metric = counter(
     "zmesh_kept_evicted_total",
     &[],
-    "Topics whose kept messages were removed, because all together exceeded `kept-size`.",
+    "Topics whose kept messages were removed, because the kept messages of all topics together \
+     exceeded `kept-size`.",
 );
 pub const KEPT_REFUSED: Metric = counter(
     "zmesh_kept_refused_total",
@@ -26,5 +31,6 @@ pub const KEPT_REFUSED: Metric = counter(
 pub const KEPT_SUPERSEDED: Metric = counter(
     "zmesh_kept_superseded_total",
     &[],
-    "Late values that were not delivered, because this node's subscribers had a later one.",
+    "Last values that arrived late and were not delivered, because this node's subscribers already \
+     had a newer value.",
 );

@@ -10,7 +10,7 @@ pub const LOG_LINES_DROPPED: Metric = counter(
 pub(crate) const SHORTAGES: Metric = counter(
     "zmesh_descriptor_shortages_total",
     &["wanted_for"],
-    "Connections that failed because no file descriptor was free: incoming ones at the port for \
-     clients, workers, links or gossip, which are retried ten times a second, or outgoing ones to \
-     another node (dial).",
+    "Connections that failed because no file descriptor was free. For an incoming connection, the \
+     label names the port (clients, workers, links, gossip), and the node retries ten times a \
+     second. For an outgoing connection to another node, the label is dial.",
 );

@@ -5,13 +5,14 @@ use crate::metrics::metric::{Metric, counter, gauge};
 pub const TASKS_TAKEN: Metric = counter(
     "zmesh_tasks_taken_total",
     &[],
-    "Committed tasks of this node's pushers, and committed messages of its publishers for groups: \
-     the owner of the queue and its replica have them.",
+    "Tasks and group messages from this node's clients that were committed, which means that the \
+     queue's owner and replica have stored them.",
 );
 pub const TASKS_UNCOMMITTED: Metric = gauge(
     "zmesh_tasks_untaken",
     &[],
-    "Tasks of this node's pushers that are not committed yet. A pusher with too many has to wait.",
+    "Tasks of this node's pushers that are not committed yet. A pusher with too many uncommitted \
+     tasks has to wait.",
 );
 pub const TASKS_GIVEN: Metric = counter(
     "zmesh_tasks_given_total",
@@ -30,8 +31,8 @@ pub const TASKS_ENDED: Metric = counter(
 pub const TASKS: Metric = gauge(
     "zmesh_tasks",
     &["state"],
-    "Tasks of the queues that this node owns: waiting for a worker (ready) or for their time \
-     (delayed), in flight (given), and dead letters (dead).",
+    "Tasks of the queues that this node owns: waiting for a worker (ready) or for the end of their \
+     delay (delayed), in flight (given), and dead letters (dead).",
 );
 pub const QUEUE_TASKS: Metric = gauge(
     "zmesh_queue_tasks",
@@ -47,13 +48,13 @@ pub const WORKERS_BY_QUEUE: Metric = gauge(
 pub const QUEUE_USAGE: Metric = gauge(
     "zmesh_work_queue_usage_ratio",
     &["queue"],
-    "How full each of the node's twenty fullest work queues is, by its `tasks`, its `size` or \
-     `tasks-budget`. At 1, its pushers wait.",
+    "How full each of the node's twenty fullest work queues is, relative to the tightest of the \
+     limits `tasks`, `size` and `tasks-budget`. At 1, the queue is full, and pushers have to wait.",
 );
 pub const GROUP_MESSAGES: Metric = gauge(
     "zmesh_group_messages",
     &[],
-    "Messages of groups among the tasks that wait for a worker or are in flight.",
+    "How many of the tasks that are waiting or in flight are messages of groups.",
 );
 pub const TASKS_UNATTENDED: Metric = gauge(
     "zmesh_tasks_unattended",
@@ -85,8 +86,8 @@ pub const QUEUES: Metric = gauge(
 pub const STRAY_QUEUES: Metric = gauge(
     "zmesh_stray_queues",
     &[],
-    "Work queues of this node that have only got tasks of one frame, and never a worker. Many of \
-     them indicate a PUSH socket that sends no queue name.",
+    "Work queues of this node that have received only tasks with a single frame, and have never \
+     had a worker. Many such queues indicate a PUSH socket that sends no queue name.",
 );
 pub const QUEUE_WORKERS: Metric = gauge(
     "zmesh_queue_workers",
@@ -96,18 +97,19 @@ pub const QUEUE_WORKERS: Metric = gauge(
 pub const QUEUES_USAGE: Metric = gauge(
     "zmesh_work_queues_usage_ratio",
     &[],
-    "How full the node's fullest work queue is. It needs no password.",
+    "How full the node's fullest work queue is. You can read this metric without a password.",
 );
 pub const QUEUE_OLDEST: Metric = gauge(
     "zmesh_work_queue_oldest_task_seconds",
     &["queue"],
     "How long the oldest task of a queue has waited for a worker at this owner, for the twenty \
-     queues with the longest times. A delay does not count.",
+     queues with the longest times. The planned delay of a delayed task is not counted.",
 );
 pub const TASKS_OLDEST: Metric = gauge(
     "zmesh_tasks_oldest_seconds",
     &[],
-    "The longest of these times at this node, or 0. It needs no password.",
+    "How long the oldest task in any queue of this node has waited for a worker, or 0 if no task \
+     waits. You can read this metric without a password.",
 );
 pub const TASK_OPEN_BYTES: Metric = gauge(
     "zmesh_tasks_open_bytes",

@@ -24,7 +24,7 @@ pub const REQUEST_SECONDS: Metric = histogram(
 pub const REQUESTS_IN_FLIGHT: Metric = gauge(
     "zmesh_requests_in_flight",
     &[],
-    "Requests of this node's clients without a reply.",
+    "Requests of this node's clients that are still waiting for a reply.",
 );
 pub const REQUESTS_WAITING: Metric = gauge(
     "zmesh_requests_waiting",
