@@ -17,7 +17,10 @@ def outcome(process: Process) -> tuple[int, list[str]]:
 def test_each_run_resumes_after_the_last_written_message(lab: Lab) -> None:
     node = LocalNode(lab, "a", *RULES)
     publish(node, "log", "old")
-    assert outcome(sub(node, "log --from-now --timeout=1s")) == (1, [])
+    first = sub(node, "log --from-now")
+    until("the start", lambda: "subscribed" in first.errors())
+    first.popen.terminate()
+    assert outcome(first) == (0, [])
     publish(node, "log", "1", "2", "3")
     assert outcome(sub(node, "log --from-now --count=1")) == (0, ["1"])
     assert outcome(sub(node, "log > /dev/full")) == (2, [])
@@ -34,6 +37,7 @@ def test_a_mistake_leaves_the_file_as_it_is(lab: Lab) -> None:
     for content, topics, text in [
         ("my notes\n", "log", "contains no cursor"),
         ("00ff\n", "log", "cursor"),
+        ("", "plain.", "not to a prefix"),
         ("", "log last", "exactly one"),
     ]:
         file.write_text(content)

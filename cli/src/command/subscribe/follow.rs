@@ -32,15 +32,24 @@ struct Line<'a> {
 
 /// Saves a cursor only after its message is written, so a crash can repeat messages but skips none.
 pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
+    let [topic] = &args.prefix[..] else {
+        bail!("a cursor belongs to one topic: name exactly one, in full");
+    };
+    if topic.ends_with(['.', '*']) {
+        stderr::print(
+            "warning: a cursor belongs to one topic, not to a prefix. To follow another topic, \
+             delete the cursor file",
+        );
+    }
     let (mut file, saved) = CursorFile::open(path)?;
-    let mut follower = follow(args, &saved)?;
+    let mut follower = follow(args, topic, &saved)?;
     file.save(follower.cursor())?;
     signals::on_stop(|| {
         IS_STOPPED.store(true, Ordering::Relaxed);
         std::thread::sleep(PRINT_TIMEOUT);
         shell::exit(2);
     })?;
-    stderr::print(client::SUBSCRIBED);
+    stderr::print(&format!("subscribed: following exactly the topic {topic}"));
     let (mut output, mut printed_at) = (Output::stdout(), Instant::now());
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 && !IS_STOPPED.load(Ordering::Relaxed) {
@@ -59,13 +68,14 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
     })
 }
 
-fn follow(args: &SubArgs, saved: &str) -> Result<Follower> {
-    let [topic] = &args.prefix[..] else {
-        bail!("a cursor belongs to one topic: name exactly one, in full");
-    };
+fn follow(args: &SubArgs, topic: &str, saved: &str) -> Result<Follower> {
     let patience = args.timeout.map_or(NODE_TIMEOUT, |it| it.min(NODE_TIMEOUT));
     client::reach(&args.target, patience)?;
     let client = client::build(client::options(&args.target).timeout(NODE_TIMEOUT))?;
+    if !saved.is_empty() {
+        // This read is answered at once. Without it, a failing mesh would look like a quiet topic.
+        drop(client::wait(client.follow(topic, Follower::NOW)).map_err(client::reason)?);
+    }
     let after = match saved {
         "" if args.from_now => Follower::NOW,
         _ => saved,
