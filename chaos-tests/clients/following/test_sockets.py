@@ -122,9 +122,9 @@ def test_a_reader_needs_the_right_to_subscribe(lab: Lab) -> None:
     node = LocalNode(lab, "a", *RULES, *flags)
     public, secret = zmq.auth.load_certificate(lab.folder / "clients/viewer.key_secret")
     assert secret
-    socket: zmq.Socket[bytes]
     for kind in [zmq.REQ, zmq.DEALER]:
-        with zmq.Context.instance().socket(kind) as socket:
+        socket: zmq.Socket[bytes] = zmq.Context.instance().socket(kind)
+        with socket:
             socket.curve_serverkey = zmq.auth.load_certificate(lab.folder / "mesh.key")[0]
             socket.curve_publickey, socket.curve_secretkey = public, secret
             socket.rcvtimeo, socket.linger = TIMEOUT * 1000, 0
