@@ -16,14 +16,23 @@ const INTRODUCTION: &str = "\
 curl '127.0.0.1:5555/api/v1/owner?topic=STOCK.AAPL'
 ```
 
-In a mesh with a key, send the [password](security.md) as a bearer token, or with any user name in
-basic authentication. `/livez`, `/readyz` and `/metrics` need none.
+In a mesh with a key, requests need the [HTTP password](security.md). Send the password as a bearer
+token, or use basic authentication with any user name. `/livez`, `/readyz` and `/metrics` need no
+password.
 
-Programs can use any host name. A [web page](browsers.md) needs an origin in `http-origin`, or must
-come from the node itself. For POST, DELETE and WebSocket, such a page needs the node's address or
-one of its names (`http-host`). Without a key, it needs that for reading, too. A request counts as
-a browser's if it has `Origin`, `Sec-Fetch-Site`, `Gecko` in its `User-Agent`, or `Accept-Language`
-without `Sec-Fetch-Mode`.
+A node restricts requests from browsers, so that foreign web sites cannot use it. If a
+[web page](browsers.md) comes from another server, list the page's origin in `http-origin`.
+
+For a page that the node itself serves, such as the console, the node checks the host in the URL.
+This host must be an IP address, the node's own name, or a name in the setting `http-host`. In a
+mesh with a key, this check applies to POST, DELETE and WebSocket requests. In a mesh without a key,
+it also applies to GET requests. Programs other than browsers can use any host name.
+
+The node assumes that a request comes from a browser in each of these cases:
+
+- The request has an `Origin` header or a `Sec-Fetch-Site` header.
+- The request's `User-Agent` header contains the word `Gecko`.
+- The request has an `Accept-Language` header, but no `Sec-Fetch-Mode` header.
 ";
 
 /// The tags of the operations, each with the heading of its section.
