@@ -407,7 +407,8 @@ impl Mesh {
 
     /// Notes that the mesh continues without the data of a process that has been away for `age`.
     fn note_loss(&mut self, age: Time, now: Time) {
-        if self.age_of_loss(now).is_none_or(|it| age < it) {
+        // A joining node has not heard yet which data of absent processes has other copies.
+        if self.age_of_loss(now).is_none_or(|it| age < it) && self.is_in_ring() {
             (self.loss, self.is_changed) = (Some((now, age)), true);
         }
     }

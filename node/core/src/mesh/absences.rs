@@ -273,12 +273,14 @@ impl Absences {
         }
         let waited = one.returned_at.map_or(one.age(now), |at| now - at);
         let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= DATA_LOST_AFTER;
+        let is_given_up =
+            has_last_copies && !is_back || fate.is_lost && !one.record.is_dispensable();
         one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over;
         if one.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
             self.unmerged.insert(name());
         } else if one.was_awaited {
             self.awaited.insert(name());
-        } else if !stops && (is_lost || had_last_copies && !is_back && !fate.is_merged) {
+        } else if is_given_up && !stops {
             mesh.note_loss(one.age(now), now);
         }
         if is_away && one.was_awaited && one.shared.is_none() {

@@ -40,6 +40,8 @@ impl Absences {
         new.filter(|_| !mesh.is_leaving).cloned().collect()
     }
 
+    /// Updates which processes may have acked data alone, and tells `mesh` of those that have lost
+    /// their data.
     pub(super) fn follow_cuts(&mut self, mesh: &mut Mesh, now: Time) {
         let cuts = Vec::from_iter(self.processes.values().map(|it| self.cut_of(mesh, it, now)));
         for (process, cut) in self.processes.values_mut().zip(cuts) {
@@ -47,6 +49,13 @@ impl Absences {
             if let Cut::Lost(at) = cut {
                 mesh.note_loss(now - at, now);
             }
+        }
+        for it in self
+            .processes
+            .values()
+            .filter(|it| it.away.is_some() && self.is_lost_in_memory(&it.record))
+        {
+            mesh.note_loss(it.age(now), now);
         }
     }
 
