@@ -41,7 +41,8 @@ const LAST_PAUSE: Duration = Duration::from_secs(10);
 const MOVE_ROUNDS: u32 = 4;
 const MOVE_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long the former node has to answer, once another one has.
+/// How long the former node has to answer, once another one has. It also gets twice the time of
+/// that node's attempt, because a proxy and WSS add many round trips.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 
 /// How many different errors the log shows for one outage.
@@ -204,15 +205,19 @@ impl Dialer {
     async fn search(&self) -> Result<(Target, Opened), String> {
         let settings = self.driver.uplink.borrow().settings.clone();
         let routes = Arc::new(Routes::new(settings, self.driver.limits.handshake_timeout));
-        let attempt = |target, _| open(target, Arc::clone(&routes));
+        let attempt = |target, _| {
+            let (began, opening) = (Instant::now(), open(target, Arc::clone(&routes)));
+            async move { opening.await.map(|it| (it, began.elapsed())) }
+        };
         let mut round = Round::new(&self.first_hops, 0..self.first_hops.len(), self.start);
         let mut errors = BTreeMap::new();
         while let Some((target, outcome)) = round.next(attempt).await {
             let error = match outcome {
-                Outcome::Tried(Ok(opened)) => {
+                Outcome::Tried(Ok((opened, took))) => {
                     drop(round);
+                    let patience = LAST_CHANCE + 2 * took;
                     if let Some((former, _)) = self.former.filter(|it| it.0 != target)
-                        && let Ok(Ok(again)) = timeout(LAST_CHANCE, attempt(former, true)).await
+                        && let Ok(Ok((again, _))) = timeout(patience, attempt(former, true)).await
                     {
                         return Ok((former, again));
                     }
