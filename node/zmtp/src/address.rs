@@ -12,21 +12,29 @@ type Hop = [u8; 5];
 
 /// The addresses before a message, first that of the nearest proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Address(Vec<Hop>);
+pub struct Address {
+    /// The libraries put one address before each request, so the first needs no allocation.
+    nearest: Option<Hop>,
+    further: Vec<Hop>,
+}
 
 impl Address {
     /// The address of a client without a proxy.
-    pub const NONE: Self = Self(Vec::new());
+    pub const NONE: Self = Self {
+        nearest: None,
+        further: Vec::new(),
+    };
 
     /// Splits the addresses from a message.
+    #[inline]
     pub fn take(buffer: &[u8], message: &Span) -> (Self, Span) {
-        let (mut hops, mut rest) = (Vec::new(), *message);
+        let (mut address, mut rest) = (Self::NONE, *message);
         while let Ok(hop @ [0, ..]) = Hop::try_from(rest.topic(buffer)) {
             let behind = rest.topic_end as usize..rest.end as usize;
             let Some((start, next)) = frames(buffer, behind).next() else {
                 break;
             };
-            hops.push(hop);
+            address.push(hop);
             rest = Span {
                 start: start as u32,
                 topic_start: next.start as u32,
@@ -35,22 +43,22 @@ impl Address {
                 ..rest
             };
         }
-        (Self(hops), rest)
+        (address, rest)
     }
 
     /// Whether there is no address.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.nearest.is_none()
     }
 
     /// The frames that a reply must begin with.
     pub fn frames(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.iter().map(|hop| &hop[..])
+        self.nearest.iter().chain(&self.further).map(|hop| &hop[..])
     }
 
     /// The bytes of all addresses.
     pub fn bytes(&self) -> Vec<u8> {
-        self.0.concat()
+        self.frames().flatten().copied().collect()
     }
 
     /// Combines the addresses and an id that the client has chosen: see [`Address::split`].
@@ -60,12 +68,20 @@ impl Address {
 
     /// Splits the result of [`Address::join`].
     pub fn split(joined: &[u8]) -> (Self, &[u8]) {
-        let (mut hops, mut rest) = (Vec::new(), joined);
+        let (mut address, mut rest) = (Self::NONE, joined);
         while let Some((hop @ [0, ..], behind)) = rest.split_first_chunk::<5>() {
-            hops.push(*hop);
+            address.push(*hop);
             rest = behind;
         }
-        (Self(hops), rest.get(1..).unwrap_or_default())
+        (address, rest.get(1..).unwrap_or_default())
+    }
+
+    #[inline]
+    fn push(&mut self, hop: Hop) {
+        match self.nearest {
+            None => self.nearest = Some(hop),
+            Some(_) => self.further.push(hop),
+        }
     }
 }
 
@@ -113,7 +129,8 @@ mod tests {
     fn a_joined_address_and_name_can_be_split_again() {
         for hops in [vec![], vec![[0; 5]], vec![[0, 1, 2, 3, 4], [0; 5]]] {
             for name in [&b""[..], b"7", b"\0\0\0\0\0\0", b"\x01"] {
-                let address = Address(hops.clone());
+                let mut address = Address::NONE;
+                hops.iter().for_each(|it| address.push(*it));
                 let joined = address.join(name);
                 assert_eq!(Address::split(&joined), (address, name));
             }

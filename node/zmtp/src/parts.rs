@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::frames::{Span, frames};
 
@@ -16,21 +17,23 @@ const MOST: usize = 8;
 pub struct Parts<'a> {
     chunk: &'a Bytes,
     /// The start of each of the first frames, and the position of its body.
-    offsets: Vec<(usize, Range<usize>)>,
+    offsets: SmallVec<[(usize, Range<usize>); MOST]>,
     end: usize,
     count: u32,
 }
 
 impl<'a> Parts<'a> {
     /// Finds the frames of the message at this position.
+    #[inline]
     pub fn of(chunk: &'a Bytes, span: &Span) -> Self {
-        let range = span.range();
-        Self {
+        let mut parts = Self {
             chunk,
-            end: range.end,
-            offsets: frames(chunk, range).take(MOST).collect(),
+            end: span.range().end,
+            offsets: SmallVec::new(),
             count: span.frames,
-        }
+        };
+        parts.offsets.extend(frames(chunk, span.range()).take(MOST));
+        parts
     }
 
     /// Number of frames.
@@ -75,6 +78,6 @@ impl<'a> Parts<'a> {
         self.count += parts.len() as u32;
         let parts = parts.iter();
         let parts = parts.map(|it| (start, first.start + it.start..first.start + it.end));
-        self.offsets.splice(1..1, parts);
+        self.offsets.insert_many(1, parts);
     }
 }

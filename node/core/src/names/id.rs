@@ -5,8 +5,6 @@
 //! The checksum lets a node tell a malformed id from a valid id that it has forgotten, because the
 //! node has restarted or the client has reconnected.
 
-use std::fmt::Write;
-
 use crate::mesh::mix;
 
 /// The greatest length of the id of a request or task, as text.
@@ -16,40 +14,86 @@ const MAX_BYTES: usize = 46;
 /// has assigned, and the suffix for a redelivery or retry, which is 0 in the first attempt.
 pub(crate) type Fields = (u64, u64, u8);
 
-/// Formats the id of a request or task as text, such as `5be1c07a3f4d9e21-17-7353`.
-pub(crate) fn show((node, number, attempt): Fields) -> String {
-    let check = check(node, number);
-    // Allocate the full length at once. `format!` would reallocate twice for each id.
-    let mut text = String::with_capacity(MAX_BYTES);
-    _ = write!(text, "{node:016x}-{number}-{check:04x}");
-    if attempt > 0 {
-        _ = write!(text, ".{attempt}");
+/// The id of a request or task as text. Each request needs one, and `format!` takes several times
+/// as long.
+pub(crate) struct Text {
+    /// The text is at the end, because digits are computed from the last to the first.
+    bytes: [u8; MAX_BYTES],
+    start: usize,
+}
+
+impl Text {
+    pub(crate) fn of((node, number, attempt): Fields) -> Self {
+        let (bytes, start) = ([0; MAX_BYTES], MAX_BYTES);
+        let mut text = Self { bytes, start };
+        if attempt > 0 {
+            text.prepend_number::<10>(attempt.into(), 1);
+            text.prepend(b'.');
+        }
+        text.prepend_number::<16>(check(node, number).into(), 4);
+        text.prepend(b'-');
+        text.prepend_number::<10>(number, 1);
+        text.prepend(b'-');
+        text.prepend_number::<16>(node, 16);
+        text
     }
-    text
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        str::from_utf8(self.as_bytes()).expect("an id is ASCII")
+    }
+
+    fn prepend_number<const BASE: u64>(&mut self, mut number: u64, min_digits: usize) {
+        let padded = self.start - min_digits;
+        while number > 0 || self.start > padded {
+            self.prepend(b"0123456789abcdef"[(number % BASE) as usize]);
+            number /= BASE;
+        }
+    }
+
+    fn prepend(&mut self, byte: u8) {
+        self.start -= 1;
+        self.bytes[self.start] = byte;
+    }
+}
+
+/// Formats the id of a request or task as text, such as `5be1c07a3f4d9e21-17-7353`.
+pub(crate) fn show(fields: Fields) -> String {
+    Text::of(fields).as_str().into()
 }
 
 /// Parses the id of a request or task, as [`show`] formats it. Returns `None` if the text is
 /// malformed, or its checksum is wrong.
 pub(crate) fn parse(text: &[u8]) -> Option<Fields> {
-    let text = std::str::from_utf8(text).ok()?;
-    let (id, attempt) = match text.split_once('.') {
-        Some((id, attempt)) => (id, attempt.parse().ok()?),
-        None => (text, 0),
+    let (node, rest) = text.split_at_checked(16)?;
+    let (node, _) = split_number::<16>(node).filter(|it| it.1.is_empty())?;
+    let (number, rest) = split_number::<10>(rest.strip_prefix(b"-")?)?;
+    let (checksum, rest) = split_number::<16>(rest.strip_prefix(b"-")?)?;
+    let (attempt, rest) = match rest.strip_prefix(b".") {
+        Some(mark) => split_number::<10>(mark)?,
+        None => (0, rest),
     };
-    let mut parts = id.split('-');
-    let node = parts.next().filter(|it| it.len() == 16)?;
-    let node = u64::from_str_radix(node, 16).ok()?;
-    let number = parts.next()?.parse().ok()?;
-    let checksum = u16::from_str_radix(parts.next()?, 16).ok()?;
-    let intact = checksum == check(node, number) && parts.next().is_none();
-    intact.then_some((node, number, attempt))
+    let intact = checksum == u64::from(check(node, number)) && rest.is_empty();
+    intact.then_some((node, number, attempt.try_into().ok()?))
+}
+
+/// The number at the start of `text`, and the rest of the text.
+fn split_number<const BASE: u32>(text: &[u8]) -> Option<(u64, &[u8])> {
+    let (mut number, mut length) = (0_u64, 0);
+    for digit in text.iter().map_while(|it| char::from(*it).to_digit(BASE)) {
+        number = number.checked_mul(BASE.into())?.checked_add(digit.into())?;
+        length += 1;
+    }
+    (length > 0).then_some((number, &text[length..]))
 }
 
 /// Whether `text` begins like the id of a request or task: with 16 hex digits and a dash. A service
 /// must not have such a name, because its requests would be taken for replies.
 pub(crate) fn is_like(text: &[u8]) -> bool {
-    let node = text.split(|byte| *byte == b'-').next();
-    node.is_some_and(|it| it.len() == 16 && it.len() < text.len() && it.is_ascii() && is_hex(it))
+    text.get(16) == Some(&b'-') && is_hex(&text[..16])
 }
 
 fn is_hex(text: &[u8]) -> bool {
@@ -82,6 +126,18 @@ mod tests {
         assert_eq!(others.collect::<Vec<_>>(), [17]);
         for text in ["", "-", "nonsense", "0000000000000001-1", "$zmesh.error"] {
             assert_eq!(parse(text.as_bytes()), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn ids_have_the_text_that_earlier_releases_expect() {
+        for number in (0..64).map(|it| u64::MAX >> it).chain(0..100) {
+            let plain = format!("{number:016x}-{number}-{:04x}", check(number, number));
+            assert_eq!(show((number, number, 0)), plain);
+            assert_eq!(show((number, number, 10)), format!("{plain}.10"));
+            for end in [".", ".256", ".1.1", ".18446744073709551617"] {
+                assert_eq!(parse(format!("{plain}{end}").as_bytes()), None);
+            }
         }
     }
 

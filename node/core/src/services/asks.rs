@@ -176,6 +176,7 @@ impl Asks {
             deadline,
             otherwise,
         } = request;
+        let service = context.compact_name(&service);
         self.last += 1;
         let number = self.last;
         invariant("each request has a new number", || {

@@ -144,6 +144,14 @@ impl Context {
         }
     }
 
+    /// Copies the name of a service out of a read buffer. Consecutive requests share one copy.
+    pub(super) fn compact_name(&self, service: &[u8]) -> Bytes {
+        match &self.last_owner {
+            Some((last, _)) if last == service => last.clone(),
+            _ => Bytes::copy_from_slice(service),
+        }
+    }
+
     /// Whether a node is likely to get a message now, and to be able to answer.
     pub(super) fn reaches(&self, node: Instance) -> bool {
         let mesh = &self.mesh;

@@ -125,9 +125,9 @@ impl Open {
         if self.reading.is_partial && self.page.is_empty() {
             return context.write_error(self.client, &self.reply, Code::Timeout, MISSING, "");
         }
-        let mut head = self.reply.envelope();
         let count = self.count.to_string();
         if !self.is_paged() {
+            let mut head = self.reply.envelope();
             head.extend([b"$zmesh.end", &self.reading.reader.prefix[..]].map(Into::into));
             context.push(self.client, &head, &last_frame(count.as_bytes()));
             return;
@@ -137,6 +137,7 @@ impl Open {
             false => self.reading.reader.pending.to_bytes(),
         };
         next.extend(self.reading.is_partial.then_some(PARTIAL));
+        let mut head = self.reply.envelope();
         head.extend([b"$zmesh.values", &next[..]].map(Into::into));
         context.push(self.client, &head, &page_body(&count, &self.page));
     }

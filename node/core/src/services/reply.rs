@@ -5,6 +5,7 @@ use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use foldhash::quality::FixedState;
+use smallvec::SmallVec;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::last_frame;
 
@@ -14,6 +15,9 @@ use crate::command::ClientFormat;
 use crate::mesh::ClientId;
 use crate::output::Output;
 use crate::wire::services::{Caller, Code};
+
+/// The frames before the body of a message to a client.
+pub(super) type Head<'a> = SmallVec<[Cow<'a, [u8]>; 4]>;
 
 /// Describes the frames that a requester expects before the body of its reply. They depend on how
 /// it has framed its request.
@@ -56,15 +60,17 @@ impl Reply {
     };
 
     /// The frames that route a reply to the right socket.
-    pub(super) fn envelope(&self) -> Vec<Cow<'_, [u8]>> {
+    pub(super) fn envelope(&self) -> Head<'_> {
         let number = self.number.as_deref();
         let delimiter = self.delimiter.then_some(&b""[..]);
         let frames = self.address.frames().chain(number).chain(delimiter);
-        frames.map(Cow::Borrowed).collect()
+        let mut head = Head::new();
+        frames.for_each(|it| head.push(Cow::Borrowed(it)));
+        head
     }
 
     /// The frames before the body of a final reply, or of a partial reply if `last` is false.
-    pub(super) fn head(&self, last: bool) -> Vec<Cow<'_, [u8]>> {
+    pub(super) fn head(&self, last: bool) -> Head<'_> {
         let mut frames = self.envelope();
         match &self.form {
             Form::Plain => {}
@@ -77,7 +83,7 @@ impl Reply {
 
     /// The first frames of a message to a client that has sent a request to all workers of a
     /// service: the envelope, `verb`, the client's own id for the request, and `third`.
-    pub(super) fn named<'a>(&'a self, verb: &'a [u8], third: &'a [u8]) -> Vec<Cow<'a, [u8]>> {
+    pub(super) fn named<'a>(&'a self, verb: &'a [u8], third: &'a [u8]) -> Head<'a> {
         let name = match &self.form {
             Form::Named(name) => &name[..],
             _ => b"",

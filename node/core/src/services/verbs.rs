@@ -20,6 +20,7 @@ use crate::{command, text};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) reply: Reply,
+    /// The name can share a read buffer, like the body.
     pub(super) service: Bytes,
     pub(super) body: Bytes,
     /// The requester's deadline, if it has chosen one.
@@ -317,7 +318,7 @@ pub(crate) fn request(reply: Reply, service: Bytes, body: Bytes) -> Result<Verb,
         Some(text) => Err(Wrong { reply, text }),
         None => Ok(Verb::Request(Request {
             reply,
-            service: Bytes::copy_from_slice(&service),
+            service,
             body,
             deadline: None,
             otherwise: None,

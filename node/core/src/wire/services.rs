@@ -38,14 +38,14 @@ pub struct RequestId {
 
 impl std::fmt::Display for RequestId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.show())
+        f.write_str(self.show().as_str())
     }
 }
 
 impl RequestId {
     /// Formats the id as the text that a worker gets with the request.
-    pub(crate) fn show(self) -> String {
-        id::show((self.requester, self.number.get(), self.attempt))
+    pub(crate) fn show(self) -> id::Text {
+        id::Text::of((self.requester, self.number.get(), self.attempt))
     }
 
     /// Parses a request id from its text form, which `to_string` produces.

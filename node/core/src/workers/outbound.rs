@@ -58,13 +58,10 @@ impl Outbound {
             true => &Bytes::from_static(NO_FRAMES),
             false => body,
         };
-        let mut head = Vec::with_capacity(64);
-        for frame in frames.iter().map(AsRef::as_ref) {
-            put_header(&mut head, true, frame.len());
-            head.extend_from_slice(frame);
+        for frame in frames {
+            self.put_frame(frame.as_ref(), true);
         }
-        self.tail.extend_from_slice(&head);
-        self.bytes += head.len() + body.len();
+        self.bytes += body.len();
         if body.len() <= COPIED_BYTES {
             self.tail.extend_from_slice(body);
             self.tail_messages += 1;
@@ -82,13 +79,9 @@ impl Outbound {
     /// Returns whether the queue was empty before.
     pub(crate) fn push_frames<'a>(&mut self, frames: impl Iterator<Item = &'a [u8]>) -> bool {
         let (was_empty, mut frames) = (self.bytes == 0, frames.peekable());
-        let mut message = Vec::with_capacity(64);
         while let Some(frame) = frames.next() {
-            put_header(&mut message, frames.peek().is_some(), frame.len());
-            message.extend_from_slice(frame);
+            self.put_frame(frame, frames.peek().is_some());
         }
-        self.tail.extend_from_slice(&message);
-        self.bytes += message.len();
         self.tail_messages += 1;
         if self.tail.len() >= SLICE_BYTES {
             self.close_slice();
@@ -127,6 +120,13 @@ impl Outbound {
                 bytes: self.bytes as u64,
             },
         }
+    }
+
+    fn put_frame(&mut self, frame: &[u8], has_more: bool) {
+        let start = self.tail.len();
+        put_header(&mut self.tail, has_more, frame.len());
+        self.tail.extend_from_slice(frame);
+        self.bytes += self.tail.len() - start;
     }
 
     fn close_slice(&mut self) {

@@ -100,6 +100,18 @@ impl Asks {
     /// Sends requests to their services' owners or straight to workers. Requests that had to wait
     /// for a route go first, if they have one now. New requests follow.
     pub(in crate::services) fn route(&mut self, context: &mut Context, workers: &mut Workers) {
+        if !self.routes.held.is_empty() {
+            self.route_held(context, workers);
+        }
+        while let Some((number, body)) = self.routes.new.pop_front() {
+            if self.open.contains_key(&number) {
+                let route = self.choose(context, workers, number, &body);
+                self.follow(context, workers, route, number, body);
+            }
+        }
+    }
+
+    fn route_held(&mut self, context: &mut Context, workers: &mut Workers) {
         for service in Vec::from_iter(self.routes.held.keys().cloned()) {
             while let Some(held) = self.routes.held.get(&service)
                 && let Some((&number, body)) = held.first_key_value()
@@ -108,12 +120,6 @@ impl Asks {
                 && !matches!(route, Route::Hold)
                 && let Some(body) = self.routes.take_held(&service, number)
             {
-                self.follow(context, workers, route, number, body);
-            }
-        }
-        while let Some((number, body)) = self.routes.new.pop_front() {
-            if self.open.contains_key(&number) {
-                let route = self.choose(context, workers, number, &body);
                 self.follow(context, workers, route, number, body);
             }
         }

@@ -156,17 +156,15 @@ impl WorkerPool {
             return;
         };
         let rank = |state: &PooledWorker| (state.outstanding(), state.picked, client);
-        if let Some(free) = self.free.get_mut(&node) {
-            free.remove(&rank(state));
-            if free.is_empty() {
-                self.free.remove(&node);
-            }
-        }
+        let free = self.free.entry(node).or_default();
+        free.remove(&rank(state));
         self.outstanding -= state.outstanding() as usize;
         change(state);
         self.outstanding += state.outstanding() as usize;
         if state.free > 0 {
-            self.free.entry(node).or_default().insert(rank(state));
+            free.insert(rank(state));
+        } else if free.is_empty() {
+            self.free.remove(&node);
         }
     }
 }

@@ -206,7 +206,7 @@ pub(super) fn write_request(context: &mut Context, worker: ClientId, id: Request
     }
     match &mut client.majordomo {
         Some(ready) => {
-            let frames = ready.request(&id, context.now);
+            let frames = ready.request(id.as_str(), context.now);
             context.write(worker, &frames, body);
         }
         None => context.write(worker, &[id.as_bytes()], body),

@@ -40,16 +40,21 @@ impl FreeCredit {
         if owner == context.me {
             context.send(owner, message(served, 1));
         } else if context.mesh.live().contains(&owner) {
-            *self.done.entry(served).or_default() += 1;
-            context.wake_link(owner);
+            let count = self.done.entry(served).or_default();
+            *count += 1;
+            if *count == 1 {
+                context.wake_link(owner);
+            }
         }
     }
 
     /// Schedules a report of a worker's free credit to the service's owner, because the worker has
     /// got a request that the owner did not assign.
     pub(super) fn note_used(&mut self, context: &mut Context, served: Served) {
-        context.wake_link(served.0);
-        self.used.insert(served);
+        let owner = served.0;
+        if self.used.insert(served) {
+            context.wake_link(owner);
+        }
     }
 
     /// Removes and returns the next worker whose free credit must be reported to `owner`, because
