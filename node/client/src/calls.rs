@@ -42,7 +42,11 @@ impl CallOptions {
 impl Client {
     /// Sends a request, which is executed at most once, and returns the reply.
     pub async fn call(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Frames> {
-        (self.ask(Lane::Calls, request(service.as_ref(), body)?, &[])).await
+        // Without the loop of `ask`, the future is much smaller, and the request needs no clone.
+        let link = self.session.lane(Lane::Calls);
+        let mut answers = Answers::to(request(service.as_ref(), body)?, link)?;
+        let reply = tokio::time::timeout(self.timeout, answers.next()).await;
+        reply.unwrap_or_else(|_| Err(link.lock().timeout(self.timeout)))
     }
 
     /// Like [`Self::call`], but repeats the request after a lost node or worker, `no_worker`,

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use zmesh_zmtp::frames::{MORE, frame_at, frames, put_header};
+use zmesh_zmtp::frames::{MORE, frame_at, frames, header_bytes, put_header};
 
 /// Frames to send. Text and bytes are one frame. Arrays, slices, vectors and tuples of them are
 /// several frames, and `()` is none. A request or reply without frames arrives as one empty frame.
@@ -17,8 +17,12 @@ pub trait Body {
 }
 
 /// Appends frames to a buffer. Other crates cannot name it, which seals [`Body`].
+#[derive(Default)]
 pub struct Encoder<'a> {
-    out: &'a mut BytesMut,
+    /// Without a buffer, the frames are only measured.
+    out: Option<&'a mut BytesMut>,
+    /// The position behind the last frame.
+    end: usize,
     /// The position of the last header.
     last: usize,
     count: usize,
@@ -27,22 +31,29 @@ pub struct Encoder<'a> {
 impl Encoder<'_> {
     #[inline]
     fn frame(&mut self, frame: &[u8]) {
-        self.last = self.out.len();
+        self.last = self.end;
+        self.end += header_bytes(frame.len()) + frame.len();
         self.count += 1;
-        put_header(self.out, true, frame.len());
-        self.out.extend_from_slice(frame);
+        if let Some(out) = &mut self.out {
+            put_header(*out, true, frame.len());
+            out.extend_from_slice(frame);
+        }
     }
 }
 
 /// Appends a message. Returns the number of its frames.
 pub(crate) fn encode(message: &impl Body, out: &mut BytesMut) -> usize {
-    let (last, count) = (0, 0);
-    let mut encoder = Encoder { out, last, count };
+    let mut encoder = Encoder {
+        end: out.len(),
+        out: Some(out),
+        ..Encoder::default()
+    };
     message.put(&mut encoder);
-    if encoder.count > 0 {
-        encoder.out[encoder.last] &= !MORE;
+    let Encoder { last, count, .. } = encoder;
+    if count > 0 {
+        out[last] &= !MORE;
     }
-    encoder.count
+    count
 }
 
 /// Received frames. `frames[0]` is the first one. A clone shares the bytes.
@@ -52,7 +63,10 @@ pub struct Frames(Bytes);
 impl Frames {
     /// Copies a body.
     pub fn new(body: impl Body) -> Self {
-        let mut out = BytesMut::with_capacity(256);
+        // Only a full buffer becomes `Bytes` without a second allocation.
+        let mut measure = Encoder::default();
+        body.put(&mut measure);
+        let mut out = BytesMut::with_capacity(measure.end);
         encode(&body, &mut out);
         Self(out.freeze())
     }

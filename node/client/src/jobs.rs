@@ -4,10 +4,11 @@ mod channel;
 mod handle;
 mod outcomes;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use tokio::sync::Notify;
 
 use self::channel::{Channel, Standing};
@@ -99,7 +100,7 @@ impl Jobs {
             retired: Vec::new(),
             is_stopped: false,
             waiting: VecDeque::new(),
-            held: HashMap::new(),
+            held: HashMap::default(),
             expiries: Arc::default(),
             waiting_bytes: 0,
             running: 0,
@@ -400,5 +401,9 @@ impl Protocol for Jobs {
 
 /// An id without its redelivery mark.
 pub(crate) fn unmarked(id: &[u8]) -> &[u8] {
-    id.split(|it| *it == b'.').next().unwrap_or(id)
+    // Most ids have no mark, and `contains` searches much faster than `split`.
+    match id.contains(&b'.') {
+        true => id.split(|it| *it == b'.').next().unwrap_or(id),
+        false => id,
+    }
 }

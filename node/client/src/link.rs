@@ -13,6 +13,7 @@ mod nodes;
 mod notice;
 mod open;
 mod outbox;
+mod pace;
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,13 +1,17 @@
 //! Messages that expect answers: matches the answers, and resends what a node has not executed.
 
 mod answers;
+mod attempt;
 mod question;
 mod window;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::task::{Context, Poll, Waker};
+use std::collections::{BTreeMap, BTreeSet};
+use std::task::{Context, Poll, ready};
+
+use foldhash::HashMap;
 
 pub(crate) use self::answers::{Answers, Series};
+use self::attempt::Attempt;
 use self::question::{Kind, number_of};
 pub(crate) use self::question::{Question, digest};
 use self::window::Window;
@@ -21,33 +25,10 @@ const STREAM_BYTES: usize = 1 << 20;
 /// How long acked messages wait behind those at a leaving node. Then these are resent before them.
 const HANDOVER_TICKS: u32 = 3;
 
-/// The id or address of an attempt, and its number. Callers can use one id at the same time.
-type Key = (u128, u64);
-
-struct Attempt {
-    question: Question,
-    /// The connection that has got it.
-    connection: Option<u64>,
-    is_answered: bool,
-    answers: VecDeque<Result<Frames>>,
-    waker: Waker,
-}
-
-impl Attempt {
-    fn answer(&mut self, answer: Result<Frames>) {
-        self.is_answered = true;
-        // Nothing is read after an error.
-        if !matches!(self.answers.back(), Some(Err(_))) {
-            self.answers.push_back(answer);
-            self.waker.wake_by_ref();
-        }
-    }
-}
-
 /// What decides when an attempt is sent.
 #[derive(Default)]
 struct Schedule {
-    unsent: BTreeMap<u64, Key>,
+    unsent: BTreeSet<u64>,
     /// By queue, for the current connection.
     windows: BTreeMap<Vec<u8>, Window>,
     /// The unanswered acked messages of retired connections. Later ones must not overtake them.
@@ -56,17 +37,17 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn resend(&mut self, key: Key, attempt: &mut Attempt) {
+    fn resend(&mut self, number: u64, attempt: &mut Attempt) {
         attempt.connection = None;
-        self.handover.remove(&key.1);
-        self.unsent.insert(key.1, key);
+        self.handover.remove(&number);
+        self.unsent.insert(number);
     }
 
     /// An attempt waits for nothing more.
-    fn end(&mut self, key: Key, question: &Question, is_acked: bool) {
-        self.handover.remove(&key.1);
+    fn end(&mut self, number: u64, question: &Question, is_acked: bool) {
+        self.handover.remove(&number);
         if let Some(window) = question.queue().and_then(|it| self.windows.get_mut(it)) {
-            window.remove(key.1);
+            window.remove(number);
             if is_acked {
                 window.note_ack();
             }
@@ -91,7 +72,9 @@ impl Schedule {
 /// except that a push can wait for its queue.
 #[derive(Default)]
 pub(crate) struct Requests {
-    attempts: BTreeMap<Key, Attempt>,
+    attempts: HashMap<u64, Attempt>,
+    /// The ids of acked attempts, with their numbers. Callers can use one id at the same time.
+    ids: BTreeSet<(u128, u64)>,
     schedule: Schedule,
     /// The connection for new messages.
     current: Option<u64>,
@@ -109,103 +92,109 @@ impl Requests {
         }
     }
 
-    fn add(&mut self, question: Question) -> Key {
+    /// Returns the number of the new attempt.
+    fn add(&mut self, question: Question) -> u64 {
         self.count += 1;
-        let address = u128::from(self.count as u32);
-        let key = (question.id().unwrap_or(address), self.count);
-        let attempt = Attempt {
-            question,
-            connection: None,
-            is_answered: false,
-            answers: VecDeque::new(),
-            waker: Waker::noop().clone(),
-        };
-        self.attempts.insert(key, attempt);
-        self.schedule.unsent.insert(key.1, key);
-        key
+        self.ids.extend(question.id().map(|it| (it, self.count)));
+        self.attempts.insert(self.count, Attempt::new(question));
+        self.schedule.unsent.insert(self.count);
+        self.count
     }
 
-    fn poll_answer(&mut self, key: Key, context: &Context<'_>) -> Poll<Result<Frames>> {
-        let attempt = self.attempts.get_mut(&key);
+    fn poll_answer(&mut self, number: u64, context: &Context<'_>) -> Poll<Result<Frames>> {
+        let attempt = self.attempts.get_mut(&number);
         let attempt = attempt.expect("only the end of its `Answers` removes it");
-        let Some(answer) = attempt.answers.pop_front() else {
-            attempt.waker.clone_from(context.waker());
-            return Poll::Pending;
-        };
+        let answer = ready!(attempt.poll_answer(context));
         self.unread = self.unread.map(|it| it - size(&answer));
         Poll::Ready(answer)
     }
 
     /// Returns whether it was given up, while others are unsent.
-    fn remove(&mut self, key: Key) -> bool {
-        let Some(attempt) = self.attempts.remove(&key).filter(|it| !it.is_answered) else {
+    fn remove(&mut self, number: u64) -> bool {
+        let Some(attempt) = self.attempts.remove(&number) else {
             return false;
         };
-        self.schedule.unsent.remove(&key.1);
-        self.schedule.end(key, &attempt.question, false);
+        if let Some(id) = attempt.question.id() {
+            self.ids.remove(&(id, number));
+        }
+        if attempt.is_answered {
+            return false;
+        }
+        self.schedule.unsent.remove(&number);
+        self.schedule.end(number, &attempt.question, false);
         !self.schedule.unsent.is_empty()
     }
 
     fn receive(&mut self, message: Frames, connection: u64) {
         if let &[0, a, b, c, d] = message.at(0) {
-            let address = u32::from_be_bytes([a, b, c, d]);
-            return self.answer(address.into(), message.skip(1), connection);
+            // An address has the low bits of the attempt's number.
+            let age = (self.count as u32).wrapping_sub(u32::from_be_bytes([a, b, c, d]));
+            let number = self.count.wrapping_sub(age.into());
+            return self.answer(number, message.skip(1), connection);
         }
         let id = message.at(if message.at(0) == ERROR { 3 } else { 1 });
         if !id.is_empty() {
-            return self.answer(number_of(id), message, connection);
+            return self.answer_id(number_of(id), &message, connection);
         }
         // A node that does not know a command cannot know its id either.
         let error = Error::of(&message);
-        for (key, attempt) in &mut self.attempts {
+        for (number, attempt) in &mut self.attempts {
             let is_unknown = error.unknown_command() == Some(attempt.question.message.at(0));
             if is_unknown && attempt.connection == Some(connection) {
                 attempt.answer(Err(error.clone()));
-                self.schedule.end(*key, &attempt.question, false);
+                self.schedule.end(*number, &attempt.question, false);
             }
         }
     }
 
-    fn answer(&mut self, id: u128, message: Frames, connection: u64) {
+    fn answer_id(&mut self, id: u128, message: &Frames, connection: u64) {
+        let mut first = 0;
+        while let Some(&(_, number)) = self.ids.range((id, first)..).next().filter(|it| it.0 == id)
+        {
+            self.answer(number, message.clone(), connection);
+            first = number + 1;
+        }
+    }
+
+    fn answer(&mut self, number: u64, message: Frames, connection: u64) {
+        let attempt = self.attempts.get_mut(&number);
+        let Some(attempt) = attempt.filter(|it| it.connection == Some(connection)) else {
+            return;
+        };
         let message = match message.at(0) {
             b"" => message.skip(1),
             _ => message,
         };
-        let is_error = message.at(0) == ERROR;
-        let is_busy = is_error && message.at(1) == b"busy";
-        let attempts = self.attempts.range_mut((id, 0)..=(id, u64::MAX));
-        for (key, attempt) in attempts.filter(|it| it.1.connection == Some(connection)) {
-            // A reply can have any frames, but an ack cannot.
-            let is_error = is_error && (message.len() == 4 || attempt.question.id().is_some());
-            if is_error && is_busy && !attempt.is_answered {
-                if self.current != Some(connection) {
-                    self.schedule.resend(*key, attempt);
-                    continue;
-                } else if let (Some(queue), b"full") = (attempt.question.queue(), message.at(4)) {
-                    let window = self.schedule.window(queue);
-                    window.note_refusal(*key);
-                    let next = window.release();
-                    self.schedule.unsent.extend(next);
-                    attempt.connection = None;
-                    continue;
-                }
+        // A reply can have any frames, but an ack cannot.
+        let is_error =
+            message.at(0) == ERROR && (message.len() == 4 || attempt.question.id().is_some());
+        if is_error && message.at(1) == b"busy" && !attempt.is_answered {
+            if self.current != Some(connection) {
+                return self.schedule.resend(number, attempt);
+            } else if let (Some(queue), b"full") = (attempt.question.queue(), message.at(4)) {
+                let window = self.schedule.window(queue);
+                window.note_refusal(number);
+                let next = window.release();
+                self.schedule.unsent.extend(next);
+                attempt.connection = None;
+                return;
             }
-            let answer = match is_error {
-                true => Err(Error::of(&message)),
-                false => Ok(message.clone()),
-            };
-            self.unread = self.unread.map(|it| it + size(&answer));
-            attempt.answer(answer);
-            self.schedule.end(*key, &attempt.question, !is_error);
         }
+        let answer = match is_error {
+            true => Err(Error::of(&message)),
+            false => Ok(message),
+        };
+        self.unread = self.unread.map(|it| it + size(&answer));
+        attempt.answer(answer);
+        self.schedule.end(number, &attempt.question, !is_error);
     }
 
     /// Resends the unanswered messages of retired connections, except requests.
     fn recall(&mut self) {
-        for (key, attempt) in &mut self.attempts {
+        for (number, attempt) in &mut self.attempts {
             let is_retired = attempt.connection.is_some() && attempt.connection != self.current;
             if is_retired && !attempt.is_answered && attempt.question.kind != Kind::Request {
-                self.schedule.resend(*key, attempt);
+                self.schedule.resend(*number, attempt);
             }
         }
     }
@@ -238,6 +227,7 @@ impl Protocol for Requests {
     }
 
     fn handle_tick(&mut self, outbox: &mut Outbox) {
+        self.attempts.shrink_to(4 * self.attempts.len());
         let schedule = &mut self.schedule;
         schedule.windows.retain(|queue, window| {
             if window.is_idle() {
@@ -263,7 +253,9 @@ impl Protocol for Requests {
         let is_open = |it: &Attempt| it.connection == Some(outbox.number()) && !it.is_answered;
         let open = self.attempts.iter().filter(|it| is_open(it.1));
         let acked = open.filter(|it| it.1.question.id().is_some());
-        self.schedule.handover.extend(acked.map(|(key, _)| key.1));
+        self.schedule
+            .handover
+            .extend(acked.map(|(number, _)| *number));
     }
 
     fn tick_retired(&mut self, outbox: &mut Outbox) -> bool {
@@ -275,9 +267,9 @@ impl Protocol for Requests {
             self.schedule.close_windows();
         }
         let attempts = self.attempts.iter_mut();
-        for (key, attempt) in attempts.filter(|it| it.1.connection == Some(loss.connection)) {
+        for (number, attempt) in attempts.filter(|it| it.1.connection == Some(loss.connection)) {
             match !attempt.is_answered && (loss.is_closed || attempt.question.id().is_some()) {
-                true => self.schedule.resend(*key, attempt),
+                true => self.schedule.resend(*number, attempt),
                 false => attempt.answer(Err(loss.error.clone())),
             }
         }
@@ -294,13 +286,13 @@ impl Protocol for Requests {
         let schedule = &mut self.schedule;
         while outbox.has_room()
             && schedule.handover.is_empty()
-            && let Some((number, key)) = schedule.unsent.pop_first()
-            && let Some(attempt) = self.attempts.get_mut(&key)
+            && let Some(number) = schedule.unsent.pop_first()
+            && let Some(attempt) = self.attempts.get_mut(&number)
         {
             let mut window = None;
             if let Some(queue) = attempt.question.queue() {
                 let window = window.insert(schedule.window(queue));
-                if !window.admit(key) {
+                if !window.admit(number) {
                     continue;
                 }
                 window.resume(queue, outbox);
@@ -318,9 +310,49 @@ impl Protocol for Requests {
                 Err(error) => attempt.answer(Err(error)),
             }
         }
+        outbox.write_half_of(self.attempts.len());
     }
 
     fn has_room(&self) -> bool {
         self.unread.is_none_or(|it| it < STREAM_BYTES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    #[test]
+    fn answers_reach_their_attempts_when_addresses_wrap_around_or_ids_are_shared() {
+        let count = u64::from(u32::MAX) - 1;
+        let mut requests = Requests {
+            count,
+            ..Requests::default()
+        };
+        let (call, push) = (
+            || Question::request("s"),
+            |id| Question::with_plain_id("push", id, ()),
+        );
+        let numbers =
+            [call(), call(), push(b"a"), push(b"b"), push(b"a")].map(|it| requests.add(it));
+        requests
+            .attempts
+            .values_mut()
+            .for_each(|it| it.connection = Some(1));
+        requests.receive(Frames::new((b"\0\0\0\0\0", "second")), 1);
+        requests.receive(Frames::new((b"\0\xff\xff\xff\xff", "first")), 1);
+        requests.receive(Frames::new(("ack", "a")), 1);
+        let answers = numbers.map(|number| {
+            let answer = requests.poll_answer(number, &Context::from_waker(Waker::noop()));
+            requests.remove(number);
+            match answer {
+                Poll::Ready(answer) => answer.unwrap().text(0).into_owned(),
+                Poll::Pending => String::new(),
+            }
+        });
+        assert_eq!(answers, ["first", "second", "ack", "", "ack"]);
+        assert!(requests.ids.is_empty());
     }
 }

@@ -37,6 +37,10 @@ impl Batch {
         self.spans.len() == 0
     }
 
+    pub(super) fn messages(&self) -> usize {
+        self.spans.len()
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.chunk.len()
     }

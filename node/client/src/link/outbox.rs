@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::AsyncWrite;
@@ -14,15 +14,15 @@ use super::TICKS_PER_SECOND;
 use super::inbox::Arrived;
 use super::notice::{NOTICES, Notice};
 use super::open::{Peer, Writer};
+use super::pace::Pace;
 use crate::frames::encode;
 use crate::{Body, Error, ErrorKind, Result};
 
 /// A full batch. Senders wait while one is queued behind another that is being written.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// A message that follows a write sooner than this waits for the task, so that others can join it.
-/// A write takes about as long.
-const BURST: Duration = Duration::from_micros(20);
+/// Fewer messages are not worth a write of their own while more are coming.
+const MIN_HALF: usize = 16;
 
 /// A node that has answered none of three PINGs gets no new messages.
 pub(super) const SILENT_TICKS: u32 = 4 * TICKS_PER_SECOND;
@@ -39,10 +39,11 @@ pub(crate) struct Outbox {
     driver: Waker,
     /// Whole messages and commands.
     queued: BytesMut,
+    queued_messages: usize,
     /// The rest of the batch before them, encrypted if there is a key.
     writing: BytesMut,
     is_oversized: bool,
-    written_at: Instant,
+    pace: Pace,
     is_broken: bool,
     /// Counts of messages. A PING carries one, and its PONG confirms that the node has read them.
     sent: u64,
@@ -64,9 +65,10 @@ impl Outbox {
             number: 0,
             driver,
             queued: BytesMut::new(),
+            queued_messages: 0,
             writing: BytesMut::new(),
             is_oversized: false,
-            written_at: Instant::now(),
+            pace: Pace::new(Instant::now()),
             is_broken: false,
             sent: 0,
             asked: 0,
@@ -149,12 +151,21 @@ impl Outbox {
             return Err(self.excess(bytes, count));
         }
         self.sent += 1;
-        if self.queued.len() >= BATCH_BYTES || start == 0 && self.written_at.elapsed() >= BURST {
+        self.queued_messages += 1;
+        if self.queued.len() >= BATCH_BYTES || self.pace.is_due(start == 0, Instant::now) {
             self.write();
         } else if start == 0 {
             self.driver.wake_by_ref();
         }
         Ok(())
+    }
+
+    /// Writes if half of the `open` questions are queued. In a single batch, they would keep only
+    /// one of the program, the nodes and the worker busy at a time.
+    pub(crate) fn write_half_of(&mut self, open: usize) {
+        if self.queued_messages >= MIN_HALF.max(open / 2) {
+            self.write();
+        }
     }
 
     fn excess(&self, bytes: usize, count: usize) -> Error {
@@ -191,6 +202,8 @@ impl Outbox {
 
     pub(super) fn handle_arrival(&mut self, arrived: &Arrived) {
         self.heard();
+        self.pace
+            .note_arrival(arrived.batch.messages(), Instant::now);
         (arrived.commands.iter()).for_each(|it| self.handle_command(it));
         self.notice = arrived.notice.unwrap_or(self.notice);
     }
@@ -238,7 +251,7 @@ impl Outbox {
                 Poll::Ready(Ok(0) | Err(_)) => self.is_broken = true,
                 Poll::Ready(Ok(count)) => self.writing.advance(count),
             }
-            self.written_at = Instant::now();
+            self.pace.note_write(Instant::now());
             if self.is_oversized {
                 // On a slow line, no PING can pass a large message.
                 if was_blocked {
@@ -252,6 +265,7 @@ impl Outbox {
     }
 
     fn begin_batch(&mut self) {
+        self.queued_messages = 0;
         self.is_oversized = self.queued.len() > 4 * BATCH_BYTES;
         let Some(cipher) = &mut self.cipher else {
             return std::mem::swap(&mut self.queued, &mut self.writing);

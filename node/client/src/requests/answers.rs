@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Sleep, sleep};
 
-use super::{Key, Question, Requests};
+use super::{Question, Requests};
 use crate::link::{Link, Protocol};
 use crate::{Frames, Result};
 
@@ -17,23 +17,23 @@ use crate::{Frames, Result};
 #[derive(Debug)]
 pub(crate) struct Answers {
     link: Arc<Link<Requests>>,
-    key: Key,
+    number: u64,
 }
 
 impl Answers {
     pub(crate) fn to(question: Question, link: &Arc<Link<Requests>>) -> Result<Self> {
         let mut state = link.lock();
         state.check()?;
-        let key = state.protocol.add(question);
+        let number = state.protocol.add(question);
         state.fill();
         let link = Arc::clone(link);
-        Ok(Self { link, key })
+        Ok(Self { link, number })
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Frames>> {
         let mut state = self.link.lock();
         let had_room = state.protocol.has_room();
-        let answer = state.protocol.poll_answer(self.key, context);
+        let answer = state.protocol.poll_answer(self.number, context);
         if !had_room && state.protocol.has_room() {
             state.wake();
         }
@@ -49,7 +49,7 @@ impl Drop for Answers {
     fn drop(&mut self) {
         let mut state = self.link.lock();
         // Others may have waited behind it.
-        if state.protocol.remove(self.key) {
+        if state.protocol.remove(self.number) {
             state.wake();
         }
     }

@@ -3,9 +3,8 @@
 //! A node refuses a push to a full queue, and all later ones until `$zmesh.resume`. They are held
 //! back here, and sent again in order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::Key;
 use crate::link::{Outbox, TICKS_PER_SECOND};
 
 /// Below the 20 000 tasks and 4 MiB at which a node refuses, so that a burst is sent only once.
@@ -18,7 +17,7 @@ const MAX_PAUSE_TICKS: u32 = TICKS_PER_SECOND;
 /// held, and no later one is unanswered.
 #[derive(Default)]
 pub(super) struct Window {
-    held: BTreeMap<u64, Key>,
+    held: BTreeSet<u64>,
     /// With their sizes, whose sum is `bytes`.
     unanswered: BTreeMap<u64, usize>,
     bytes: usize,
@@ -33,11 +32,11 @@ pub(super) struct Window {
 
 impl Window {
     /// Holds a push back, unless it may be sent now.
-    pub(super) fn admit(&mut self, key: Key) -> bool {
-        let is_next = self.held.first_key_value().is_none_or(|it| *it.0 > key.1);
-        let is_admitted = is_next && self.has_room_for(key.1);
+    pub(super) fn admit(&mut self, number: u64) -> bool {
+        let is_next = self.held.first().is_none_or(|it| *it > number);
+        let is_admitted = is_next && self.has_room_for(number);
         if !is_admitted {
-            self.held.insert(key.1, key);
+            self.held.insert(number);
         }
         is_admitted
     }
@@ -52,8 +51,8 @@ impl Window {
     }
 
     /// Takes the first held push, if it may be sent.
-    pub(super) fn release(&mut self) -> Option<(u64, Key)> {
-        let (number, _) = self.held.first_key_value()?;
+    pub(super) fn release(&mut self) -> Option<u64> {
+        let number = self.held.first()?;
         self.has_room_for(*number).then(|| self.held.pop_first())?
     }
 
@@ -75,9 +74,9 @@ impl Window {
         self.limit = self.limit.map(|it| MAX_PUSHES.min(it + 1));
     }
 
-    pub(super) fn note_refusal(&mut self, key: Key) {
-        self.remove(key.1);
-        self.held.insert(key.1, key);
+    pub(super) fn note_refusal(&mut self, number: u64) {
+        self.remove(number);
+        self.held.insert(number);
         // The refusals of all later pushes follow, and the last one leaves only those taken.
         self.limit = Some(self.unanswered.len().max(1));
         if !std::mem::replace(&mut self.is_refused, true) {
@@ -90,7 +89,7 @@ impl Window {
     pub(super) fn remove(&mut self, number: u64) {
         match self.unanswered.remove(&number) {
             Some(bytes) => self.bytes -= bytes,
-            None => drop(self.held.remove(&number)),
+            None => _ = self.held.remove(&number),
         }
     }
 
@@ -102,7 +101,7 @@ impl Window {
         self.held.is_empty() && self.unanswered.is_empty()
     }
 
-    pub(super) fn into_held(self) -> BTreeMap<u64, Key> {
+    pub(super) fn into_held(self) -> BTreeSet<u64> {
         self.held
     }
 }
@@ -115,11 +114,11 @@ mod tests {
     fn after_a_refusal_the_window_grows_by_one_for_each_ack() {
         let mut window = Window::default();
         (0..100).for_each(|it| window.note_sent(it, 1));
-        (2..100).for_each(|it| window.note_refusal((Default::default(), it)));
+        (2..100).for_each(|it| window.note_refusal(it));
         window.remove(0);
         window.note_ack();
         let mut resent = Vec::new();
-        while let Some((number, _)) = window.release() {
+        while let Some(number) = window.release() {
             window.note_sent(number, 1);
             resent.push(number);
         }
