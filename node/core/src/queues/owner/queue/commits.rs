@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
+use foldhash::fast::RandomState;
 
 use super::replicated::ReplicatedCopy;
 use crate::invariants::invariant;
@@ -158,7 +158,7 @@ impl Commits {
         let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = copy.name().starts_with(GROUP)
             || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
-        let mut keys = HashSet::with_capacity_and_hasher(acked.len(), FixedState::default());
+        let mut keys = HashSet::with_capacity_and_hasher(acked.len(), RandomState::default());
         let mut piece = Piece::of_message_ids(Vec::with_capacity(acked.len()));
         piece.tasks.reserve(tasks.len());
         let (origin, first) = (from.0, self.unacked.len());
