@@ -36,6 +36,8 @@ const FORMAT: &str = "the format is [$zmesh.read, id, topic, cursor], with an id
 const BAD_CURSOR: &str = "this cursor is damaged, or belongs to another topic: pass a cursor \
                           unchanged, an empty one for the oldest message, or `now` for the end";
 const NO_KEEP: &str = "this topic has no history to read: set `keep` for it in a [[topic]] rule";
+const REMOVED: &str = "the rule with `keep` for this topic was removed: add it again within an \
+                       hour, and its history is back";
 const NOT_LOCAL: &str = "an edge reads only its `local` topics from a cursor: follow this topic \
                          at the hub, or subscribe to it here";
 const OLD_MEMBER: &str = "a member runs version 0.2.1, which has no cursors: upgrade all nodes";
@@ -168,11 +170,10 @@ impl Reads {
         let (mesh, edge) = (&context.mesh, context.forwarding.as_ref());
         if edge.is_some_and(|it| !it.is_local(topic)) {
             Some((Code::BadRequest, NOT_LOCAL))
-        } else if rules
-            .rule_of(topic)
-            .is_none_or(|it| it.keep == 0 || it.is_removed)
-        {
+        } else if rules.rule_of(topic).is_none_or(|it| it.keep == 0) {
             Some((Code::BadRequest, NO_KEEP))
+        } else if rules.rule_of(topic).is_some_and(|it| it.is_removed) {
+            Some((Code::Busy, REMOVED))
         } else if self.is_withdrawn {
             Some((Code::Busy, STOPPING))
         } else if !mesh

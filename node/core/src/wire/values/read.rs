@@ -87,8 +87,10 @@ impl CursorText {
         text
     }
 
-    /// Returns `None` if `text` is damaged, or belongs to another topic.
+    /// Returns `None` if `text` is damaged, or belongs to another topic. White space around a
+    /// cursor is ignored, because one from a file ends with a line feed.
     pub(crate) fn parse(&self, text: &[u8]) -> Option<Start> {
+        let text = text.trim_ascii();
         let word = |at| u64::from_str_radix(str::from_utf8(text.get(at..at + 16)?).ok()?, 16).ok();
         match text {
             b"" => Some(Start::Oldest),
@@ -128,6 +130,7 @@ mod tests {
             let (topic, other) = (CursorText::of(b"a"), CursorText::of(b"b"));
             let mut text = topic.write(cursor);
             prop_assert_eq!(topic.parse(&text), Some(Start::At(cursor)));
+            prop_assert_eq!(topic.parse(&[&text[..], b"\r\n"].concat()), Some(Start::At(cursor)));
             prop_assert_eq!((other.parse(&text), topic.parse(&text[..at])), (None, None));
             text[at] ^= flip;
             prop_assert_eq!(topic.parse(&text), None);

@@ -127,3 +127,14 @@ fn pages_wait_at_the_owner_while_a_client_does_not_read() {
     };
     assert_eq!(["id", "timeout", "busy"].map(count), [3, 1000, 7]);
 }
+
+#[test]
+fn a_follower_outlasts_a_rule_that_is_removed_by_mistake() {
+    let stored = &mut Stored::new(1);
+    let cursor = &mut first_cursor(stored);
+    rules::set_rules(stored, 1, &[rules::keeping("typo", 1)]);
+    set(stored, 1, "a");
+    assert_eq!(follow(stored, 1, cursor), "busy");
+    rules::set_rules(stored, 1, &[rules::keeping("v", 1)]);
+    assert_eq!(follow(stored, 1, cursor), "ok a");
+}

@@ -9,14 +9,14 @@ use zmesh_core::wire::mesh::Message;
 use super::{Stored, Table};
 use crate::support::{plain_rules, wide_limits};
 
-fn keeping(prefix: &str, keep: u32) -> TopicRule {
+pub(super) fn keeping(prefix: &str, keep: u32) -> TopicRule {
     TopicRule {
         keep,
         ..TopicRule::new(prefix)
     }
 }
 
-fn set_rules(stored: &mut Stored, node: u64, topics: &[TopicRule]) {
+pub(super) fn set_rules(stored: &mut Stored, node: u64, topics: &[TopicRule]) {
     let rules = Rules {
         topics,
         kept_size: 2000,
