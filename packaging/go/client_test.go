@@ -70,6 +70,27 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 	is(t, errorOf(client.Subscribe(ctx, "b")), zmesh.ErrClosed)
 }
 
+func TestAFollowerRepeatsTheEntryWhoseHandlerFailed(t *testing.T) {
+	t.Parallel()
+	client := zmeshtest.Start(t, 1, "--topic=kept.=keep=9").Client()
+	follower := must(client.Follow(ctx, "kept.a", zmesh.Now))
+	for _, body := range []string{"good", "bad", "later"} {
+		must(client.Publish(ctx, "kept.a", []byte(body)))
+	}
+	var handled zmesh.Cursor
+	for i := 0; i < 2; i++ {
+		err := follower.Each(ctx, func(entry zmesh.Entry) error {
+			if body := entry.Body.String(); body != "good" {
+				return errors.New(body)
+			}
+			handled = entry.Cursor
+			return nil
+		})
+		equal(t, err.Error(), "bad")
+		equal(t, follower.Cursor(), handled)
+	}
+}
+
 func TestErrorsMatchTheirKindAndTheirContext(t *testing.T) {
 	t.Parallel()
 	mesh := zmeshtest.Start(t, 1, "--topic=kept.=keep=1", "--max-message=64KiB")

@@ -4,6 +4,7 @@ package zmesh
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -66,43 +67,67 @@ func (c *Client) Follow(ctx context.Context, topic string, after Cursor) (*Follo
 
 // Next waits for the next entry, through any failure of nodes. If the context ends first, no entry
 // is lost. An invalid cursor or a topic without `keep` causes [ErrBadRequest].
-func (f *Follower) Next(ctx context.Context) (Entry, error) {
+func (f *Follower) Next(ctx context.Context) (entry Entry, err error) {
+	err = f.offer(ctx, func(next Entry) bool {
+		entry = next
+		return true
+	})
+	return entry, err
+}
+
+// Each calls the handler for one entry after another, like [Subscription.Each]. If the handler
+// fails, the cursor stays before its entry, and the next call of Each or Next gets that entry
+// again. The handler must not call Each or Next, because they wait for it.
+func (f *Follower) Each(ctx context.Context, handler func(Entry) error) (failure error) {
+	for failure == nil {
+		err := f.offer(ctx, func(entry Entry) bool {
+			failure = handler(entry)
+			return failure == nil
+		})
+		if errors.Is(err, ErrClosed) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return failure
+}
+
+// offer waits for the next entry, and moves past it only if the function accepts it.
+func (f *Follower) offer(ctx context.Context, accepts func(Entry) bool) error {
 	if err := ctx.Err(); err != nil {
-		return Entry{}, err
+		return err
 	}
 	select {
 	case f.turn <- struct{}{}:
 		defer func() { <-f.turn }()
 	case <-ctx.Done():
-		return Entry{}, ctx.Err()
+		return ctx.Err()
 	}
 	for f.ctx.Err() == nil {
 		if f.entries.len() > 0 {
-			entry := f.entries.pop()
-			f.moveTo(entry.Cursor)
-			return entry, nil
+			if accepts(f.entries.all()[0]) {
+				f.moveTo(f.entries.pop().Cursor)
+			}
+			return nil
 		}
 		f.readAhead()
 		select {
 		case <-ctx.Done():
-			return Entry{}, ctx.Err()
+			return ctx.Err()
 		case <-f.ctx.Done():
 		case <-f.read.done:
 			if err := f.addPage(f.read.answer, f.read.err); err != nil && f.ctx.Err() == nil {
-				return Entry{}, err
+				return err
 			}
 			f.readAhead()
 		}
 	}
-	return Entry{}, ErrClosed
+	return ErrClosed
 }
 
-// Each calls the handler for one entry after another, like [Subscription.Each].
-func (f *Follower) Each(ctx context.Context, handler func(Entry) error) error {
-	return each(ctx, f.Next, handler)
-}
-
-// Cursor returns the position after the last entry that Next has returned.
+// Cursor returns the position after the last entry that Next has returned, or that a handler of
+// Each has finished without an error.
 func (f *Follower) Cursor() Cursor { return *f.cursor.Load() }
 
 // Close ends the follower. It always returns nil.
