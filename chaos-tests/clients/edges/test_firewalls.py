@@ -102,6 +102,41 @@ def test_each_failure_at_a_proxy_names_its_remedy(site: Site) -> None:
     until(lambda: "is unreachable" in edge.process.errors())
 
 
+def test_a_refused_login_is_repeated_only_after_a_reload(site: Site) -> None:
+    logins = []
+
+    def refuse(connection: socket.socket) -> None:
+        logins.append(connection)
+        answer("407 No")(connection)
+
+    # On a busy machine, a few attempts can begin before the first answer.
+    errors = {f"h:{port}": "5 minutes or a reload" for port in range(1, 9)}
+    with serving(refuse) as proxy:
+        flags = [f"--uplink-proxy=http://shop@{proxy}", "--uplink-proxy-password-file=password"]
+        edge = check_errors(site, errors, *flags)
+        before = len(logins)
+        assert before < len(errors)
+        edge.process.popen.send_signal(signal.SIGHUP)
+        until(lambda: len(logins) > before, 0.02)
+
+
+def test_each_failure_of_a_certificate_names_its_remedy(site: Site) -> None:
+    pem, dead = (site.folder / "hub.crt").read_text(), [f"127.0.0.1:{site.new_port('')}"]
+    (site.folder / "windows.crt").write_bytes(pem.replace("\n", "\r\n").encode("utf-8-sig"))
+    # Recent versions of OpenSSL issue only version 3, so this changes the field itself.
+    der = ssl.PEM_cert_to_DER_cert(pem)
+    old = der.replace(bytes.fromhex("a003020102"), bytes.fromhex("a003020100"), 1)
+    (site.folder / "old.crt").write_text(ssl.DER_cert_to_PEM_cert(old))
+    issue = "openssl req -x509 -key hub.pem -subj /CN=other -out other.crt"
+    site.start("openssl", issue.split()).succeed()
+    errors = {
+        Nginx(site, dead).urls()[0]: "the ingress cannot reach the hub",
+        Nginx(site, dead, ("hub.crt", "old.crt")).urls()[0]: "as subjectAltName",
+        Nginx(site, dead, ("hub.crt", "other.crt")).urls()[0]: "add the issuer's certificate",
+    }
+    check_errors(site, errors, "--uplink-ca=windows.crt", *KEYS)
+
+
 def test_each_failure_at_an_ingress_names_its_remedy(site: Site) -> None:
     (hub,), keyless = site.hub(1), Node(site, "keyless")
     plain = Nginx(site, [hub.address], ("proxy_set_header Upgrade $http_upgrade;", ""))
@@ -146,7 +181,8 @@ def test_wrong_settings_are_refused_without_their_password(site: Site) -> None:
         ([*init, proxy, url], "uplink-proxy-password-file"),
         ([*init, "--uplink-proxy=http://shop@localhost:1", url], "needs a password"),
         ([*init, f"wss://shop:{PASSWORD}@localhost:1"], "takes no user"),
-        ([*init, "--uplink-ca=password", url], "PEM"),
+        ([*init, "--uplink-ca=password", url], "openssl x509 -inform der"),
+        ([*init, url + "/zmesh-uplink/{1,2,3}"], "write out the URL"),
         ([*node, f"--uplink={url}/?token={PASSWORD}"], "takes no user"),
         ([*node, "--uplink=https://localhost:1"], "wss://HOST/PATH"),
         ([*node, f"--uplink={url}"], "set uplink-server-key"),

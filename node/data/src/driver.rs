@@ -283,6 +283,7 @@ impl Driver {
             uplink: RefCell::new(edges::UplinkState {
                 settings: config.uplink.clone(),
                 joined: Rc::default(),
+                reloaded: Rc::default(),
                 last_error: None,
             }),
             edge_warn_after: Cell::new(config.edge_warn_after),

@@ -106,6 +106,8 @@ pub(crate) async fn follow(
                 "applied"
             }
             Update::Unchanged => {
+                // The fault may have been repaired at the proxy or the hub.
+                let _ = shared.data.ask(|driver| driver.retry_uplink()).await;
                 tracing::info!("settings reloaded: nothing has changed");
                 "unchanged"
             }
@@ -137,6 +139,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
             driver.edge_warn_after.set(config.edge_warn_after);
             driver.check_connections();
             driver.set_uplink_credentials(config.uplink);
+            driver.retry_uplink();
             driver.gossip.set_seeds(config.seeds);
         })
         .await;

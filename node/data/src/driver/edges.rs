@@ -21,6 +21,8 @@ pub(crate) struct UplinkState {
     pub(crate) last_error: Option<String>,
     /// The node has joined its mesh. At an edge, it is ready only when it has tried the uplink.
     pub(crate) joined: Rc<Notify>,
+    /// The settings have been reloaded, so the next attempt to connect is due.
+    pub(crate) reloaded: Rc<Notify>,
 }
 
 impl Driver {
@@ -34,6 +36,11 @@ impl Driver {
         let own = &mut self.uplink.borrow_mut().settings;
         (own.key, own.server_key) = (new.key, new.server_key);
         (own.proxy_password, own.ca) = (new.proxy_password, new.ca);
+    }
+
+    /// Ends the pause between attempts to connect, also after a refused login at the proxy.
+    pub fn retry_uplink(&self) {
+        self.uplink.borrow().reloaded.notify_one();
     }
 
     pub(crate) fn close_uplink(&self) {

@@ -70,13 +70,16 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     }
     spawn_local(become_ready(Rc::clone(&driver)));
     let mut dialer = Dialer::new(Rc::clone(&driver));
+    let reloaded = Rc::clone(&driver.uplink.borrow().reloaded);
     while driver.drain_phase() < DrainPhase::Withdrawn {
         let pause = match holds(&driver) {
             true => dialer.connect().await,
             false if *phase.borrow() == Phase::Joining => STARTING_EVERY,
             false => ELECTION_EVERY,
         };
-        sleep(pause).await;
+        if timeout(pause, reloaded.notified()).await.is_ok() {
+            dialer.refused_login = None;
+        }
     }
     driver.input(|core, now| core.endpoints(now).resign(CONTESTED));
 }
@@ -109,6 +112,8 @@ struct Dialer {
     online_at: Option<Instant>,
     /// The errors of this outage that the log has.
     logged: BTreeSet<String>,
+    /// The error and the time of the last login that the proxy has refused.
+    refused_login: Option<(String, Instant)>,
 }
 
 impl Dialer {
@@ -130,6 +135,7 @@ impl Dialer {
             failures: 0,
             online_at: None,
             logged: BTreeSet::new(),
+            refused_login: None,
         }
     }
 
@@ -202,7 +208,13 @@ impl Dialer {
     }
 
     /// The first node that accepts the edge, or the error of each address.
-    async fn search(&self) -> Result<(Target, Opened), String> {
+    async fn search(&mut self) -> Result<(Target, Opened), String> {
+        // Rounds still fail at their usual pace, so that another node of the edge can take over.
+        if let Some((error, at)) = &self.refused_login
+            && at.elapsed() < proxy::LOGIN_PAUSE
+        {
+            return Err(error.clone());
+        }
         let settings = self.driver.uplink.borrow().settings.clone();
         let routes = Arc::new(Routes::new(settings, self.driver.limits.handshake_timeout));
         let attempt = |target, _| {
@@ -222,6 +234,13 @@ impl Dialer {
                         return Ok((former, again));
                     }
                     return Ok((target, opened));
+                }
+                Outcome::Tried(Err(error)) if error.ends_with(proxy::LOGIN_REMEDY) => {
+                    let error = format!("{}: {error}", routes.settings.addresses.join(", "));
+                    self.refused_login = Some((error.clone(), Instant::now()));
+                    // The proxy may refuse this user for only one host.
+                    (self.start.target, self.start.is_last) = (target, true);
+                    return Err(error);
                 }
                 Outcome::Tried(Err(error)) => error,
                 Outcome::Unknown(why) => routes.unknown(&why),

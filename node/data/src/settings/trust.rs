@@ -10,6 +10,7 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
@@ -46,15 +47,21 @@ impl Certificates {
     /// If the file cannot be read, or has no certificate.
     pub fn read(path: &Path) -> io::Result<Self> {
         let name = path.display();
-        let found = rustls_native_certs::load_certs_from_paths(Some(path), None);
-        let problem = match found.errors.first() {
-            Some(error) => format!("cannot read the certificates in {name}: {error}"),
-            None if found.certs.is_empty() => {
-                format!("{name} must have certificates in the PEM format")
-            }
-            None => return Ok(Self(found.certs)),
+        let unreadable = |error: &dyn std::fmt::Display| {
+            io::Error::other(format!("cannot read the certificates in {name}: {error}"))
         };
-        Err(io::Error::other(problem))
+        let bytes = std::fs::read(path).map_err(|it| unreadable(&it))?;
+        // Each part of a bundle that was joined from Windows files can have a byte order mark.
+        let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+        let found = found.map_err(|it| unreadable(&it))?;
+        if found.is_empty() {
+            return Err(io::Error::other(format!(
+                "{name} must have certificates in the PEM format. Convert a DER file with \
+                 `openssl x509 -inform der -in FILE -out ca.pem`"
+            )));
+        }
+        Ok(Self(found))
     }
 
     /// Reads the root certificates of the system.

@@ -10,6 +10,13 @@ use super::USER_AGENT;
 use super::http::{Answer, AskError, ask};
 use crate::settings::{Password, ProxyUrl};
 
+/// The time without attempts after a refused login, because many refusals lock an account.
+pub(super) const LOGIN_PAUSE: Duration = Duration::from_secs(5 * 60);
+
+/// The end of the error for a refused login, and of no other error.
+pub(super) const LOGIN_REMEDY: &str = "check uplink-proxy and uplink-proxy-password-file. To avoid \
+    locking the account, the edge tries again only after 5 minutes or a reload";
+
 /// After this, the stream leads to `hub`, which is `HOST:PORT`. The proxy resolves that name.
 pub(super) async fn connect(
     stream: &mut TcpStream,
@@ -43,10 +50,7 @@ fn explain(answer: &Answer, has_user: bool) -> String {
             "have it exempt this host, or use a local relay for NTLM and Kerberos",
         ),
         // Tinyproxy answers a wrong password with 401.
-        401 | 407 if has_user => (
-            "refuses the user or password",
-            "check uplink-proxy and uplink-proxy-password-file",
-        ),
+        401 | 407 if has_user => ("refuses the user or password", LOGIN_REMEDY),
         407 => (
             "wants a password",
             "set uplink-proxy to http://USER@HOST:PORT, and set uplink-proxy-password-file",

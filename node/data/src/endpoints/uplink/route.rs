@@ -51,7 +51,8 @@ impl Routes {
         let Ok(url) = self.settings.addresses[target.index].parse() else {
             return Ok((stream.into(), peer));
         };
-        let bridge = wss::connect(stream, &url, self.trust().await, self.step_timeout()).await?;
+        let (trust, has_ca) = (self.trust().await, self.settings.ca.is_some());
+        let bridge = wss::connect(stream, &url, trust, has_ca, self.step_timeout()).await?;
         Ok((Transport::WebSocket(bridge), peer))
     }
 

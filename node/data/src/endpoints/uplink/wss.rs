@@ -22,17 +22,18 @@ const NO_TLS: &str = "check that the URL has the HTTPS port of an ingress, or of
 const PASS_HEADERS: &str = "check the URL's path, and let the ingress and any proxy pass the \
                             headers Upgrade, Connection and Sec-WebSocket-*";
 
-/// `patience` applies to each of the two steps.
+/// `patience` applies to each of the two steps. `has_ca` says whether `uplink-ca` is set.
 pub(super) async fn connect(
     stream: TcpStream,
     url: &HubUrl,
     trust: &Trust,
+    has_ca: bool,
     patience: Duration,
 ) -> Result<Bridge, String> {
     let secured = trust.connector().connect(url.server.name.clone(), stream);
     let secured = timeout(patience, secured).await;
     let secured = secured.unwrap_or_else(|late| Err(late.into()));
-    let mut stream = secured.map_err(|error| explain_tls(&error))?;
+    let mut stream = secured.map_err(|error| explain_tls(&error, has_ca))?;
     let (key, path, host) = (generate_key(), &url.path, url.host());
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {host}\r\n{USER_AGENT}\r\n\
@@ -53,7 +54,7 @@ pub(super) async fn connect(
     }
 }
 
-fn explain_tls(error: &io::Error) -> String {
+fn explain_tls(error: &io::Error, has_ca: bool) -> String {
     use CertificateError::{
         BadSignature, Expired, ExpiredContext, NotValidForNameContext, NotValidYetContext,
         UnknownIssuer,
@@ -69,6 +70,10 @@ fn explain_tls(error: &io::Error) -> String {
         _ => return format!("no TLS server answers ({error}): {NO_TLS}"),
     };
     let problem = match invalid {
+        UnknownIssuer | BadSignature if has_ca => {
+            "has an unknown issuer: add the issuer's certificate to the file in uplink-ca. The \
+             issuer is the CA of the ingress, or of a proxy that inspects TLS"
+        }
         UnknownIssuer | BadSignature => {
             "has an unknown issuer: set uplink-ca to the CA of the ingress, or of a proxy that \
              inspects TLS. For a public CA, install ca-certificates, and let the ingress send its \
@@ -80,6 +85,9 @@ fn explain_tls(error: &io::Error) -> String {
         NotValidYetContext { .. } => "is not valid yet: correct the clock of this edge",
         NotValidForNameContext { .. } => {
             "is for another name: the URL's host must be in its subjectAltName"
+        }
+        CertificateError::Other(other) if other.to_string().contains("UnsupportedCertVersion") => {
+            "is older than X.509 version 3: issue it again with the URL's host as subjectAltName"
         }
         other => &format!("is invalid ({other}): replace it"),
     };

@@ -52,6 +52,9 @@ impl FromStr for HubUrl {
         if text.contains(['@', '?', '#']) {
             return Err("a URL takes no user, password or query: an edge logs in with uplink-key");
         }
+        if text.contains(['{', '}']) {
+            return Err("a URL takes no braces: write out the URL of each hub node");
+        }
         let is_wss = text.starts_with("wss://") && text.is_ascii() && text.len() <= MAX_URL_BYTES;
         let uri = text.parse::<Uri>().ok().filter(|_| is_wss).ok_or(FORM)?;
         Ok(Self {
