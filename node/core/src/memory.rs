@@ -5,7 +5,10 @@
 //! of a megabyte, and no budget would include it.
 
 mod partition_map;
+mod prefetch;
 mod shrink;
+mod small_deque;
+mod topic_name;
 
 use std::ops::Range;
 
@@ -13,7 +16,10 @@ use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
 pub(crate) use self::partition_map::{PartitionMap, RadixKey};
+pub(crate) use self::prefetch::prefetch;
 pub(crate) use self::shrink::Shrink;
+pub(crate) use self::small_deque::SmallDeque;
+pub(crate) use self::topic_name::TopicName;
 
 /// Copies a slice that may share a read buffer, so that the buffer can be freed. A slice that is
 /// longer than a read buffer has its own memory, and is not copied.

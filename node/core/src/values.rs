@@ -384,6 +384,11 @@ impl LastValues {
         }
     }
 
+    /// Hints that this output of the router will be passed to the last values soon.
+    pub(crate) fn prefetch(&self, output: &Output) {
+        self.copies.prefetch_for(output);
+    }
+
     /// Notes that a record has reached all nodes with subscribers, so that it can leave the log.
     pub fn handle_finished(&mut self, origin: Instance, record: RecordAck) {
         let (context, copies) = (&mut self.context, &mut self.copies);

@@ -9,6 +9,9 @@ use crate::output::{Inner, InquiryError, Output, PublishError, PushError};
 use crate::patterns::Patterns;
 use crate::pubsub::NOBODY;
 
+/// The state that an output needs is loaded into the processor's caches this many outputs earlier.
+const PREFETCH_DISTANCE: usize = 2;
+
 impl Core {
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
@@ -31,7 +34,10 @@ impl Core {
                 continue;
             }
             match output? {
-                Output::Inner(inner) => self.pass(inner),
+                Output::Inner(inner) => {
+                    self.prefetch();
+                    self.pass(inner);
+                }
                 output => {
                     let Some(output) = self.edges.divert(&mut self.base, output) else {
                         continue;
@@ -48,6 +54,14 @@ impl Core {
                     return Some(output);
                 }
             }
+        }
+    }
+
+    /// Loads the state for a later output of the router into the processor's caches.
+    fn prefetch(&mut self) {
+        let Patterns { router, values, .. } = &mut self.base.patterns;
+        if let Some(later) = router.outputs_mut().get(PREFETCH_DISTANCE) {
+            values.prefetch(later);
         }
     }
 

@@ -53,6 +53,14 @@ impl<K: RadixKey, T> PartitionMap<K, T> {
         self.0.get_mut(high)?.get_mut(middle)?.get_mut(low)
     }
 
+    /// Hints that the item with this key will be used soon.
+    #[inline]
+    pub(crate) fn prefetch(&self, key: K) {
+        if let Some(item) = self.get(&key) {
+            super::prefetch(item);
+        }
+    }
+
     pub(crate) fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
@@ -71,6 +79,13 @@ impl<K: RadixKey, T> PartitionMap<K, T> {
         T: Default,
     {
         self.get_or_insert_with(key, T::default)
+    }
+
+    pub(crate) fn insert(&mut self, key: K, item: T)
+    where
+        T: Copy,
+    {
+        *self.get_or_insert_with(key, || item) = item;
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<T> {

@@ -40,11 +40,11 @@ pub(super) fn read(
             let messages = rows.entries.iter().filter_map(|it| it.1.message.as_ref());
             cost += messages.map(Bytes::len).sum::<usize>();
             let topics = &mut page.partitions.entry(partition).or_default().topics;
-            topics.insert(name.clone(), rows);
+            topics.insert(name.to_bytes(), rows);
         }
         bytes = bytes.saturating_sub(cost);
         if bytes == 0 {
-            return Some(name.clone());
+            return Some(name.to_bytes());
         }
     }
     None

@@ -1,5 +1,6 @@
 //! This node's copies of partitions: their logs and values, and whether it is owner or replica.
 
+mod prefetching;
 mod sweeping;
 
 use std::collections::BTreeMap;
@@ -330,6 +331,7 @@ impl Copies {
 
     /// Drops from this node's replica logs the records that their owner reports as delivered.
     pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(PartitionId, LogSeq)>) {
+        records.iter().for_each(|it| self.logs.prefetch(it.0));
         for (partition, number) in records {
             let log = self.logs.get_mut(&partition);
             if let Some(log) = log.filter(|log| log.is_replica_of(from)) {

@@ -1,7 +1,5 @@
 //! The log of a partition. It puts the records of all origins in one order.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -9,7 +7,7 @@ use super::replication::Replica;
 use super::stamping::is_of_edge;
 use super::store::is_acked;
 use crate::invariants::invariant;
-use crate::memory::compact;
+use crate::memory::{SmallDeque, compact};
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
 use crate::wire::values::{End, LastRecord, Logged, Record, Stamped};
@@ -27,7 +25,7 @@ pub(super) struct Log {
     /// The records up to this log position are applied to the stored last values.
     pub(super) stored: LogSeq,
     /// Records that some subscribers may not have yet, in order.
-    pub(super) unfinished: VecDeque<Entry>,
+    pub(super) unfinished: SmallDeque<Entry>,
     /// How many records at the front of `unfinished` this node has sent to subscribers. A replica
     /// sends none, and counts those that it has applied to its last values.
     published: usize,
@@ -176,7 +174,8 @@ impl Log {
         {
             let mut waiting = self
                 .unfinished
-                .range(self.acked..)
+                .iter()
+                .skip(self.acked)
                 .map(|entry| &entry.logged.record);
             let waits = waiting.any(|it| it.origin == origin && it.header.last() == number);
             return match waits {
@@ -233,7 +232,7 @@ impl Log {
     /// Marks all records in the log as unpublished, so that a new owner publishes them again.
     pub(super) fn rewind(&mut self) {
         (self.published, self.acked) = (0, 0);
-        for entry in &mut self.unfinished {
+        for entry in self.unfinished.iter_mut() {
             entry.progress = Progress::Unfinished;
         }
     }
@@ -285,12 +284,12 @@ impl Log {
     /// published and stored.
     pub(super) fn take_unpublished(&mut self, number: LogSeq) -> impl Iterator<Item = &mut Entry> {
         let start = self.published;
-        let waiting = self.unfinished.range(start..);
+        let waiting = self.unfinished.iter().skip(start);
         self.published += waiting.take_while(|entry| entry.last() <= number).count();
         let next = self.unfinished.get(self.published);
         let published = next.map_or(self.last, |entry| entry.logged.first - 1);
         self.stored = self.stored.max(published);
-        self.unfinished.range_mut(start..self.published)
+        self.unfinished.iter_mut().take(self.published).skip(start)
     }
 
     /// Notes that all subscribers' nodes have the record of `origin` that ends with the sequence
@@ -311,12 +310,13 @@ impl Log {
             record.origin == origin && record.header.last() == number
         };
         let start = self.after_finished.min(self.unfinished.len());
-        let behind = self.unfinished.range(start..).position(is_it);
+        let behind = self.unfinished.iter().skip(start).position(is_it);
         let found = behind.map(|at| start + at);
-        let found = found.or_else(|| self.unfinished.range(..start).position(is_it));
+        let found = found.or_else(|| self.unfinished.iter().take(start).position(is_it));
         let Some(at) = found else { return false };
-        let is_plain = !is_acked(&self.unfinished[at].logged.record);
-        self.unfinished[at].progress = to;
+        let entry = self.unfinished.get_mut(at).expect("it was found");
+        let is_plain = !is_acked(&entry.logged.record);
+        entry.progress = to;
         self.receivers = if receivers == MISSED { 0 } else { receivers };
         self.after_finished = at + 1;
         if let Ok(at) = self.find_origin(origin) {

@@ -4,9 +4,7 @@
 //! owner confirms it with a *receipt*. The owner does so when its replica has the merged copy. Only
 //! then does the node forget its own copy, unless it is that replica.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-
-use foldhash::fast::FixedState;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::budget::Budget;
 use super::context::Context;
@@ -17,6 +15,7 @@ use super::timers::{
 };
 use super::transfers::Purpose;
 use crate::invariants::invariant;
+use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
 use crate::wire::values::{Message, Receipt};
 use crate::wire::{OfferSeq, PartitionId, PartitionSet};
@@ -40,7 +39,7 @@ pub(super) struct Offers {
     due: BTreeMap<PartitionId, Time>,
     /// For each partition, the owner that has all data of this node's copy, or that is being sent
     /// the copy and has yet to confirm it.
-    covered: HashMap<PartitionId, Cover, FixedState>,
+    covered: PartitionMap<PartitionId, Cover>,
     /// When each owner last sent a piece of a copy to this node as its replica. While more may
     /// follow, this node does not hand back copies that the owner already has, because it may
     /// become their replica again.
@@ -170,7 +169,7 @@ impl Offers {
     pub(super) fn handle_session(&mut self, node: Instance, now: Time) {
         let open = self.covered.iter();
         let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
-        let open: PartitionSet = open.map(|it| *it.0).collect();
+        let open: PartitionSet = open.map(|it| it.0).collect();
         self.undelivered.unite(&open);
         self.check_all_at(open.iter(), now + OFFER_RETRY_AFTER);
         self.retries.remove(&node);

@@ -159,10 +159,11 @@ impl Owner {
         stream: ReplicationSeq,
         count: u64,
     ) {
-        for change in self
+        let changes = self
             .replication
-            .handle_ack(from, stream, count, context.now)
-        {
+            .handle_ack(from, stream, count, context.now);
+        copies.prefetch_for_storing(changes.iter().map(|it| it.partition));
+        for change in changes {
             let Some(completes) = copies.note_acked(change) else {
                 continue;
             };

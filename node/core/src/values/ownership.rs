@@ -1,12 +1,11 @@
 //! Which partitions this node owns, and which of them readers may read. Of two owners, the one with
 //! the higher term may order new messages. Terms do not decide which values win a merge.
 
-use std::collections::{BTreeMap, HashMap};
-
-use foldhash::fast::FixedState;
+use std::collections::BTreeMap;
 
 use super::context::Context;
 use crate::invariants::invariant;
+use crate::memory::PartitionMap;
 use crate::mesh::Instance;
 use crate::wire::values::Message;
 use crate::wire::{PartitionId, PartitionSet, Term};
@@ -32,7 +31,7 @@ pub(super) struct Ownership {
     unannounced: PartitionSet,
     /// For an owned partition, the term since which this node owns it. For a partition without a
     /// log, the last known term.
-    terms: HashMap<PartitionId, Term, FixedState>,
+    terms: PartitionMap<PartitionId, Term>,
     /// For each peer, the partitions that this node last reminded it to claim, each with this
     /// node's term as their owner.
     reminders: BTreeMap<Instance, Vec<(PartitionId, Term)>>,
@@ -106,7 +105,8 @@ impl Ownership {
         self.withheld.remove(partition);
         self.wakeups.wake(partition);
         self.unannounced.remove(partition);
-        self.owned.remove(partition).then(|| self.terms[&partition])
+        let was_owned = self.owned.remove(partition);
+        self.term(partition).filter(|_| was_owned)
     }
 
     /// Gives up all partitions but these.

@@ -10,6 +10,8 @@ use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
 use super::syncs::Syncs;
+use super::topic::StoredMessage;
+use crate::memory::TopicName;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::values::{Fetch, FetchKind, LastHeard, Page, RETIRED};
@@ -111,10 +113,10 @@ impl LastValues {
     pub(crate) fn stored_topics<'a>(
         &'a self,
         prefix: &'a [u8],
-    ) -> impl Iterator<Item = (&'a Bytes, bool)> {
+    ) -> impl Iterator<Item = (&'a [u8], bool)> {
         let values = self.copies.values();
         let names = values.names(prefix, Bound::Unbounded);
-        names.map(|(name, _)| (name, values.has_value(name)))
+        names.map(|(name, _)| (&name[..], values.has_value(name)))
     }
 }
 
@@ -131,7 +133,7 @@ pub(super) fn read(
     let after = after.map_or(Bound::Unbounded, Bound::Excluded);
     let names = copies.values().names(prefix, after);
     let owned = names.filter(|it| copies.owns(it.1));
-    let names = Vec::from_iter(owned.take(limit + 1).map(|it| it.0.clone()));
+    let names = Vec::from_iter(owned.take(limit + 1).map(|it| it.0.to_bytes()));
     let (mut read, mut bytes, mut last) = (Vec::new(), 0, None);
     for (count, name) in names.into_iter().enumerate() {
         if count == limit || bytes >= ANSWER_BYTES {
@@ -143,7 +145,7 @@ pub(super) fn read(
         let entries = copies.values_mut().entries(&name, prefix, now);
         let entries = entries.filter(|_| is_shown);
         let listed = entries.filter(|it| !it.is_deletion() || is_unsynced(it.id()));
-        let messages = Vec::from_iter(listed.map(|it| it.message.clone()));
+        let messages = Vec::from_iter(listed.map(|it| it.message.to_bytes()));
         bytes += messages.iter().map(Bytes::len).sum::<usize>();
         last = Some(name.clone());
         if !messages.is_empty() {
@@ -212,7 +214,7 @@ fn read_partition(
     copies: &mut Copies,
     builder: &mut Builder,
     partition: PartitionId,
-    names: &[Bytes],
+    names: &[TopicName],
     fetch: &Fetch,
 ) {
     let (start, mut count, now) = (builder.body.len(), 0, context.now);
@@ -286,13 +288,13 @@ impl Body {
         self.length
     }
 
-    fn add(&mut self, message: &Bytes) {
+    fn add(&mut self, message: &StoredMessage) {
         self.length += message.len();
         if message.len() <= COPIED_BYTES {
             self.copied.extend_from_slice(message);
         } else {
             self.end_part();
-            self.parts.push(message.clone());
+            self.parts.push(message.to_bytes());
         }
     }
 

@@ -105,6 +105,7 @@ impl Replicas {
         records: Vec<Stamped>,
     ) {
         let (count, mut refused) = (records.len(), BTreeSet::new());
+        copies.prefetch_for_storing(records.iter().map(|it| it.logged.record.partition()));
         for stamped in records {
             let partition = stamped.logged.record.partition();
             if copies.append(from, stamped, context.now) {

@@ -14,6 +14,7 @@ mod forgetting;
 mod index;
 mod keys;
 mod merging;
+mod prefetching;
 mod prefixes;
 mod rows;
 mod rules;
@@ -35,7 +36,7 @@ use self::topics::Topics;
 use super::clock::{StampClock, nanos};
 use super::stamping::{age_of_write, is_of_edge};
 use super::timers::AGE_CLOCK_OFFSET;
-use super::topic::{Entry, Length, Topic, stand_in};
+use super::topic::{Entry, Length, StoredMessage, Topic, stand_in};
 use super::{Stats, topic};
 use crate::copies::Ids;
 use crate::memory::PartitionMap;
@@ -325,7 +326,7 @@ impl Store {
         let topic = self.topic(name).filter(is_fresh).into_iter();
         let entries = topic.flat_map(move |topic| {
             let entries = topic.entries();
-            entries.range(entries.len().saturating_sub(keep)..)
+            entries.iter().skip(entries.len().saturating_sub(keep))
         });
         entries.filter(move |it| topic::matches(&it.message, prefix))
     }
@@ -384,7 +385,7 @@ pub(super) fn unmarked_body(record: &Record) -> Bytes {
 
 /// Whether a topic's value has expired: it is older than `keep-for`, and is no deletion.
 fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
-    let silence = clock(now).saturating_sub(topic.touched);
+    let silence = clock(now).saturating_sub(topic.touched());
     topic.messages() > 0 && keep_for.is_some_and(|most| silence >= most)
 }
 
@@ -455,7 +456,7 @@ impl PartitionCopy {
             origin: run.origin,
             number: run.number + at as u64,
             stamp: run.stamp.saturating_add(at as u64),
-            message: Bytes::copy_from_slice(&body[run.spans[at].range()]),
+            message: StoredMessage::copy_of(&body[run.spans[at].range()]),
         });
         let (hidden, last) = (run.hidden, run.number + (run.spans.len() as u64 - 1));
         let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
@@ -465,7 +466,7 @@ impl PartitionCopy {
                 return true;
             }
             // Drop expired messages first, or the new message would make them visible again.
-            let silence = run.clock.saturating_sub(topic.touched);
+            let silence = run.clock.saturating_sub(topic.touched());
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
                 topic.forget();
             }
@@ -483,11 +484,11 @@ impl PartitionCopy {
                 topic.fingerprint = topic.fingerprint.with((run.origin, run.number), count);
             }
             if is_last(topic) && !was_last {
-                topic.touched = match topic.messages() {
+                topic.touch(match topic.messages() {
                     0 => run.clock,
                     1 => written,
-                    _ => written.max(topic.touched),
-                };
+                    _ => written.max(topic.touched()),
+                });
             }
             is_last(topic)
         })

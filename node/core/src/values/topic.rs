@@ -1,12 +1,17 @@
 //! The last values of one topic.
 
-use std::collections::{BTreeSet, VecDeque};
+mod message;
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{self, Item, WIDEST, item_at};
 
+pub(super) use self::message::StoredMessage;
+use super::clock::nanos;
 use crate::copies::STAND_IN;
 use crate::invariants::invariant;
+use crate::memory::{SmallDeque, TopicName};
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
 use crate::wire::values::{Fingerprint, Id, StoredEntry, TopicEntries};
@@ -36,7 +41,7 @@ pub(crate) struct Entry {
     /// The time of the write by the [clock](super::clock) that the nodes share. It orders the
     /// entries of a topic.
     pub(crate) stamp: Stamp,
-    pub(crate) message: Bytes,
+    pub(crate) message: StoredMessage,
 }
 
 /// A made-up id for a message that must be ordered by its stamp alone, not by its origin's sequence
@@ -87,13 +92,14 @@ pub(super) fn detach(topic: &mut TopicEntries) {
 /// The last messages of one topic, as a node stores them.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
-    pub(super) name: Bytes,
+    pub(super) name: TopicName,
     /// The messages that have not been overwritten, oldest first. Only the first can be a deletion.
-    entries: VecDeque<Entry>,
+    entries: SmallDeque<Entry>,
     has_deletion: bool,
     /// Overwritten messages, which readers do not get. A merge restores them if the messages that
     /// overwrote them turn out to be a publisher's resends.
-    hidden: Vec<Entry>,
+    #[allow(clippy::box_collection, reason = "takes one word instead of three")]
+    hidden: Option<Box<Vec<Entry>>>,
     /// The memory that `entries` takes. The overwritten messages in `hidden` do not count.
     bytes: usize,
     /// The stamp of the topic's last evicted or expired message, or 0. A message with a lower stamp
@@ -101,11 +107,12 @@ pub(super) struct Topic {
     pub(super) forgotten: Stamp,
     /// Identifies all messages that the topic has ever had, including the removed ones.
     pub(super) fingerprint: Fingerprint,
-    /// When the topic's last message arrived, or when its messages were evicted or expired.
-    pub(super) touched: Time,
-    /// The topic's sort key in the eviction order: a copy of `touched`, the time of its last write.
-    /// To save work, the copy is not updated for every message.
-    pub(super) listed: Time,
+    /// When the topic's last message arrived, or when its messages were evicted or expired. As
+    /// nanoseconds, the time takes half the room.
+    touched: u64,
+    /// The topic's sort key in the eviction order: a copy of `touched`. To save work, the key
+    /// is not updated for every message.
+    pub(super) listed: u64,
     /// Counts the changes after which all of the topic's rows on the disk must be rewritten.
     /// Appending new messages and dropping the oldest ones do not count.
     edits: u32,
@@ -133,25 +140,33 @@ pub(super) struct Outline {
 
 impl Topic {
     /// A topic without entries.
-    pub(super) fn new(name: Bytes) -> Self {
+    pub(super) fn new(name: TopicName) -> Self {
         Self {
             name,
-            // Allocate room for one message only, because most topics never have more.
-            entries: VecDeque::with_capacity(1),
+            entries: SmallDeque::default(),
             has_deletion: false,
-            hidden: Vec::new(),
+            hidden: None,
             bytes: 0,
             forgotten: Stamp::ZERO,
             fingerprint: Fingerprint::EMPTY,
-            touched: Time::ZERO,
-            listed: Time::ZERO,
+            touched: 0,
+            listed: 0,
             edits: 0,
         }
     }
 
+    /// When the topic's last message arrived, or when its messages were evicted or expired.
+    pub(super) fn touched(&self) -> Time {
+        Time::from_nanos(self.touched)
+    }
+
+    pub(super) fn touch(&mut self, at: Time) {
+        self.touched = nanos(at);
+    }
+
     pub(super) fn outline(&self) -> Outline {
         Outline {
-            entries: self.hidden.len() + self.entries.len(),
+            entries: self.hidden() + self.entries.len(),
             last: self.entries.back().map(|it| it.stamp),
             forgotten: self.forgotten,
             fingerprint: self.fingerprint,
@@ -161,14 +176,14 @@ impl Topic {
 
     /// The topic's messages that have not been overwritten, oldest first. The first can be a
     /// deletion.
-    pub(super) fn entries(&self) -> &VecDeque<Entry> {
+    pub(super) fn entries(&self) -> &SmallDeque<Entry> {
         &self.entries
     }
 
     /// All stored messages of the topic, oldest first, including the overwritten ones that it
     /// retains for a merge.
     pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Entry> {
-        self.hidden.iter().chain(&self.entries)
+        self.hidden_entries().iter().chain(self.entries.iter())
     }
 
     /// The number of the topic's messages, not counting overwritten ones or a tombstone.
@@ -196,12 +211,20 @@ impl Topic {
     /// The number of overwritten messages that the topic retains, so that a merge of copies can
     /// restore them.
     pub(super) fn hidden(&self) -> usize {
-        self.hidden.len()
+        self.hidden_entries().len()
+    }
+
+    fn hidden_entries(&self) -> &[Entry] {
+        self.hidden.as_deref().map_or(&[], Vec::as_slice)
+    }
+
+    fn set_hidden(&mut self, entries: Vec<Entry>) {
+        self.hidden = (!entries.is_empty()).then(|| Box::new(entries));
     }
 
     /// The bytes of memory taken by the overwritten messages that the topic retains.
     pub(super) fn hidden_cost(&self) -> usize {
-        self.hidden.iter().map(Entry::cost).sum()
+        self.hidden_entries().iter().map(Entry::cost).sum()
     }
 
     /// The stamp of the newest message that one more write would push out of the topic, or 0 if
@@ -259,14 +282,13 @@ impl Topic {
         let hidden = first.min(length.hidden);
         entries.drain(..first - hidden);
         let ranks = entries.iter().map(Entry::rank);
-        let is_same = hidden == self.hidden.len() && ranks.eq(self.all().map(Entry::rank));
+        let is_same = hidden == self.hidden() && ranks.eq(self.all().map(Entry::rank));
         let is_edit = !is_same && !self.is_continued_by(&entries);
         self.edits = self.edits.wrapping_add(u32::from(is_edit));
-        self.hidden = entries.drain(..hidden).collect();
+        self.set_hidden(entries.drain(..hidden).collect());
         self.has_deletion = entries.first().is_some_and(Entry::is_deletion);
         self.bytes = entries.iter().map(Entry::cost).sum();
-        entries.shrink_to_fit();
-        self.entries = entries.into();
+        self.entries = entries.into_iter().collect();
     }
 
     /// Whether replacing the topic's entries with `entries` would append newer ones, and change
@@ -281,24 +303,26 @@ impl Topic {
     /// Sets the time of the topic's last write to `touched`, and marks the topic to be written to
     /// the disk again.
     pub(super) fn correct_age(&mut self, touched: Time) {
-        (self.touched, self.edits) = (touched, self.edits.wrapping_add(1));
+        (self.touched, self.edits) = (nanos(touched), self.edits.wrapping_add(1));
     }
 
     /// Shortens the topic to its newest `keep` entries. Up to `hidden` of the older entries are
     /// retained, invisible to readers, so that a merge can restore them.
     pub(super) fn cut(&mut self, keep: usize, hidden: usize) {
+        let mut older = self.hidden.take().map_or_else(Vec::new, |it| *it);
         while self.entries.len() > keep
             && let Some(oldest) = self.entries.pop_front()
         {
             self.bytes -= oldest.cost();
             self.has_deletion = false;
             if hidden > 0 {
-                self.hidden.push(oldest);
+                older.push(oldest);
             }
         }
-        if self.hidden.len() > hidden {
-            self.hidden = self.hidden.split_off(self.hidden.len() - hidden);
+        if older.len() > hidden {
+            older = older.split_off(older.len() - hidden);
         }
+        self.set_hidden(older);
     }
 
     /// Removes all entries, but remembers their highest stamp. So a merge with another copy can
@@ -306,7 +330,6 @@ impl Topic {
     pub(super) fn forget(&mut self) {
         self.forgotten = self.stamp();
         self.cut(0, 0);
-        self.entries.shrink_to_fit();
         invariant(
             "a topic without entries counts no bytes and no deletion",
             || self.bytes == 0 && !self.has_deletion,
@@ -318,7 +341,7 @@ impl Topic {
 /// Also lowers stamps so that each origin's entries are in the order of their sequence numbers,
 /// because owners may have raised them unequally. Returns whether any stamp was lowered.
 fn rank(entries: &mut Vec<Entry>) -> bool {
-    entries.sort_by(|a, b| (b.id(), a.stamp, &a.message).cmp(&(a.id(), b.stamp, &b.message)));
+    entries.sort_by(|a, b| (b.id(), a.stamp, &*a.message).cmp(&(a.id(), b.stamp, &*b.message)));
     let mut pairs = entries.windows(2);
     let mut is_lowered = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
     entries.dedup_by_key(|it| it.id());
@@ -370,13 +393,13 @@ pub(super) fn matches(message: &[u8], prefix: &[u8]) -> bool {
     }
 }
 
-impl From<Entry> for StoredEntry {
-    fn from(entry: Entry) -> Self {
+impl From<&Entry> for StoredEntry {
+    fn from(entry: &Entry) -> Self {
         Self {
             origin: entry.origin,
             number: entry.number,
             stamp: entry.stamp,
-            message: entry.message.into(),
+            message: entry.message.to_bytes().into(),
         }
     }
 }
@@ -389,10 +412,7 @@ impl From<&StoredEntry> for Entry {
             origin: entry.origin,
             number: entry.number,
             stamp: entry.stamp,
-            message: match entry.message.len() > DETACHED_BYTES {
-                true => entry.message.0.clone(),
-                false => entry.message.to_vec().into(),
-            },
+            message: StoredMessage::of_detached(&entry.message),
         }
     }
 }
@@ -405,6 +425,11 @@ mod tests {
     /// A test case: the frames of a message, its expected topic name, and whether the message is a
     /// deletion.
     type Case = (&'static [&'static [u8]], &'static [u8], bool);
+
+    #[test]
+    fn a_topic_with_one_message_stays_small() {
+        assert!(size_of::<Topic>() <= 136);
+    }
 
     #[test]
     fn a_value_belongs_to_the_first_frame_or_to_the_part_before_the_first_space() {

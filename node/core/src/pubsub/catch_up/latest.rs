@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
-use std::rc::Rc;
 
 use foldhash::fast::RandomState;
 use zmesh_zmtp::frames::{Span, message};
@@ -12,7 +11,7 @@ use zmesh_zmtp::frames::{Span, message};
 use super::digest::{Digest, for_each_topic};
 use super::stamps::{Deletions, OriginStamp};
 use crate::invariants::invariant;
-use crate::memory::{PartitionMap, Shrink};
+use crate::memory::{PartitionMap, Shrink, TopicName};
 use crate::names::deletes;
 use crate::wire::{PartitionId, Stamp};
 
@@ -48,9 +47,9 @@ impl<'a> Name<'a> {
 /// stamp is above its partition's entry in `highest`.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
-    topics: HashMap<Rc<[u8]>, Value, RandomState>,
-    names: BTreeSet<Rc<[u8]>>,
-    by_partition: BTreeSet<(PartitionId, Rc<[u8]>)>,
+    topics: HashMap<TopicName, Value, RandomState>,
+    names: BTreeSet<TopicName>,
+    by_partition: BTreeSet<(PartitionId, TopicName)>,
     bytes: usize,
     /// The most bytes that this table of delivered values may take. Beyond that, it forgets the
     /// topics that were updated least recently. Subscribers may get the value of such a topic
@@ -207,9 +206,9 @@ impl Latest {
                 std::mem::replace(known, Value { partition, ..value }).digest,
             ));
         }
-        let shared: Rc<[u8]> = name.into();
-        self.by_partition.insert((partition, Rc::clone(&shared)));
-        self.names.insert(Rc::clone(&shared));
+        let shared: TopicName = name.into();
+        self.by_partition.insert((partition, shared.clone()));
+        self.names.insert(shared.clone());
         self.topics.insert(shared, value);
         self.bytes += cost(name);
         while self.bytes > self.limit {

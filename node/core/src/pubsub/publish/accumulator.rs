@@ -14,6 +14,7 @@ use zmesh_partition::PARTITIONS;
 
 use super::gather::{Run, join};
 use crate::invariants::invariant;
+use crate::memory::prefetch;
 use crate::mesh::Time;
 use crate::stats::Amount;
 use crate::wire::StreamId;
@@ -77,6 +78,9 @@ impl Accumulator {
             length: message.len() as u32,
         });
         bucket.bytes.extend_from_slice(message);
+        // Load the room for the bucket's next message, or writing it would stall the processor.
+        let room = bucket.bytes.spare_capacity_mut();
+        prefetch(&room[..message.len().min(room.len())]);
         bucket.added_at = now;
         self.cost += message.len() + size_of::<Entry>();
     }
@@ -135,15 +139,19 @@ impl Bucket {
     /// Copies the bucket's messages into a new buffer, sorted by stream. Returns the buffer and its
     /// runs: ranges of messages of one stream, each of which becomes a record.
     pub(crate) fn to_runs(&self) -> (Bytes, Vec<Run>) {
-        let mut end = 0;
-        let mut sorted = Vec::from_iter(self.entries.iter().map(|entry| {
-            end += entry.length as usize;
-            (entry, end)
+        let (mut ranges, mut end) = (Vec::with_capacity(self.entries.len()), 0);
+        // Plain numbers sort fastest. The index in their low bits keeps each topic's order.
+        let mut order = Vec::from_iter(self.entries.iter().zip(0..).map(|(entry, index)| {
+            let range = end..end + entry.length as usize;
+            prefetch(&self.bytes[range.clone()]);
+            end = range.end;
+            ranges.push(range);
+            (u64::from(entry.stream.get()) << 48) | (u64::from(entry.key) << 32) | index
         }));
-        sorted.sort_by_key(|(it, _)| u32::from(it.stream.get()) << 16 | u32::from(it.key));
-        let runs = sorted.into_iter().map(|(entry, end)| Run {
-            stream: entry.stream,
-            range: end - entry.length as usize..end,
+        order.sort_unstable();
+        let runs = order.iter().map(|it| *it as u32 as usize).map(|index| Run {
+            stream: self.entries[index].stream,
+            range: ranges[index].clone(),
             messages: 1,
         });
         join(&self.bytes, runs, self.bytes.len())

@@ -13,6 +13,7 @@ use super::flight::{Flight, Source, Stage, Tally};
 use super::hand_off::HandOff;
 use super::outbox::{Assigned, New, Outbox, Undone};
 use super::trace::trace_of;
+use crate::memory::prefetch;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Inner, Output};
 use crate::pubsub::context::{Context, EXEMPT_SHARE};
@@ -63,6 +64,11 @@ struct Direct {
 impl InFlight {
     pub(crate) fn set_clock_start(&mut self, stamp: Stamp) {
         self.outbox.set_clock_start(stamp);
+    }
+
+    /// Hints that a record of this stream is about to be numbered or finished.
+    pub(crate) fn prefetch(&self, stream: StreamId) {
+        self.outbox.prefetch(stream);
     }
 
     /// Gives sequence numbers to a record on topics with one order, charges it to its publisher's
@@ -152,6 +158,14 @@ impl InFlight {
     /// for no other node, frees their publishers' budgets and sends the acks that are due.
     pub(crate) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
         let (mut resumed, at) = (Vec::new(), context.now.saturating_sub(tally.put_off));
+        tally.flights.iter().for_each(|it| prefetch(&**it));
+        for flight in &tally.flights {
+            if let Source::Stream { origin, stream } = flight.source
+                && origin == context.me
+            {
+                self.prefetch(stream);
+            }
+        }
         for flight in tally.flights {
             flight.done_at.set(flight.done_at.get().max(at));
             if !tally.exempt {
@@ -306,8 +320,8 @@ impl InFlight {
             self.finish(context, record);
         } else if let Some(peer) = context.peers.by_instance_mut(origin)
             && peer.is_member()
+            && peer.traffic.due.queue_done(record)
         {
-            peer.traffic.due.queue_done(record);
             context.outputs.push_back(Output::Link(origin));
         }
     }

@@ -5,13 +5,11 @@
 //! Until then, new records wait in order. If the old owner is gone, or waits only for dead nodes,
 //! the new one gets all unfinished records again, in order, and receivers skip duplicates.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 
 use super::budgets::RECORD_BYTES;
 use crate::invariants::invariant;
-use crate::memory::{PartitionMap, Shrink, compact};
+use crate::memory::{PartitionMap, SmallDeque, compact};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::timers::RESEND_VALUES_AFTER;
 use crate::stats::Times;
@@ -55,7 +53,7 @@ pub(crate) struct StreamState {
     target: Instance,
     /// The version of the ring at which the partition's owner was last looked up.
     checked: u64,
-    undone: VecDeque<Undone>,
+    undone: SmallDeque<Undone>,
     /// How many of `undone`, from the front, were copied out of their read buffers.
     compacted: usize,
     /// How many of `undone`, from the front, were sent to `target`. The others wait for a change of
@@ -103,6 +101,10 @@ impl Outbox {
         self.clock_start = stamp;
     }
 
+    pub(crate) fn prefetch(&self, stream: StreamId) {
+        self.streams.prefetch(stream);
+    }
+
     /// Gives a record its sequence numbers and stamp, and keeps it until its owner reports it as
     /// done. Calls `desired` to look up that owner if the partition has no unfinished records and
     /// the ring's `version` has changed since the last lookup.
@@ -119,7 +121,7 @@ impl Outbox {
             next: MessageSeq::FIRST,
             target: Instance(0),
             checked: u64::MAX,
-            undone: VecDeque::new(),
+            undone: SmallDeque::default(),
             compacted: 0,
             assigned: 0,
             moving: None,
@@ -169,9 +171,7 @@ impl Outbox {
         let Some(state) = self.streams.get_mut(&stream) else {
             return (None, false);
         };
-        let undone = &state.undone;
-        let found = undone.binary_search_by_key(&last, |record| record.header.last());
-        let Ok(index) = found else {
+        let Some(index) = state.find(last) else {
             return (None, false);
         };
         // Lower the count of records sent to the owner only if it includes this record. It may not:
@@ -180,7 +180,6 @@ impl Outbox {
         state.assigned -= usize::from(index < state.assigned);
         state.compacted -= usize::from(index < state.compacted);
         let record = state.undone.remove(index);
-        state.undone.shrink();
         let exempt = record.iter().filter(|record| record.exempt);
         self.exempt_bytes -= exempt.map(Undone::cost).sum::<usize>();
         (record, state.moving.is_some() && state.assigned == 0)
@@ -195,9 +194,8 @@ impl Outbox {
         last: MessageSeq,
         max_bytes: usize,
     ) -> Option<Undone> {
-        let undone = &mut self.streams.get_mut(&stream)?.undone;
-        let index = undone.binary_search_by_key(&last, |it| it.header.last());
-        let record = &mut undone[index.ok()?];
+        let state = self.streams.get_mut(&stream)?;
+        let record = state.undone.get_mut(state.find(last)?)?;
         let bytes = self.exempt_bytes + if record.exempt { 0 } else { record.cost() };
         let before = (bytes <= max_bytes).then(|| record.clone())?;
         self.exempt_bytes = bytes;
@@ -208,8 +206,8 @@ impl Outbox {
     /// Whether the record that ends with the sequence number `last` still waits for its owner to
     /// report it as done.
     pub(crate) fn has(&self, stream: StreamId, last: MessageSeq) -> bool {
-        let find = |it: &StreamState| it.undone.binary_search_by_key(&last, |it| it.header.last());
-        self.streams.get(&stream).is_some_and(|it| find(it).is_ok())
+        let state = self.streams.get(&stream);
+        state.is_some_and(|it| it.find(last).is_some())
     }
 
     /// The owner that a partition's records are sent to.
@@ -221,11 +219,8 @@ impl Outbox {
     pub(crate) fn is_reached(&self, stream: StreamId) -> bool {
         let state = self.streams.get(&stream);
         state.is_some_and(|it| {
-            it.undone
-                .iter()
-                .take(it.assigned)
-                .rev()
-                .all(|it| it.is_reached)
+            let unsent = it.undone.len() - it.assigned;
+            it.undone.iter().rev().skip(unsent).all(|it| it.is_reached)
         })
     }
 
@@ -397,6 +392,12 @@ impl Undone {
 }
 
 impl StreamState {
+    /// The index in `undone` of the record that ends with the sequence number `last`.
+    fn find(&self, last: MessageSeq) -> Option<usize> {
+        let index = self.undone.partition_point(|it| it.header.last() < last);
+        (self.undone.get(index)?.header.last() == last).then_some(index)
+    }
+
     fn is_waiting(&self) -> bool {
         self.moving.is_some() && !self.undone.is_empty()
     }

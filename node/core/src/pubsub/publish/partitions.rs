@@ -1,36 +1,68 @@
 //! A cache of topics' partitions.
 
-use std::collections::HashMap;
+use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
+use hashbrown::HashTable;
 use zmesh_partition::Partition;
 
-use crate::pubsub::interest::prefixes::Prefix;
+use crate::memory::TopicName;
 use crate::wire::PartitionId;
 
 /// The cache of topics' partitions is cleared when it has this many entries.
-const MOST_REMEMBERED: usize = 65_536;
+const MOST_REMEMBERED: usize = 1 << u16::BITS;
 
 /// Caches the partition of each topic key: the part of a topic, up to its first space, that
 /// determines the partition.
 #[derive(Debug, Default)]
-pub(crate) struct Partitions(HashMap<Prefix, PartitionId, RandomState>);
+pub(crate) struct Partitions {
+    entries: Vec<(TopicName, PartitionId)>,
+    /// Positions in `entries`. Unlike a table of whole entries, this table fits into the
+    /// processor's cache.
+    positions: HashTable<u16>,
+    hasher: RandomState,
+}
 
 impl Partitions {
     /// The partition for a topic's `key`, which is the part of the topic up to its first space.
     pub(crate) fn of_key(&mut self, key: &[u8]) -> PartitionId {
-        if let Some(partition) = self.0.get(key) {
-            return *partition;
+        let (entries, hash) = (&mut self.entries, self.hasher.hash_one(key));
+        let is_it = |at: &u16| *entries[usize::from(*at)].0 == *key;
+        if let Some(at) = self.positions.find(hash, is_it) {
+            return entries[usize::from(*at)].1;
         }
-        if self.0.len() >= MOST_REMEMBERED {
-            self.0.clear();
+        if entries.len() >= MOST_REMEMBERED {
+            entries.clear();
+            self.positions.clear();
         }
-        let partition = Partition::of_key(key).into();
-        self.0.insert(key.into(), partition);
+        let (at, partition) = (entries.len() as u16, Partition::of_key(key).into());
+        entries.push((key.into(), partition));
+        let hash_of = |at: &u16| self.hasher.hash_one(&entries[usize::from(*at)].0);
+        self.positions.insert_unique(hash, at, hash_of);
         partition
     }
 
     pub(crate) fn of_topic(&mut self, topic: &[u8]) -> PartitionId {
         self.of_key(zmesh_partition::key(topic))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_stays_correct_and_bounded_when_it_overflows() {
+        let mut partitions = Partitions::default();
+        for number in 0..MOST_REMEMBERED + 100 {
+            let key = number.to_le_bytes();
+            let first = partitions.of_key(&key);
+            assert_eq!(partitions.of_key(&key), first);
+            assert!(number % 64 > 0 || first == Partition::of_key(&key).into());
+        }
+        assert_eq!(
+            (partitions.entries.len(), partitions.positions.len()),
+            (100, 100)
+        );
     }
 }

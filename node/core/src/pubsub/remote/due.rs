@@ -72,8 +72,10 @@ impl Due {
         self.answer = Some(version);
     }
 
-    pub(crate) fn queue_done(&mut self, record: RecordAck) {
+    /// Schedules the ack of a record to its origin. Returns whether this is the first waiting ack.
+    pub(crate) fn queue_done(&mut self, record: RecordAck) -> bool {
         self.done.push(record);
+        self.done.len() == 1
     }
 
     pub(crate) fn queue_reached(&mut self, record: RecordAck) {

@@ -232,6 +232,7 @@ impl Router {
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
             Message::Restored(it) => context.refresh.handle_restored(&it),
             Message::Done { records } => {
+                records.iter().for_each(|it| in_flight.prefetch(it.stream));
                 for record in records {
                     in_flight.finish(context, record);
                 }

@@ -35,7 +35,7 @@ pub(super) fn place(
     let (guard, first) = (Guard::of_key(key)?, plain(&record.body));
     let (name, mut record) = (name_of(&first_in(&first)?, &first), record.clone());
     let stored = values.entries(name, b"", now).last();
-    let stored = stored.map(|it| (it.stamp, it.message.clone()));
+    let stored = stored.map(|it| (it.stamp, it.message.to_bytes()));
     let last = stored.max(last_unpublished(name, log));
     if let Some((stamp, message)) = &last {
         let value = first_in(message).filter(|it| !deletes(it, message));

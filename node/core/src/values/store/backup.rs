@@ -7,7 +7,7 @@ use crate::disk::Outcomes;
 use crate::mesh::Time;
 use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
 use crate::values::topic::{self, Entry, stand_in};
-use crate::wire::values::{Contents, TopicEntries};
+use crate::wire::values::{Contents, StoredEntry, TopicEntries};
 use crate::wire::{PartitionId, Stamp};
 
 impl Store {
@@ -53,9 +53,9 @@ impl Store {
         if again && current(self).is_none() {
             // The messages are restored under new ids, so put a deletion before them. Without it, a
             // merge could bring them back under their old ids, too, and they would appear twice.
-            let mut deletion = last.clone();
-            deletion.message = topic::deletion_of(&last.message);
-            theirs.entries.insert(0, deletion.into());
+            let mut deletion = StoredEntry::from(&last);
+            deletion.message = topic::deletion_of(&last.message).into();
+            theirs.entries.insert(0, deletion);
             let first = self.next_stamp(partition, now);
             for (stamp, entry) in (first.get()..u64::MAX).zip(&mut theirs.entries) {
                 ((entry.origin, entry.number), entry.stamp) = (stand_in(stamp), Stamp::new(stamp));

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use bytes::Bytes;
-
 use super::Store;
 use super::changed::{Changed, Unwritten, Written};
 use super::rows::topic_rows;
 use crate::disk::{Clocks, EntryRow, KeyRow, PartitionRows, TopicRows};
+use crate::memory::TopicName;
 use crate::mesh::Time;
 use crate::wire::values::TopicEntries;
 use crate::wire::{PartitionId, PartitionSet, Stamp};
@@ -134,11 +133,11 @@ impl Store {
         (batch.partitions, batch.keys)
     }
 
-    fn names_between(&self, one: &Bytes, next: &Bytes) -> usize {
+    fn names_between(&self, one: &TopicName, next: &TopicName) -> usize {
         let later = self
             .index
             .names
-            .range::<Bytes, _>((Excluded(one), Unbounded));
+            .range::<TopicName, _>((Excluded(one), Unbounded));
         later.take(PAGE_ROWS).take_while(|it| it.0 < next).count()
     }
 
@@ -150,7 +149,7 @@ impl Store {
         changed: &mut Changed,
         partition: PartitionId,
         mut rest: Unwritten,
-        only: Option<&Bytes>,
+        only: Option<&TopicName>,
     ) {
         let (mut needs_seen, may_split) = (false, rest.bulk > SHARE_BYTES || !rest.is_awaited());
         while (batch.room > 0 || !may_split)
@@ -183,7 +182,7 @@ impl Store {
             let bytes = sizes.sum::<usize>().max(ROW_BYTES);
             batch.spend(bytes);
             rest.bulk = rest.bulk.saturating_sub(bytes);
-            let all = batch.rows_of(partition);
+            let (all, name) = (batch.rows_of(partition), name.to_bytes());
             all.new_topics
                 .extend((written == Written::Nothing).then(|| name.clone()));
             all.topics.insert(name, rows);

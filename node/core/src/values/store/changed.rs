@@ -7,15 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use bytes::Bytes;
-
 use crate::invariants::invariant;
+use crate::memory::TopicName;
 use crate::values::topic::{Outline, Topic};
 use crate::wire::{PartitionId, PartitionSet, Stamp};
 
 /// A place in the order in which changed topics are written to the disk. They are written in
 /// repeated passes through their sorted names, so this is the number of a pass and a topic's name.
-type Position = (u64, Bytes);
+type Position = (u64, TopicName);
 
 /// The changes of last values that are in no disk batch yet.
 ///
@@ -41,7 +40,7 @@ pub(in crate::values) struct Changed {
 /// The changes of one partition that have yet to be written to the disk.
 #[derive(Debug, Default)]
 pub(super) struct Unwritten {
-    pub(super) topics: BTreeMap<Bytes, Written>,
+    pub(super) topics: BTreeMap<TopicName, Written>,
     /// The bytes from merged copies that have yet to be written to the disk. If they exceed a
     /// batch, the partition's changes may be split over batches even though an ack waits for them.
     /// Newly published messages do not count, or a fast publisher could delay that ack for ever.
@@ -181,7 +180,7 @@ impl Changed {
     /// order of names. Also returns that topic's name, or `None` if all the partition's topics must
     /// be written now. They must once a peer has waited a whole pass through the names for its copy
     /// to be written.
-    pub(super) fn take_next(&mut self) -> Option<(PartitionId, Unwritten, Option<Bytes>)> {
+    pub(super) fn take_next(&mut self) -> Option<(PartitionId, Unwritten, Option<TopicName>)> {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);
         }
@@ -209,7 +208,7 @@ impl Changed {
     fn place(&mut self, partition: PartitionId) {
         let it = self.partitions.get_mut(&partition).expect("it is listed");
         let (round, name) = &self.cursor;
-        let mut later = it.topics.range::<Bytes, _>((Excluded(name), Unbounded));
+        let mut later = it.topics.range::<TopicName, _>((Excluded(name), Unbounded));
         let head = match (later.next(), it.topics.first_key_value()) {
             (Some((next, _)), _) => (*round, next.clone()),
             (None, Some((first, _))) => (round + 1, first.clone()),

@@ -80,7 +80,7 @@ impl Store {
         }
         let unread = entries
             .into_iter()
-            .flat_map(move |it| it.range(it.len() - count..));
+            .flat_map(move |it| it.iter().skip(it.len() - count));
         Unread {
             cursor: cursor(seen),
             is_gap: start != Start::Oldest && !is_start(seen),

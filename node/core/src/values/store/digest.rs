@@ -32,7 +32,7 @@ impl Store {
             }
             items += topic.entries().len().max(1);
             if topic.messages() > 0 {
-                silent_ms = silent_ms.max(age_ms(topic.touched, now));
+                silent_ms = silent_ms.max(age_ms(topic.touched(), now));
             }
         }
         let mut keys = Vec::from_iter(self.keys.of(partition));

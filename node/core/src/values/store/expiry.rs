@@ -99,7 +99,7 @@ impl PartitionCopy {
     /// Finds the time at which the partition's next value with `notify-expiry` expires.
     pub(super) fn find_expiry(&mut self, rules: &mut Orders) {
         let live = self.topics.values().filter(|it| it.messages() > 0);
-        let ends = live.filter_map(|it| Some(it.touched + rules.notifies_after(&it.name)?));
+        let ends = live.filter_map(|it| Some(it.touched() + rules.notifies_after(&it.name)?));
         self.expires_at = ends.min();
     }
 }

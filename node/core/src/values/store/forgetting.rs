@@ -124,7 +124,7 @@ impl Store {
         self.index
             .change(partition, &mut copy.topics, name, |topic| {
                 topic.forget();
-                topic.touched = clock(now);
+                topic.touch(clock(now));
             });
         if self.rules.notifies_after(name).is_some() {
             self.unannounced.insert(partition);
@@ -144,7 +144,7 @@ impl Store {
         let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
         let start = self.stamps.start().as_time();
         let written = match topic.entries().is_empty() {
-            false => Some(topic.touched),
+            false => Some(topic.touched()),
             true if keep_for.is_some() => None,
             true => clock(topic.forgotten.as_time()).checked_sub(start),
         };
@@ -221,7 +221,7 @@ impl Store {
         let Some(mut copy) = self.copies.remove(&partition) else {
             return;
         };
-        while let Some(name) = copy.topics.first().map(|it| it.name.clone()) {
+        while let Some(name) = copy.topics.last().map(|it| it.name.clone()) {
             self.index.remove(partition, &mut copy.topics, &name);
         }
         invariant("a partition without topics counts no bytes", || {

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-
 use super::changed::Changed;
 use super::topics::Topics;
+use crate::memory::TopicName;
 use crate::mesh::Time;
 use crate::settings::Shares;
+use crate::values::clock::nanos;
 use crate::values::timers::EVICTION_ORDER_PRECISION;
 use crate::values::topic::{MOST_HIDDEN, Topic};
 use crate::wire::{PartitionId, Stamp};
@@ -21,7 +21,7 @@ const HIDDEN_BYTES: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// The partition of each stored topic, by the topic's name.
-    pub(super) names: BTreeMap<Bytes, PartitionId>,
+    pub(super) names: BTreeMap<TopicName, PartitionId>,
     /// The topics that have messages and may be evicted when memory is short.
     pub(super) live: List,
     /// The topics that have messages and are never evicted, because their names start with one of
@@ -33,7 +33,7 @@ pub(super) struct Index {
     pub(super) ended: List,
     /// The names of the topics that retain overwritten messages, which a merge of copies may
     /// restore.
-    pub(super) hiding: BTreeSet<Bytes>,
+    pub(super) hiding: BTreeSet<TopicName>,
     pub(super) hidden_bytes: usize,
     pub(super) messages: usize,
     /// Tells which restricted client may publish on a topic. The topic's memory counts towards that
@@ -48,7 +48,7 @@ pub(super) struct Index {
 /// Topics in the order of their last write ([`Topic::listed`]), and their total memory.
 #[derive(Debug, Default)]
 pub(super) struct List {
-    pub(super) by_silence: BTreeSet<(Time, Bytes)>,
+    pub(super) by_silence: BTreeSet<(u64, TopicName)>,
     pub(super) bytes: usize,
 }
 
@@ -79,7 +79,7 @@ impl Index {
         let is_moved = was_void
             || topic.is_void()
             || was_live != is_live
-            || topic.touched.abs_diff(topic.listed) >= EVICTION_ORDER_PRECISION;
+            || topic.touched().abs_diff(Time::from_nanos(topic.listed)) >= EVICTION_ORDER_PRECISION;
         let is_protected = self.is_protected(name);
         let share = self.shares.find(name).filter(|_| !is_protected);
         if let Some(list) = share.filter(|_| was_live).map(|it| &mut self.shared[it]) {
@@ -108,7 +108,7 @@ impl Index {
             self.names.insert(topic.name.clone(), partition);
         }
         if is_moved {
-            topic.listed = topic.touched;
+            topic.listed = nanos(topic.touched());
         }
         self.list(is_live, is_protected).add(topic, is_moved);
         if let Some(share) = share.filter(|_| is_live) {
@@ -191,7 +191,7 @@ impl Index {
 
     /// The name of the topic to evict next: the least recently written one. If the topics of one
     /// restricted client use more than half of the memory `limit`, the topic is chosen among those.
-    pub(super) fn next_evicted(&self, limit: usize) -> Option<Bytes> {
+    pub(super) fn next_evicted(&self, limit: usize) -> Option<TopicName> {
         let greedy = self.shared.iter().find(|it| it.bytes > limit / 2);
         greedy.unwrap_or(&self.live).oldest().map(|(_, name)| name)
     }
@@ -231,7 +231,8 @@ impl List {
 
     /// The least recently written topic of this list: the approximate time of that write, and the
     /// topic's name.
-    pub(super) fn oldest(&self) -> Option<(Time, Bytes)> {
-        self.by_silence.first().cloned()
+    pub(super) fn oldest(&self) -> Option<(Time, TopicName)> {
+        let (listed, name) = self.by_silence.first()?;
+        Some((Time::from_nanos(*listed), name.clone()))
     }
 }

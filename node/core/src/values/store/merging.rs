@@ -272,9 +272,9 @@ impl PartitionCopy {
 fn export(topic: &Topic, now: Time) -> impl Iterator<Item = TopicEntries> {
     let all = TopicEntries {
         name: topic.name.to_vec(),
-        silent_ms: age_ms(topic.touched, now),
+        silent_ms: age_ms(topic.touched(), now),
         forgotten: topic.forgotten,
-        entries: topic.all().cloned().map(Into::into).collect(),
+        entries: topic.all().map(Into::into).collect(),
         fingerprint: Appended(topic.fingerprint),
     };
     parts(all, topic.hidden())
@@ -337,13 +337,13 @@ fn merge_topic(
     );
     let is_replaced = last != before.last().map(|it| it.1) || last.is_none() && is_later;
     if is_replaced && !(other.entries.is_empty() && other.forgotten == Stamp::ZERO) {
-        topic.touched = touched;
+        topic.touch(touched);
     }
     // If the other copy has the same value with a clearly lower age, adopt that age, because a
     // value that expires too early is lost. Ages can differ, because each restarted node estimates
     // how long it was down.
     let is_same = last == other.entries.last().map(|it| (it.origin, it.number));
-    if topic.messages() > 0 && is_same && touched > topic.touched + AGE_ERROR {
+    if topic.messages() > 0 && is_same && touched > topic.touched() + AGE_ERROR {
         topic.correct_age(touched);
         return true;
     }

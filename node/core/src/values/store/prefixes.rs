@@ -2,9 +2,8 @@
 
 use std::ops::Bound;
 
-use bytes::Bytes;
-
 use super::Store;
+use crate::memory::TopicName;
 use crate::names::stem;
 use crate::wire::{PartitionId, PartitionSet};
 
@@ -24,7 +23,7 @@ impl Store {
         &'a self,
         prefix: &'a [u8],
         after: Bound<&'a [u8]>,
-    ) -> impl Iterator<Item = (&'a Bytes, PartitionId)> {
+    ) -> impl Iterator<Item = (&'a TopicName, PartitionId)> {
         // Search only for the prefix up to its first space. In a one-frame message, the topic's
         // name ends there, and the rest of the prefix matches the body.
         let stem = stem(prefix);
@@ -38,7 +37,11 @@ impl Store {
     }
 
     /// The names of a partition's topics whose messages can match a prefix.
-    pub(in crate::values) fn names_in(&self, partition: PartitionId, prefix: &[u8]) -> Vec<Bytes> {
+    pub(in crate::values) fn names_in(
+        &self,
+        partition: PartitionId,
+        prefix: &[u8],
+    ) -> Vec<TopicName> {
         let copy = self.copies.get(&partition).into_iter();
         copy.flat_map(|it| it.topics.names(stem(prefix)))
             .cloned()

@@ -146,8 +146,8 @@ pub(super) fn topic_rows(
     let row = |message| EntryRow {
         forgotten: topic.forgotten,
         touched_at: (
-            before(clocks.running, topic.touched, now),
-            before(clocks.elapsed, topic.touched, now),
+            before(clocks.running, topic.touched(), now),
+            before(clocks.elapsed, topic.touched(), now),
         ),
         message,
         shown: (topic.hidden() > 0).then(|| topic.entries().len()),
@@ -162,7 +162,7 @@ pub(super) fn topic_rows(
     // Give each row the fingerprint up to its own message, because a batch can end after any row.
     let mut rest = topic.fingerprint;
     let mut entries = Vec::from_iter(new.map(|it| {
-        let mut row = row(Some(it.message.clone()));
+        let mut row = row(Some(it.message.to_bytes()));
         (row.fingerprint, rest) = (rest, rest.without(it.id()));
         (rank(it), row)
     }));

@@ -69,8 +69,10 @@ fn write(values: &mut Store, id: (u64, u64), topic: &str, value: &str, second: u
 
 fn read_at(values: &mut Store, topic: &str, now: Time) -> Vec<String> {
     let entries = values.entries(topic.as_bytes(), b"", now);
-    let messages = entries.filter(|it| !it.is_deletion()).map(|it| &it.message);
-    let text = |it: &Bytes| String::from_utf8_lossy(&it[topic.len() + 4..]).into_owned();
+    let messages = entries
+        .filter(|it| !it.is_deletion())
+        .map(|it| &*it.message);
+    let text = |it: &[u8]| String::from_utf8_lossy(&it[topic.len() + 4..]).into_owned();
     messages.map(text).collect()
 }
 

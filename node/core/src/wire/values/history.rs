@@ -7,6 +7,7 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::Id;
+use crate::memory::prefetch;
 use crate::mesh::{Instance, mix};
 use crate::wire::{LogSeq, Stamp, Term};
 
@@ -157,6 +158,11 @@ impl Ancestry {
         let mut theirs = other.versions.iter();
         theirs.next().is_none_or(|it| self.has(it))
             && theirs.all(|it| self.has(it) || Some(it.stamp) < oldest)
+    }
+
+    /// Hints that a version will be noted soon.
+    pub(crate) fn prefetch(&self) {
+        prefetch(&self.versions[..]);
     }
 
     fn has(&self, version: &Version) -> bool {

@@ -183,6 +183,9 @@ impl Origin {
         records: Records,
     ) {
         let (chunk, limits) = (&records.buffer, context.limits.frames);
+        for run in &records.runs {
+            self.in_flight.prefetch(run.stream);
+        }
         for run in records.runs {
             owner.count_topics(limits, run.messages, chunk, run.range.clone());
             let new = New {
