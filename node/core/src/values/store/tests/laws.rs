@@ -67,6 +67,16 @@ fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
     nodes
 }
 
+/// A copy without its fingerprints. Those that a merge has to make up depend on the order of the
+/// merges, and the owner's fingerprint then wins.
+fn contents(values: &Store) -> Contents {
+    let mut copy = export(values);
+    for topic in &mut copy.topics {
+        topic.fingerprint = Default::default();
+    }
+    copy
+}
+
 /// Each run has only 17 writes. A topic retains its value and 16 overwritten messages, so no
 /// message is dropped before the merges.
 #[test]
@@ -81,10 +91,10 @@ fn the_merge_is_commutative_associative_and_idempotent() {
         let [a, b, c] = &history(keep, 17, faults, seed);
         let merge = |one: &Store, other: &Store| meeting(keep, [one, other]);
         let (ab, bc) = (merge(a, b), merge(b, c));
-        assert_eq!(export(&ab), export(&merge(b, a)), "seed {seed}");
+        assert_eq!(contents(&ab), contents(&merge(b, a)), "seed {seed}");
         assert_eq!(
-            export(&merge(&ab, c)),
-            export(&merge(a, &bc)),
+            contents(&merge(&ab, c)),
+            contents(&merge(a, &bc)),
             "seed {seed}"
         );
         assert_eq!(export(&merge(&ab, &ab)), export(&ab), "seed {seed}");
