@@ -19,8 +19,8 @@ pub const BOARDS: [&str; 5] = ["mesh", "work", "node", "messages", "gossip"];
 pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     (
         "zmesh_view_hash",
-        "the value has no meaning by itself. The rule `zmesh:views`, on the dashboards Mesh and \
-         Gossip, counts the different values",
+        "the value has no meaning by itself. The dashboards Mesh and Gossip count the different \
+         values with the recording rule `zmesh:views`",
     ),
     (
         "process_virtual_memory_bytes",
@@ -28,12 +28,13 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_tasks_bytes",
-        "the dashboard Queues and services shows the part that counts against `tasks-budget`",
+        "the dashboard for queues and services shows how many of these bytes count against the \
+         limit `tasks-budget`",
     ),
     (
         "zmesh_queue_memory_bytes",
-        "it is needed only to choose `queue-budget`. The dashboard Node shows zmesh_queued_bytes, \
-         and the dashboard Messages shows dropped messages",
+        "it is needed only to tune the setting `queue-budget`. The dashboard Node shows \
+         zmesh_queued_bytes, and the dashboard Messages shows dropped messages",
     ),
     (
         "zmesh_config_reloads_total",
@@ -53,7 +54,8 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_uplink_overflow_total",
-        "only edges have this metric, and a full outbox is reported as a finding",
+        "only edges have this metric, and a finding reports when an edge has no room for more \
+         acked messages",
     ),
     (
         "zmesh_key_last_used_timestamp_seconds",
@@ -61,7 +63,8 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_denied_total",
-        "it is 0 unless clients have rules; `zmesh connections` shows the count of each client",
+        "it is 0 unless you restrict the permissions of clients. `zmesh connections` shows the \
+         count for each client",
     ),
     (
         "zmesh_log_lines_dropped_total",
