@@ -16,6 +16,11 @@
 //! worker of its own node needs no owner (`asks/routes.rs`). Nor does one that takes a shortcut to
 //! another node (`asks/shortcuts.rs`).
 
+#![allow(
+    clippy::result_large_err,
+    reason = "a parsed request is larger than its error"
+)]
+
 mod asks;
 mod client;
 mod commands;
