@@ -76,6 +76,13 @@ impl Kinship {
         if [Fingerprint::EMPTY, theirs.fingerprint].contains(&own.fingerprint) {
             return theirs.fingerprint;
         }
+        // A copy that brings nothing new changes no cursor, so a merge can be repeated.
+        if self.own_covers
+            && !self.prefers_theirs
+            && own.continued_to(merged) == Some(own.fingerprint)
+        {
+            return own.fingerprint;
+        }
         let has_resends = own.ids.iter().chain(&theirs.ids).any(is_resend);
         let mut bases = [
             self.own_covers.then_some(own),
