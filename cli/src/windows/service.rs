@@ -70,6 +70,9 @@ impl ServiceManager {
             service.stop(false);
         }
     }
+
+    /// Windows has no status text for a service, so a drain's progress is not shown.
+    pub(crate) fn show(&self, _progress: &str) {}
 }
 
 /// The service that this process runs.
