@@ -36,8 +36,9 @@ Examples:
 Every flag is also a key of the file and a variable: --queue-size, queue-size, ZMESH_QUEUE_SIZE.
 Flags override variables, and variables override the file. After a SIGHUP, the node reloads seed,
 queue-size, queue-budget, queue-policy, queue, topic, kept-size, service, work-queue, drain-timeout,
-link-compression, http-host, endpoint, tunnel, log and all settings under Security, with the files
-of keys and clients. If another setting has changed, it changes nothing, and logs the reason.
+link-compression, http-host, endpoint, tunnel, log, mute, min-copies, edge-warn-after, the uplink's
+keys, password and certificates, and all settings under Security, with the files that they name.
+If any other setting has changed, the node refuses the whole reload, and logs the reason.
 
 When the node is ready, it prints one line to stdout:
 `ready name=… client=HOST:PORT gossip=HOST:PORT link=HOST:PORT`.";

@@ -41,7 +41,7 @@ Examples:
   zmesh sub --json | jq .topic       one JSON object a message
   zmesh sub IMAGE. --count 1 --raw > door.jpg
   zmesh sub STATE. --last            the last values only, if a [[topic]] rule keeps them
-  zmesh sub ORDER. --group billing   shares the messages with the other members of the group
+  zmesh sub ORDER. --group billing   shares the messages with the other consumers of the group
   zmesh sub CHAT.lobby --cursor-file lobby.cursor
                                      resumes where the last run has ended
 
@@ -72,11 +72,11 @@ pub(crate) struct SubArgs {
     /// if there are none
     #[arg(long, conflicts_with = "group")]
     last: bool,
-    /// Join this group: each message goes to only one of its members. The group collects messages
+    /// Join this group: each message goes to only one of its consumers. The group collects messages
     /// after the command has ended, until its absence is over or `zmesh queue delete` ends it
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// With --group: messages of one topic go to the same member, in order
+    /// With --group: messages of one topic go to the same consumer, in order
     #[arg(long, requires = "group")]
     sticky: bool,
     /// Follow one topic with `keep`, and save the position in this file. The next run resumes

@@ -190,7 +190,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "advertise",
         value_name: "HOST[:PORT]",
-        help: "Host under which others reach this node, and its mapped ports (default: as bound)",
+        help: "Address at which others reach this node, for example behind NAT (default: as bound)",
         details: "The forms are `HOST`, `HOST:PORT` and `HOST:PORT,GOSSIPPORT,LINKPORT`. With \
                   `HOST:PORT`, the gossip port is PORT + 1, and the link port is PORT + 2. If \
                   `advertise` is unset and `bind` is `0.0.0.0` or `::`, the node chooses an \
@@ -212,8 +212,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: "http-host",
         value_name: "HOST",
         help: "Additional host name that web pages may use for this node; repeatable",
-        details: "For example, the name of a proxy. Only [browsers](browsers.md) need this \
-                  setting.",
+        details: "For example, the name of a proxy. The node checks the host name only in requests \
+                  from [browsers](browsers.md).",
         heading: ADDRESSES,
         repeated: true,
         apply: |s, given| given.hosts().map(|hosts| s.node.http_hosts = hosts),
@@ -285,7 +285,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "kept-size",
         value_name: "SIZE",
-        help: "Memory for messages that are kept for new subscribers",
+        help: "Memory for last values, which are kept for new subscribers",
         details: "This includes the copies of [last values](last-values.md) that the node holds \
                   for other nodes.",
         heading: LIMITS,
@@ -345,7 +345,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "log",
         value_name: "LEVEL",
-        help: "off, error, warn, info, debug, trace or MODULE=LEVEL,…",
+        help: "Log level: off, error, warn, info, debug, trace or MODULE=LEVEL,…",
         details: "For example, `info,zmesh_node=debug`. The node never waits for its log: if \
                   stderr is not read in time, the node drops lines and counts them.",
         heading: LOGGING,
@@ -356,7 +356,7 @@ pub(crate) const SETTINGS: [Setting; 58] = [
     Setting {
         name: "log-format",
         value_name: "FORMAT",
-        help: "text for people, json for machines",
+        help: "Format of the log: text for people, json for machines",
         details: "",
         heading: LOGGING,
         repeated: false,

@@ -9,7 +9,7 @@ use super::{GIB, KIB, LIMITS, MIB, Setting, count, size, text, units};
 pub(super) const MEMORY_LIMIT: Setting = Setting {
     name: "memory-limit",
     value_name: "SIZE",
-    help: "Memory that the default budgets must fit into (default: cgroup and ulimit)",
+    help: "Memory that is available to the node (default: cgroup and ulimit)",
     details: "The node lowers the default sizes in this table to fit this limit, but never lowers \
               a size that you have set.",
     heading: LIMITS,
@@ -101,7 +101,8 @@ pub(super) const CONNECTION_BUDGET: Setting = Setting {
     name: "connection-budget",
     value_name: "SIZE",
     help: "Maximum bytes in flight of one publisher",
-    details: "It cannot be larger than `node-budget`.",
+    details: "A message is in flight until the nodes of its subscribers have confirmed it. At this \
+              limit, the publisher waits. The value cannot be larger than `node-budget`.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {
@@ -146,8 +147,8 @@ pub(super) const TASKS_BUDGET: Setting = Setting {
 pub(super) const QUEUE_SIZE: Setting = Setting {
     name: "queue-size",
     value_name: "SIZE",
-    help: "Maximum bytes queued for one subscriber",
-    details: "",
+    help: "Size of the buffer for one subscriber's unread messages",
+    details: "When the buffer is full, `queue-policy` applies.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {
@@ -161,8 +162,8 @@ pub(super) const QUEUE_SIZE: Setting = Setting {
 pub(super) const QUEUE_BUDGET: Setting = Setting {
     name: "queue-budget",
     value_name: "SIZE",
-    help: "Memory for the queues of all subscribers together",
-    details: "",
+    help: "Memory for the buffers of all subscribers together",
+    details: "When this memory is used up, subscribers that are not reading lose messages.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {
@@ -176,7 +177,7 @@ pub(super) const QUEUE_BUDGET: Setting = Setting {
 pub(super) const QUEUE_POLICY: Setting = Setting {
     name: "queue-policy",
     value_name: "POLICY",
-    help: "Full queue: drop-newest, drop-oldest, disconnect, block",
+    help: "Policy for a full buffer: drop-newest, drop-oldest, disconnect, block",
     details: "The policy applies when the buffer of a slow subscriber is full. The first two \
               policies drop messages, `disconnect` closes the subscriber's connection, and `block` \
               makes the publishers wait.",

@@ -8,8 +8,8 @@ use super::{LIMITS, Setting, text};
 pub(super) const COMPRESSION: Setting = Setting {
     name: "link-compression",
     value_name: "CHOICE",
-    help: "Compress what goes to other nodes: auto (while the network is the limit), on or off",
-    details: "",
+    help: "Compress the traffic to other nodes: auto, on or off",
+    details: "With `auto`, the node compresses only while the network is the bottleneck.",
     heading: LIMITS,
     repeated: false,
     apply: |s, given| {

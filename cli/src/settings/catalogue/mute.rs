@@ -12,7 +12,7 @@ const MAX_MUTES: usize = 200;
 pub(super) const MUTE: Setting = Setting {
     name: "mute",
     value_name: "FINDING[:SUBJECT]",
-    help: "Finding that raises no alert and leaves `zmesh check` OK; repeatable",
+    help: "Finding (a detected problem) that alerts and `zmesh check` should ignore; repeatable",
     details: "See [Mute a finding](monitoring.md#mute-a-finding). Give all nodes the same list.",
     heading: LOGGING,
     repeated: true,

@@ -19,10 +19,10 @@ pub(super) const TUNNEL: Setting = Setting {
     name: tunnels::NAME,
     value_name: "KEY=VALUE,…",
     help: "End of a tunnel for whole connections: name, and bind or connect; repeatable",
-    details: "A [tunnel](from-plain-zeromq.md) carries whole connections of a program from one \
-              node to another. Each of the two nodes needs a `[[tunnel]]` section for its end of \
-              the tunnel. If the settings of a tunnel have not changed, its connections stay open \
-              during a reload.",
+    details: "A [tunnel](tunnels.md) carries the connections between two programs from one node to \
+              another, byte for byte. Each of the two nodes needs a `[[tunnel]]` section for its \
+              end of the tunnel. If the settings of a tunnel have not changed, its connections \
+              stay open during a reload.",
     heading: ADDRESSES,
     repeated: true,
     apply: |s, given| tunnels::read(given).map(|all| s.tunnels = all),

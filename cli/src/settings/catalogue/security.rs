@@ -65,8 +65,9 @@ pub(super) const CLIENT: Setting = Setting {
 pub(super) const UNLISTED_RIGHTS: Setting = Setting {
     name: "unlisted-rights",
     value_name: "CHOICE",
-    help: "Rights that the rule of a client does not list: allow or deny",
-    details: "",
+    help: "Whether a client has the permissions that its rule omits: allow or deny",
+    details: "For example, if a `[[client]]` rule has no `publish` list, `allow` lets the client \
+              publish on every topic, and `deny` on none.",
     heading: SECURITY,
     repeated: false,
     apply: |s, given| given.choice(&UNLISTED).map(|it| s.denies_unlisted = it),
@@ -77,7 +78,7 @@ pub(super) const PLAIN_CLIENTS: Setting = Setting {
     name: "plain-clients",
     value_name: "CHOICE",
     help: "Clients without encryption: refuse (default with a key), loopback or allow",
-    details: "",
+    details: "With `loopback`, the node accepts such clients only from its own host.",
     heading: SECURITY,
     repeated: false,
     apply: |s, given| {
@@ -94,7 +95,7 @@ pub(super) const PLAIN_NODES: Setting = Setting {
     name: "plain-nodes",
     value_name: "CHOICE",
     help: "Nodes without the key: refuse, or allow while a mesh is being secured",
-    details: "",
+    details: "See [Secure a running mesh](security.md#secure-a-running-mesh).",
     heading: SECURITY,
     repeated: false,
     apply: |s, given| {
@@ -107,8 +108,8 @@ pub(super) const PLAIN_NODES: Setting = Setting {
 pub(super) const HTTP_TOKEN: Setting = Setting {
     name: "http-token",
     value_name: "FILE",
-    help: "Password of the HTTP API and the console (default: made from the key)",
-    details: "",
+    help: "File with the password of the HTTP API and console (default: made from the key)",
+    details: "See [HTTP](security.md#http) for how to print the default password.",
     heading: SECURITY,
     repeated: false,
     apply: |s, given| given.path().map(|it| s.key_files.http_token = Some(it)),
@@ -123,7 +124,7 @@ pub(super) const HTTP_TOKEN: Setting = Setting {
 pub(super) const HTTP_ORIGIN: Setting = Setting {
     name: "http-origin",
     value_name: "ORIGIN",
-    help: "Other site whose scripts may use this node, such as https://example.org; repeatable",
+    help: "Web site whose pages may use this node, such as https://example.org; repeatable",
     details: "",
     heading: SECURITY,
     repeated: true,

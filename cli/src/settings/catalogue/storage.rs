@@ -16,8 +16,9 @@ pub(super) const FOLDER: Setting = Setting {
 pub(super) const MIN_COPIES: Setting = Setting {
     name: "min-copies",
     value_name: "1|2",
-    help: "With 2, a node that is alone acks no tasks and last values; use it on all nodes",
-    details: "Such a node holds its acks back until a second node has the data.",
+    help: "With 2, a node that is alone acks neither tasks nor last values; set it on all nodes",
+    details: "A node is [alone](concepts.md#minimum-copies) if it can reach no other member. It \
+              then holds its acks back until a second node has the data.",
     heading: IDENTITY,
     repeated: false,
     apply: |s, given| {

@@ -79,7 +79,7 @@ pub(super) const CA: Setting = Setting {
 pub(super) const PING: Setting = Setting {
     name: "uplink-ping",
     value_name: "DURATION",
-    help: "Time between the pings of an idle uplink; three missed pings count as a break",
+    help: "Time between pings on an idle uplink; the edge reconnects after three missed pings",
     details: "",
     heading: EDGE,
     repeated: false,
@@ -98,7 +98,7 @@ pub(super) const LOCAL: Setting = Setting {
     name: "local",
     value_name: "PREFIX",
     help: "Topics, services and queues that stay at this edge; repeatable",
-    details: "",
+    details: "Names that begin with one of these prefixes are not shared with the hub.",
     heading: EDGE,
     repeated: true,
     apply: |s, given| given.prefixes().map(|it| s.node.uplink.local = it),
@@ -126,7 +126,9 @@ pub(super) const OVERFLOW: Setting = Setting {
     name: "uplink-overflow",
     value_name: "CHOICE",
     help: "What a full outbox does with acked messages: pass (without storing them) or refuse",
-    details: "",
+    details: "The [outbox](edges.md#acked-messages) stores an edge's acked messages until the hub \
+              has them. With `pass`, a message that does not fit is still acked, and is lost if \
+              the edge stays offline. With `refuse`, the publisher gets `busy`.",
     heading: EDGE,
     repeated: false,
     apply: |s, given| {

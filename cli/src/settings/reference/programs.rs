@@ -37,8 +37,8 @@ fn endpoint() -> Table {
         key(
             "failover",
             code(false),
-            "For `connect`: with `true`, only one of the nodes that have this address connects at \
-             a time.",
+            "For `connect`, when several nodes have an endpoint for the same address: with `true`, \
+             only one of these nodes is connected at a time.",
         ),
         mode(),
     ];
@@ -67,8 +67,8 @@ fn endpoint_patterns() -> [Key; 7] {
         key(
             "topic",
             NONE,
-            "For PUB, XPUB, SUB and XSUB: a topic that the node adds or removes as the first \
-             frame.",
+            "For PUB and XPUB: the node adds this topic to each message, as the first frame. For \
+             SUB and XSUB: the node passes on only this topic, and removes the topic frame.",
         ),
         key(
             "prefixes",
@@ -159,9 +159,9 @@ fn tunnel() -> Table {
         key(
             "bind",
             "",
-            "At a client's node, instead of `connect`: the address that clients connect to. On the \
-             server's host, it must differ from the server's address. Unless this is a loopback \
-             address, `plain-clients` decides who may connect.",
+            "At a client's node, instead of `connect`: the address that clients connect to. If \
+             this node runs on the server's host, choose another address than the server's. Unless \
+             this is a loopback address, `plain-clients` decides who may connect.",
         ),
         mode(),
     ];
@@ -188,8 +188,8 @@ fn client() -> Table {
             "prefix",
             "",
             "Instead of `name`: all clients in the folder `clients` whose names begin with this \
-             prefix. In the permissions below, `{name}` followed by a separator such as `.` stands \
-             for the client's name.",
+             prefix. In the permissions below, `{name}` stands for the client's name. A separator \
+             such as `.` must follow it, as in `SALE.{name}.`.",
         ),
         right(
             "publish",

@@ -57,7 +57,8 @@ fn topic() -> Table {
         key(
             "notify-expiry",
             code(rule.notifies_expiry),
-            "With `true`, subscribers get a deletion when a value expires. Needs `keep-for`.",
+            "With `true`, subscribers are notified when a value expires, as if it had been \
+             deleted. Needs `keep-for`.",
         ),
     ];
     Table {
@@ -122,15 +123,16 @@ fn service() -> Table {
             "max-deadline",
             rule.max_deadline.map_or(code("deadline"), time),
             "Longest deadline that a requester can choose. It must not be shorter than `deadline`. \
-             A request that asks for more time gets `bad_request`. When a request goes from an \
-             edge to its hub, the hub's rule also limits the deadline.",
+             A request that asks for more time gets `bad_request`. When a request crosses between \
+             an edge and its hub, the receiving side does not refuse a longer deadline, but \
+             shortens it to its own `max-deadline`.",
         ),
         key(
             "in-flight",
             code(rule.in_flight),
-            "Maximum number of open requests in the whole mesh. Further requests fail with `busy`. \
-             If you set this key, all requests pass through the service's owner, even if a worker \
-             is at the requester's node.",
+            "Maximum number of unanswered requests to the service, in the whole mesh. Further \
+             requests fail with `busy`. If you set this key, all requests pass through the \
+             service's owner, even if a worker is at the requester's node.",
         ),
         key(
             "idempotent",
@@ -142,9 +144,9 @@ fn service() -> Table {
             "breaker",
             code(rule.breaker),
             "Circuit breaker: after this many `timeout` and `worker_lost` errors in a row, \
-             requests at this node fail with `busy` at once, except for trial requests. The first \
-             reply or `$zmesh.fail-request` from a worker lets all requests pass again. The value \
-             0 turns the breaker off.",
+             requests at this node fail with `busy` at once. The node still lets an occasional \
+             request through to test the service. The first reply or `$zmesh.fail-request` from a \
+             worker lets all requests pass again. The value 0 turns the breaker off.",
         ),
         key(
             "rep-port",
@@ -181,7 +183,7 @@ fn work_queue() -> Table {
         key(
             "group",
             "",
-            "Instead of `name`: the queues of this group. No other rule applies to them.",
+            "Instead of `name`: the queues of this group. No other rule applies to these queues.",
         ),
         key(
             "group-prefix",
@@ -207,16 +209,17 @@ fn work_queue() -> Table {
         key(
             "warn-after",
             time(WARN_AFTER),
-            "Tasks that have waited this long for a free worker, or have kept failing for this \
-             long, raise a [finding](monitoring.md#alerts-for-work-queues). The delay of a delayed \
-             task does not count as waiting. If you set this key, the finding for a queue without \
-             workers also appears only after this time.",
+            "The mesh [reports a problem](monitoring.md#alerts-for-work-queues) when a task has \
+             waited this long for a free worker, or has kept failing for this long. The delay of a \
+             delayed task does not count as waiting. If you set this key, a queue without workers \
+             is also reported only after this time.",
         ),
         key(
             "absence",
             time(ABSENCE),
             "How long a group without consumers keeps collecting messages. Needs `group` or \
-             `group-prefix`. With `group-prefix`, it applies only to groups whose consumers ack.",
+             `group-prefix`. With `group-prefix`, this key applies only to groups whose consumers \
+             ack.",
         ),
         key(
             "pull-port",
@@ -272,8 +275,9 @@ fn retries(rule: &WorkQueueRule) -> [Key; 6] {
         key(
             "outage",
             format!("{}, or `0s` if `attempts` is set", time(OUTAGE)),
-            "When all tasks fail, the queue stops counting failures as attempts, for at most this \
-             time.",
+            "When [every task fails](failing-jobs.md#when-every-task-fails), for example because a \
+             database is down, the queue stops counting failures toward `attempts`, for at most \
+             this time.",
         ),
     ]
 }

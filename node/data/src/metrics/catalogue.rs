@@ -309,28 +309,32 @@ pub(crate) const SUBSCRIPTION_READY: Metric = histogram(
     &Times::BOUNDS,
     "Time from a subscription until all members have acked it.",
 );
-pub const QUEUED_BYTES: Metric = gauge("zmesh_queued_bytes", &[], "Bytes in subscribers' queues.");
+pub const QUEUED_BYTES: Metric = gauge("zmesh_queued_bytes", &[], "Bytes in subscribers' buffers.");
 pub const QUEUE_MEMORY: Metric = gauge(
     "zmesh_queue_memory_bytes",
     &[],
-    "Memory of subscribers' queues, at most `queue-budget`. A message in several queues counts \
+    "Memory of subscribers' buffers, at most `queue-budget`. A message in several buffers counts \
      once. Messages with the policy `block` do not count.",
 );
 pub const QUEUED_MESSAGES: Metric = gauge(
     "zmesh_queued_messages",
     &[],
-    "Messages in subscribers' queues.",
+    "Messages in subscribers' buffers.",
 );
 pub const SUBSCRIBERS_SLOW: Metric = gauge(
     "zmesh_subscribers_slow",
     &[],
-    "Slow subscribers: their queue was full, and they have not caught up since.",
+    "Slow subscribers: their buffer was full, and they have not caught up since.",
 );
-pub const QUEUES_FULL: Metric = gauge("zmesh_queues_full", &[], "Subscribers whose queue is full.");
+pub const QUEUES_FULL: Metric = gauge(
+    "zmesh_queues_full",
+    &[],
+    "Subscribers whose buffer is full.",
+);
 pub const SLOW_CONSUMERS: Metric = counter(
     "zmesh_slow_consumers_total",
     &["action"],
-    "Times that a subscriber became slow because its queue was full, by the policy of the queue \
+    "Times that a subscriber became slow because its buffer was full, by the buffer's policy \
      (drop_newest, drop_oldest, disconnect, block).",
 );
 pub const PUBLISHERS_THROTTLED: Metric = gauge(
@@ -363,8 +367,8 @@ pub const DONE_SECONDS: Metric = histogram(
     "zmesh_message_done_seconds",
     &Times::BOUNDS,
     "Time from receiving a message from its publisher until all interested nodes have acked it, \
-     measured by the clock of this node. If nobody waits for the ack, the node may ask for it \
-     later, and this delay is not counted.",
+     measured by the clock of this node. If no client waits for an ack, the node may postpone \
+     asking for acks. That delay is not counted.",
 );
 pub const ROUTED: Metric = counter(
     "zmesh_messages_routed_total",
@@ -402,7 +406,8 @@ pub const DELIVERED_BYTES: Metric = counter(
 pub const DROPPED: Metric = counter(
     "zmesh_messages_dropped_total",
     &["reason", "place"],
-    "Dropped messages, by reason and place (origin, owner, subscriber).",
+    "Dropped messages, by reason and place: the publisher's node (origin), the node that routes \
+     the message to the subscribers' nodes (owner), or the subscriber's node (subscriber).",
 );
 pub const DROPPED_BYTES: Metric = counter(
     "zmesh_bytes_dropped_total",
@@ -412,7 +417,8 @@ pub const DROPPED_BYTES: Metric = counter(
 pub const DUPLICATE_RECORDS: Metric = counter(
     "zmesh_records_duplicate_total",
     &[],
-    "Duplicate records that were skipped, after a link or an owner was lost.",
+    "Records (batches of messages) that arrived twice and were skipped. Nodes resend records after \
+     a link or an owner is lost.",
 );
 pub const UNDONE_BYTES: Metric = gauge(
     "zmesh_undone_bytes",
@@ -439,8 +445,8 @@ pub const TOPIC_MESSAGES: Metric = counter(
     &["topic"],
     "Messages of the twenty busiest topics of this node's publishers, counted from the time when \
      the topic entered the top twenty. All other topics are counted together as _other. Above a \
-     few thousand messages a second, the count is estimated from a sample of one record in \
-     sixteen.",
+     few thousand messages a second, the count is estimated from a sample of one in sixteen \
+     batches of messages.",
 );
 
 pub const PARTITIONS_OWNED: Metric = gauge(
@@ -474,9 +480,13 @@ pub const MOVING_PARTITIONS: Metric = gauge(
 pub(crate) const DATA_LAG: Metric = histogram(
     "zmesh_data_lag_seconds",
     &Times::BOUNDS,
-    "Delay of the data thread, measured four times a second.",
+    "Delay of the thread that handles messages, measured four times a second.",
 );
-pub(crate) const EVENTS: Metric = counter("zmesh_events_total", &["event"], "Events, by kind.");
+pub(crate) const EVENTS: Metric = counter(
+    "zmesh_events_total",
+    &["event"],
+    "Events that this node has recorded, by kind. GET /api/v1/events lists the latest ones.",
+);
 
 #[cfg(test)]
 mod tests;

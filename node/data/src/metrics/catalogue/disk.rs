@@ -33,5 +33,6 @@ pub const DISK_FREE: Metric = gauge(
 pub const DISK_SET_ASIDE: Metric = gauge(
     "zmesh_disk_set_aside_files",
     &[],
-    "Damaged or stale databases in `data-dir`, until an operator removes them.",
+    "Damaged or outdated database files that the node has set aside in `data-dir`. They count \
+     until you remove them.",
 );

@@ -15,13 +15,13 @@ pub const EDGES_OTHER_VERSION: Metric = gauge(
 pub const EDGE_SILENCE: Metric = gauge(
     "zmesh_edge_silence_seconds",
     &[],
-    "The longest time since the last contact with an edge.",
+    "Time since the hub last heard from the edge that has been silent longest.",
 );
 pub const EDGE_BACKLOG: Metric = gauge(
     "zmesh_edge_backlog",
     &["kind"],
     "Items that the edges had not yet forwarded when they last contacted the hub, by kind: tasks, \
-     values, messages, or refused.",
+     values, messages, or items that the hub has refused (refused).",
 );
 pub const EDGE_INFO: Metric = gauge(
     "zmesh_edge_info",

@@ -34,7 +34,7 @@ pub const SUSPICIONS: Metric = counter(
 pub const REFUTATIONS: Metric = counter(
     "zmesh_gossip_refutations_total",
     &[],
-    "Reports that this node is suspect or dead, which it refuted.",
+    "Times that this node was reported suspect or dead, and announced that it is alive.",
 );
 pub const DEATHS: Metric = counter(
     "zmesh_gossip_deaths_total",
@@ -49,7 +49,7 @@ pub const LEAVES: Metric = counter(
 pub const JOINS: Metric = counter(
     "zmesh_gossip_joins_total",
     &[],
-    "Nodes that joined through this one.",
+    "Nodes that joined the mesh with this node as their seed.",
 );
 pub const FLAPS: Metric = counter(
     "zmesh_gossip_flaps_total",
@@ -87,9 +87,10 @@ pub const PROBE_RTT: Metric = histogram(
 pub const PROBES: Metric = counter(
     "zmesh_gossip_probes_total",
     &["stage"],
-    "Probes of members: started, sent through other members (indirect), failed, skipped because \
-     the link had received data (spared), answered by another node (wrong_target), started at \
-     once because the member refused a connection (refused) or closed one (reset).",
+    "Probes (pings) of members, by stage: started, sent through other members (indirect), or \
+     failed. A probe can also be skipped because the member has just sent data (spared), or be \
+     answered by the wrong node (wrong_target). The node probes a member at once if that member \
+     refuses a connection (refused) or closes one (reset).",
 );
 pub const GOSSIP_PACKETS: Metric = counter(
     "zmesh_gossip_packets_total",

@@ -26,7 +26,8 @@ pub const KEPT_EVICTED: Metric = counter(
 pub const KEPT_REFUSED: Metric = counter(
     "zmesh_kept_refused_total",
     &[],
-    "Messages that were refused, because values with `when-full = refuse` fill a node.",
+    "New last values that were refused, because a node's `kept-size` is used up by topics with \
+     `when-full = refuse`.",
 );
 pub const KEPT_SUPERSEDED: Metric = counter(
     "zmesh_kept_superseded_total",

@@ -23,10 +23,10 @@ pub const TASKS_GIVEN: Metric = counter(
 pub const TASKS_ENDED: Metric = counter(
     "zmesh_tasks_ended_total",
     &["outcome"],
-    "Tasks of this node's queues that were done, became dead letters (dead), were dropped as the \
-     oldest dead letters (dead_dropped) or at their `max-age` (too_old), were cancelled, or were \
-     removed by an operator (purged); messages for groups that were dropped (unclaimed); and \
-     invalid or too large messages of PUSH sockets (refused).",
+    "Tasks of this node's queues that have ended, by outcome: done, cancelled, set aside as a dead \
+     letter (dead), dropped at `max-age` (too_old), or removed by an operator (purged). The metric \
+     also counts dead letters that were dropped to make room (dead_dropped), dropped messages for \
+     groups (unclaimed), and invalid or oversized messages from PUSH sockets (refused).",
 );
 pub const TASKS: Metric = gauge(
     "zmesh_tasks",
@@ -37,8 +37,8 @@ pub const TASKS: Metric = gauge(
 pub const QUEUE_TASKS: Metric = gauge(
     "zmesh_queue_tasks",
     &["queue", "state"],
-    "Tasks of each of the node's twenty busiest queues, by state. The queue of a group is \
-     $group.NAME PREFIX.",
+    "Tasks of each of the node's twenty busiest queues, by state. A group's queue is named \
+     $group.NAME PREFIX, after the group and the prefix that it subscribes to.",
 );
 pub const WORKERS_BY_QUEUE: Metric = gauge(
     "zmesh_work_queue_workers",
@@ -92,7 +92,7 @@ pub const STRAY_QUEUES: Metric = gauge(
 pub const QUEUE_WORKERS: Metric = gauge(
     "zmesh_queue_workers",
     &[],
-    "Clients of this node that work for a queue.",
+    "Clients of this node that are workers of a work queue.",
 );
 pub const QUEUES_USAGE: Metric = gauge(
     "zmesh_work_queues_usage_ratio",
@@ -125,5 +125,5 @@ pub const TASK_BUDGET: Metric = gauge(
 pub const MOVE_LEFT: Metric = gauge(
     "zmesh_move_left_bytes",
     &[],
-    "Tasks and last values that this node has yet to copy to a new owner or replica.",
+    "Bytes of tasks and last values that this node has yet to copy to a new owner or replica.",
 );
