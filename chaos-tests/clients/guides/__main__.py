@@ -10,13 +10,15 @@ from .reader import Reader
 
 def main() -> None:
     arguments = parser(__doc__)
-    arguments.add_argument("page", type=Path, help="for example, docs/tutorial.md")
+    arguments.add_argument("pages", type=Path, nargs="+", help="for example, docs/tutorial.md")
     options = arguments.parse_args()
     isolate()
     # In a shell's background job, the programs would inherit that Ctrl-C is ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     lab = Lab(options)
-    Reader(lab).follow(ROOT / options.page)
+    reader = Reader(lab)
+    for page in options.pages:
+        reader.follow(ROOT / page)
     lab.close(keeps_logs=False)
 
 

@@ -12,18 +12,20 @@ from lab import Lab, until
 from .screen import Screen
 
 BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
-# The installation, which needs the network, and a crontab.
+# The installation, which needs the network, commands for real hosts, and a crontab.
 NOT_RUN = {"sh", "text"}
 # The commands of this terminal end by themselves.
 MAIN = "main"
 # These commands change nothing, so a reader can repeat them until the mesh has caught up.
 QUERY = re.compile(r"uniq |zmesh (check|edges|get|members|queues|queue (dead|in-flight|tasks))\b")
+KILL = re.compile(r"\$ kill (?:-9 )?(PID\d)")
 
 
 class Reader:
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
         self._screens: dict[str, Screen] = {}
+        self._pids: dict[str, str] = {}
         programs = lab.folder / "bin"
         programs.mkdir()
         (programs / "zmesh").symlink_to(lab.zmesh)
@@ -55,22 +57,34 @@ class Reader:
 
     def _step(self, terminal: str, lines: list[str]) -> None:
         if lines == ["^C"]:
-            screen = self._screens.pop(terminal)
+            screen = self._screens[terminal]
             assert screen.process.runs(), f"{terminal} has ended\n{screen}"
             screen.process.popen.send_signal(signal.SIGINT)
-            screen.process.wait()
-            assert screen.agrees(is_complete=True), screen
+            self._close(terminal)
         elif not lines[0].startswith("$ "):
             self._read(terminal, lines)
         elif terminal == MAIN:
             self._run(lines[0].removeprefix("$ "), lines[1:])
+            if killed := KILL.fullmatch(lines[0]):
+                self._close_terminal_of(int(self._pids[killed[1]]))
         else:
             assert terminal not in self._screens, f"the terminal {terminal} is busy"
             self._start(terminal, "exec " + lines[0].removeprefix("$ "))
             self._read(terminal, lines[1:])
 
+    def _close(self, terminal: str) -> None:
+        screen = self._screens.pop(terminal)
+        screen.process.wait()
+        assert screen.agrees(is_complete=True), screen
+
+    def _close_terminal_of(self, pid: int) -> None:
+        """Does nothing for a node of `zmesh dev`, which has no terminal of its own."""
+        for terminal, screen in list(self._screens.items()):
+            if screen.process.popen.pid == pid:
+                self._close(terminal)
+
     def _start(self, terminal: str, command: str) -> Screen:
-        command = re.sub(r"\bPID\d\b", lambda it: self._screens["mesh"].pids[it[0]], command)
+        command = re.sub(r"\bPID\d\b", lambda it: self._pids[it[0]], command)
         process = self._lab.start(terminal, ["sh", "-c", command], {"PATH": self._path})
         # After a fault, a worker can get a task again, and a subscriber a last value.
         self._screens[terminal] = Screen(process, may_repeat=terminal != MAIN)
@@ -99,6 +113,7 @@ class Reader:
         except AssertionError:
             print(self._screens[terminal])
             raise
+        self._pids |= self._screens[terminal].pids
 
 
 def _edit(file: Path, diff: str) -> None:

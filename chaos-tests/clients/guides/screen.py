@@ -5,7 +5,7 @@ import re
 from lab import Process
 
 OMISSION = "…"
-# Pages give the nodes these process ids.
+# Pages give nodes and workers these process ids.
 EXAMPLE_PID = re.compile(r"\b4100(\d)\b")
 # The id of a task or a request, and a duration.
 VARYING = re.compile(r"\b[0-9a-f]{16}(-[0-9a-f]+){2}|\b[\d.]+ ?[mµ]?s\b")

@@ -102,7 +102,18 @@ fn each_recipe_prints_what_its_page_shows() {
 
 #[test]
 fn the_django_example_prints_what_its_page_shows() {
-    passes(suite("guides").arg("docs/django.md"));
+    let sequel = "chaos-tests/clients/guides/django-connections.md";
+    passes(suite("guides").arg("docs/django.md").arg(sequel));
+}
+
+#[test]
+fn a_restart_and_a_backup_print_what_their_page_shows() {
+    passes(suite("guides").arg("docs/disks.md"));
+}
+
+#[test]
+fn a_failing_job_prints_what_its_page_shows() {
+    passes(suite("guides").arg("docs/failing-jobs.md"));
 }
 
 #[test]
