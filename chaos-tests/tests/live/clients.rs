@@ -108,7 +108,8 @@ fn the_django_example_prints_what_its_page_shows() {
 
 #[test]
 fn a_restart_and_a_backup_print_what_their_page_shows() {
-    passes(suite("guides").arg("docs/disks.md"));
+    let sequel = "chaos-tests/clients/guides/dev-restart.md";
+    passes(suite("guides").arg("docs/disks.md").arg(sequel));
 }
 
 #[test]

@@ -117,6 +117,13 @@ fn client_ports(args: &DevArgs) -> Result<Vec<u16>> {
     Ok(ports)
 }
 
+/// The gossip address of the first node, if that node has stored data and a known port. Such a node
+/// waits for its former members before it is ready, so the others must not wait for it.
+fn seed_of_restart(args: &DevArgs) -> Option<String> {
+    let has_data = args.data_dir.as_ref()?.join(child::FIRST_NODE).exists();
+    (has_data && args.port != 0).then(|| format!("127.0.0.1:{}", args.port + 1))
+}
+
 /// The flag that commands need to connect to the mesh, quoted for the shell; empty if the mesh has
 /// no key.
 fn key_flag(args: &DevArgs) -> String {
@@ -170,15 +177,15 @@ impl Mesh {
     /// Starts the nodes, and watches them until a signal stops the mesh.
     fn run(&mut self, args: &DevArgs, ports: &[u16], events: &Sender<Event>) -> Result<()> {
         // The first node starts without seeds; its gossip address is the seed of the others.
+        let mut seed = seed_of_restart(args);
         self.children
             .push(Child::start(0, ports[0], None, &self.flags, events)?);
-        if !self.wait_until(all_ready)? {
-            return Ok(());
+        if seed.is_none() {
+            if !self.wait_until(all_ready)? {
+                return Ok(());
+            }
+            seed = self.children[0].ready.as_ref().map(|it| it.gossip.clone());
         }
-        let seed = self.children[0]
-            .ready
-            .as_ref()
-            .map(|ready| ready.gossip.clone());
         for (number, port) in ports.iter().enumerate().take(args.nodes.into()).skip(1) {
             let child = Child::start(number, *port, seed.as_deref(), &self.flags, events)?;
             self.children.push(child);
