@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zmesh_core::settings::RuleSubject;
+use zmesh_core::settings::{RuleSubject, WorkQueueRule};
 use zmesh_core::text::wildcard_hint;
 use zmesh_node::settings::NodeConfig;
 use zmesh_node::settings::{
@@ -40,17 +40,60 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
     let patterns = names.filter(|(_, name)| wildcard_hint(name.as_bytes()).is_some());
     let patterns = patterns.map(|(setting, name)| {
         let (key, text) = RuleSubject::of(name).setting();
-        let prefix = if key.starts_with("group") {
-            "group-prefix"
-        } else {
-            "prefix"
-        };
+        let prefix = prefix_key(key);
         format!(
             "{setting}: there are no wildcards, so this rule applies only to the {key} {text:?}; \
              a `{prefix}` without * matches several"
         )
     });
-    hints.chain(patterns).chain(open.flatten()).collect()
+    let work = &config.work_queue_rules;
+    let dropped = work.iter().filter_map(|it| dropped_settings(it, work));
+    hints
+        .chain(patterns)
+        .chain(dropped)
+        .chain(open.flatten())
+        .collect()
+}
+
+/// Rules are not combined. So a group's own rule, even with only `warn-after`, shortens the
+/// `absence` from `zmesh init` to 30 s, and the group misses messages in the next deployment.
+fn dropped_settings(rule: &WorkQueueRule, all: &[WorkQueueRule]) -> Option<String> {
+    let wider = wider_rule(rule, all)?;
+    let sets_retries = |it: &WorkQueueRule| {
+        let times = [it.jobs.retry_delay, it.jobs.max_retry_delay, it.jobs.outage];
+        it.own_attempts().is_some() || times.iter().any(Option::is_some)
+    };
+    let drops_absence = wider.absence.is_some() && rule.absence.is_none();
+    let dropped = match (drops_absence, sets_retries(wider) && !sets_retries(rule)) {
+        (true, true) => "`absence` and the retry settings",
+        (true, false) => "`absence`",
+        (false, true) => "the retry settings",
+        (false, false) => return None,
+    };
+    Some(format!(
+        "work-queue: the rule for {} does not inherit {dropped} from the rule for {}, and uses \
+         the defaults: copy the lines that it needs",
+        RuleSubject::of(&rule.name),
+        RuleSubject::of(&wider.name)
+    ))
+}
+
+/// The rule that the queues or groups of `rule` would follow without it.
+fn wider_rule<'a>(rule: &WorkQueueRule, all: &'a [WorkQueueRule]) -> Option<&'a WorkQueueRule> {
+    let (key, text) = RuleSubject::of(&rule.name).setting();
+    let covers = |it: &&WorkQueueRule| {
+        let (other_key, prefix) = RuleSubject::of(&it.name).setting();
+        it.name != rule.name && other_key == prefix_key(key) && text.starts_with(prefix)
+    };
+    all.iter().filter(covers).max_by_key(|it| it.name.len())
+}
+
+/// The setting that selects several subjects of the kind that `key` selects, such as `group`.
+fn prefix_key(key: &str) -> &'static str {
+    match key.starts_with("group") {
+        true => "group-prefix",
+        false => "prefix",
+    }
 }
 
 /// The package sets this variable, so the author of the file may not know of it.
@@ -137,6 +180,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_rule_that_drops_the_settings_of_a_wider_rule_is_named() {
+        let wider = "{ prefix = 'mail', attempts = 20 }, \
+                     { group-prefix = '', absence = '24h', retry-delay = '1s' }";
+        for (rule, expected) in [
+            ("name = 'mails'", Some("inherit the retry settings from")),
+            ("prefix = 'mail.'", Some("the rule for prefix \"mail\",")),
+            ("name = 'mails', attempts = 5", None),
+            ("name = 'other'", None),
+            ("group = 'a'", Some("`absence` and the retry settings")),
+            ("group-prefix = 'a', attempts = 1", Some("`absence` from")),
+            ("group = 'a', absence = '30s', outage = '1h'", None),
+        ] {
+            let text = format!("work-queue = [{wider}, {{ {rule}, warn-after = '1h' }}]");
+            expect_warning(&text, expected);
+        }
+    }
+
+    fn expect_warning(file: &str, expected: Option<&str>) {
+        let warnings = of(&Settings::of_file(file, "host").unwrap().node);
+        assert_eq!(warnings.len(), expected.iter().len(), "{warnings:?}");
+        assert!(
+            expected.is_none_or(|it| warnings[0].contains(it)),
+            "{warnings:?}"
+        );
+    }
+
+    #[test]
     fn open_rights_and_patterns_are_named() {
         let rest = "request = []\nserve = []\npush = []\nwork = []";
         for (rule, expected) in [
@@ -150,12 +220,7 @@ mod tests {
             ("publish = [\"A.>\"]\nsubscribe = []", Some("no wildcards")),
         ] {
             let text = format!("[[client]]\nname = \"*\"\n{rule}\n{rest}");
-            let warnings = of(&Settings::of_file(&text, "host").unwrap().node);
-            assert_eq!(warnings.len(), expected.iter().len(), "{warnings:?}");
-            assert!(
-                expected.is_none_or(|it| warnings[0].contains(it)),
-                "{warnings:?}"
-            );
+            expect_warning(&text, expected);
         }
     }
 }
