@@ -109,7 +109,7 @@ def test_a_failed_call_of_a_handler_is_logged_unlike_its_own_failure(
         in_thread(client.serve, "outer", lambda _: client.call("inner", retry=True))
         with pytest.raises(pyzmesh.Failed, match="sold out"):
             client.call("outer", retry=True)
-    assert [it.getMessage() for it in caplog.records] == ["the handler of b'outer' has failed"]
+    assert [it.getMessage() for it in caplog.records] == ["the handler of 'outer' has failed"]
 
 
 def test_messages_over_the_limits_are_errors(mesh: Mesh) -> None:

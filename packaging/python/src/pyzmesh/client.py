@@ -131,7 +131,7 @@ class AsyncClient:
     ) -> Subscription:
         """Returns when every node knows the subscription. Iterate over it with `async for`.
 
-        The members of a `group` share the messages.
+        The consumers of a `group` share the messages.
         """
         return Subscription(await self._watch(prefix, group, timeout))
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, NamedTuple
 
 from .errors import PASSING, Error, Timeout
-from .frames import Frames
+from .frames import Frames, readable
 from .loops import SLICE_SECONDS, soon
 from .requests import READ, Kind
 from .session import Session
@@ -105,7 +105,7 @@ class Pages:
             if type(error) not in PASSING:
                 return error
             if not self._is_stalled:
-                log.warning("the follower of %r keeps trying: %s", self._topic, error)
+                log.warning("the follower of %r keeps trying: %s", readable(self._topic), error)
             self._is_stalled = True
         return None
 

@@ -56,6 +56,11 @@ def encode(*frames: Frame) -> Frames:
     return [it if type(it) is bytes else _encode(it) for it in frames]
 
 
+def readable(name: bytes) -> str:
+    """The name of a topic, queue or service as text, for a log."""
+    return name.decode(errors="backslashreplace")
+
+
 def _encode(frame: Frame) -> bytes:
     if isinstance(frame, str):
         return frame.encode()

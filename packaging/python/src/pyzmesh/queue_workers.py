@@ -7,7 +7,7 @@ from typing import Any
 
 from .channel import Channel
 from .errors import Error, Reject, Retry
-from .frames import SUBSCRIBED, Frames, Task
+from .frames import SUBSCRIBED, Frames, Task, readable
 from .link import log
 from .loops import announce
 from .notices import NodeState
@@ -95,7 +95,9 @@ class QueueWorker(Worker):
         job = self._held.get(plain)
         if not (job and job.task and job.id == id):
             return
-        log.warning("task %s of %r has exceeded its time limit", plain.decode(), self._name)
+        log.warning(
+            "task %s of %r has exceeded its time limit", plain.decode(), readable(self._name)
+        )
         del self._held[plain]
         job.is_expired = True
         if job.call:
@@ -172,7 +174,11 @@ class GroupWorker(QueueWorker):
             return super()._handle_answer(channel, message)
         prefix, is_new = message[1], message[3:4] == [b"new"]
         if is_new and prefix not in self._unconfirmed:
-            log.warning("group %r has begun anew, and may have missed %r", message[2], prefix)
+            log.warning(
+                "group %r has begun anew, and may have missed %r",
+                readable(message[2]),
+                readable(prefix),
+            )
         if self._on_join and message[3:]:
             self.loop.call_soon(announce, self._on_join, prefix, is_new)
         self._unconfirmed.discard(prefix)

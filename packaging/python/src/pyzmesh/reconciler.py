@@ -7,7 +7,7 @@ snapshot, and the topics that it has not named are deleted. Otherwise, the watch
 from collections import deque
 from enum import Enum
 
-from .frames import Frames
+from .frames import Frames, readable
 from .link import log
 from .reader import READY
 
@@ -77,7 +77,7 @@ class Reconciler:
             log.warning(
                 "no topic with the prefix %r has `keep`, so its watcher gets no last values: "
                 "correct the prefix, or add a [[topic]] rule",
-                self._prefix.decode(errors="replace"),
+                readable(self._prefix),
             )
             self._phase = Phase.UNSURE
             self._catch_up()

@@ -12,7 +12,7 @@ from typing import Any, cast
 from . import errors
 from .channel import Channel
 from .errors import BadRequest, Error, Failed, Reject, Retry, TimeLimit
-from .frames import ERROR, SUBSCRIBED, Frame, Frames, encode
+from .frames import ERROR, SUBSCRIBED, Frame, Frames, encode, readable
 from .link import Link, log
 from .loops import soon, wake
 from .nodes import Nodes
@@ -259,7 +259,7 @@ class Worker:
         is_reason = isinstance(error, Failed | Reject | Retry)
         # A `Failed` with an id is no decision of the handler, but the error of its own call.
         if not is_reason or (isinstance(error, Failed) and error.id is not None):
-            log.error("the handler of %r has failed", self._name, exc_info=error)
+            log.error("the handler of %r has failed", readable(self._name), exc_info=error)
         if not is_reason:
             text = f"{type(error).__name__}: {text}"
         return text.encode(errors="replace")[:MAX_REASON_BYTES]
