@@ -3,7 +3,8 @@ FROM rust:1-bookworm AS build
 # libzmq comes with the crate that needs it, and is built with the C++ compiler of this image.
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --release -p zmesh
+RUN cargo build --locked --release -p zmesh \
+    && packaging/third-party-licenses.py THIRD-PARTY-LICENSES
 
 FROM debian:bookworm-slim
 RUN apt-get update \
@@ -12,6 +13,7 @@ RUN apt-get update \
     && useradd --system --no-create-home --shell /usr/sbin/nologin zmesh \
     && install -d -o zmesh -m 700 /var/lib/zmesh
 COPY --from=build /src/target/release/zmesh /usr/local/bin/zmesh
+COPY --from=build /src/LICENSE-* /src/THIRD-PARTY-LICENSES /usr/share/doc/zmesh/
 USER zmesh
 # Inside a container the network is the container's own: who may reach it is said outside.
 ENV ZMESH_BIND=0.0.0.0

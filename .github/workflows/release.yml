@@ -25,6 +25,14 @@ jobs:
           expect packaging/python/pyproject.toml "version = \"$version\""
           expect packaging/helm/zmesh/Chart.yaml "version: $version"
           expect packaging/helm/zmesh/Chart.yaml "appVersion: $version"
+      - name: Take the notes of the release from the changelog
+        run: >-
+          packaging/release-notes "${GITHUB_REF_NAME#v}"
+          "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" >notes.md
+      - uses: actions/upload-artifact@v7
+        with:
+          name: notes
+          path: notes.md
 
   test:
     needs: version
@@ -107,6 +115,7 @@ jobs:
           path: dist
       - name: Run the program of the archive, which MinGW has built
         run: python -m zipfile -e dist/*.zip . && .ci/smoke ./zmesh-*/zmesh.exe
+      - run: python packaging/third-party-licenses.py packaging/wheel/THIRD-PARTY-LICENSES
       - run: pip install -r requirements.txt && maturin build --release --locked --out ../../wheel
         working-directory: packaging/wheel
       - run: pip install wheel/*.whl && .ci/smoke "$(command -v zmesh)"
@@ -171,10 +180,13 @@ jobs:
           pattern: dist*
           merge-multiple: true
           path: dist
+      - uses: actions/download-artifact@v8
+        with:
+          name: notes
       - run: rm SHA256SUMS && sha256sum -- * >../SHA256SUMS && mv ../SHA256SUMS .
         working-directory: dist
       - run: >-
-          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file notes.md
           --prerelease=${{ contains(github.ref_name, '-') }} dist/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -14,7 +14,8 @@ type Subscription struct{ inbox *inbox }
 // subscription, or when 16 MiB of messages wait. The context limits only this wait.
 //
 // The subscription connects to all nodes of the client. One node delivers, and another takes over
-// without loss. After a crash, the last messages can arrive twice.
+// without loss, unless the program has read nothing for 30 s. After a crash, the messages of the
+// last 0.1 s can arrive twice, plus up to 400 KiB of earlier messages.
 func (c *Client) Subscribe(ctx context.Context, prefix string) (*Subscription, error) {
 	in, err := c.subscribe(ctx, prefix, false)
 	if err != nil {

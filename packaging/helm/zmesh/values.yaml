@@ -44,7 +44,7 @@ drainTimeoutSeconds: 30
 minReadySeconds: 30
 
 # The settings of `zmesh init`: a failed task is retried for about eight hours, and a group whose
-# members have a credit collects for a day. From three replicas on, a node that is alone acks no
+# consumers ack collects for a day. From three replicas on, a node that is alone acks no
 # tasks and last values. settings.min-copies overrides that. settings.work-queue adds rules, or
 # replaces the one for "prefix=" or "group-prefix=". The image must be 0.2.2 or later.
 recommendedSettings: false
