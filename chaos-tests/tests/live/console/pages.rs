@@ -1,6 +1,6 @@
 //! The console's pages of queues and clients.
 
-use chaos_tests::live::socket::{connect, subscriber};
+use chaos_tests::live::socket::{connect, receive, subscriber};
 use chaos_tests::live::{Mesh, wait};
 
 use super::{click, expect_no_complaints, looking_at};
@@ -49,5 +49,37 @@ fn lists_show_the_backlog_of_queues_and_the_roles_of_clients() {
     browser.wait_text("#list", "works for a, b, c, d, e; serves risk, and more");
     browser.run("location.hash = 'clients=risk'", &[]);
     wait::until_true("only the worker", || browser.count("#list tbody tr") == 1);
+    expect_no_complaints(&browser);
+}
+
+/// The tutorial's step in the console. Its other steps run as a guide.
+#[test]
+fn a_reader_of_the_tutorial_finds_and_retries_the_dead_letter() {
+    let tutorial = include_str!("../../../../docs/tutorial.md");
+    let mesh = Mesh::start(1);
+    let node = &mesh.nodes[0];
+    let mailer = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
+    mailer
+        .send_multipart(["$zmesh.work", "receipts", "1"], 0)
+        .unwrap();
+    post(node, "push?queue=receipts", "Finn");
+    let id = receive(&mailer, wait::TIMEOUT).unwrap().remove(0);
+    mailer
+        .send_multipart([b"$zmesh.reject", &id[..], b"KeyError: 'totl'"], 0)
+        .unwrap();
+
+    let browser = looking_at(node);
+    let expect = |selector: &str, text: &str| {
+        assert!(tutorial.contains(text), "the tutorial lacks {text:?}");
+        browser.wait_text(selector, text);
+    };
+    expect("#health", "1 dead letter in receipts");
+    expect("main", "Work queues");
+    click(&browser, "#queues [href='#queue=receipts']");
+    expect("#dead tbody", "Finn");
+    expect("#dead tbody", "KeyError: 'totl'");
+    expect("#dead button", "Retry all");
+    click(&browser, "#dead button");
+    assert_eq!(receive(&mailer, wait::TIMEOUT).unwrap()[1], b"Finn");
     expect_no_complaints(&browser);
 }

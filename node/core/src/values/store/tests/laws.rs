@@ -105,6 +105,24 @@ fn the_merge_is_commutative_associative_and_idempotent() {
     }
 }
 
+/// An owner gets the same copy twice if a link breaks. A new fingerprint would be a false gap.
+#[test]
+fn a_repeated_merge_keeps_the_fingerprint() {
+    let fingerprint = |it: &Store| it.topic(TOPICS[0].as_bytes()).map(|it| it.fingerprint);
+    for seed in 0..1000 {
+        let faults = Faults {
+            resends: true,
+            raises: true,
+            evictions: true,
+        };
+        let [mut owner, other, _] = history(1 + seed as u32 % 3, 2 + seed % 40, faults, seed);
+        owner.merge(partition(), export(&other), NOW);
+        let first = fingerprint(&owner);
+        owner.merge(partition(), export(&other), NOW);
+        assert_eq!(fingerprint(&owner), first, "seed {seed}");
+    }
+}
+
 #[test]
 fn copies_converge_whatever_they_have_cut() {
     let faults = Faults {
