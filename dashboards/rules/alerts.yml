@@ -260,7 +260,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: messages that groups did not get: {{ $value | humanize }}"
-          description: "A group's queue was full, or the group had no member for too long. The messages were dropped within the last 5 minutes. Start more members: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
+          description: "A group's queue was full, or the group had no consumer for too long. The messages were dropped within the last 5 minutes. Start more consumers: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupdrops'
       # Each change between two findings restarts the `for` of their alerts. A worker that keeps crashing causes this.
       # With `for` instead of the offsets, boards would show this alert as pending after each short outage.
@@ -699,8 +699,8 @@ groups:
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="group_expired"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: group_expired, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A group misses messages, because its members have stayed away{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: start a member and raise the group''s `absence`, or end it with `zmesh queue delete QUEUE`.'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A group misses messages, because its consumers have stayed away{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start a consumer and raise `absence`, or end the group with `zmesh queue delete QUEUE`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupexpired'
       - alert: ZmeshTasksUnattended
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_workers"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)

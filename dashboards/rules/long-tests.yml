@@ -236,7 +236,7 @@ tests:
           - exp_labels: { severity: ticket, cluster: m }
             exp_annotations:
               summary: "cluster m: messages that groups did not get: 4"
-              description: "A group's queue was full, or the group had no member for too long. The messages were dropped within the last 5 minutes. Start more members: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
+              description: "A group's queue was full, or the group had no consumer for too long. The messages were dropped within the last 5 minutes. Start more consumers: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
               runbook_url: "docs/runbook.md#zmeshgroupdrops"
       - { eval_time: 15m, alertname: ZmeshGroupDrops, exp_alerts: [] }
 

@@ -310,7 +310,7 @@ groups:
         labels: { finding: stray_queues, runbook: zmeshstrayqueues, title: 'A PUSH socket probably sends no queue name', remedy: 'add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: group_expired, runbook: zmeshgroupexpired, title: 'A group misses messages, because its members have stayed away', remedy: 'start a member and raise the group''s `absence`, or end it with `zmesh queue delete QUEUE`' }
+        labels: { finding: group_expired, runbook: zmeshgroupexpired, title: 'A group misses messages, because its consumers have stayed away', remedy: 'start a consumer and raise `absence`, or end the group with `zmesh queue delete QUEUE`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_without_workers, runbook: zmeshtasksunattended, title: 'Tasks wait in a work queue without workers', remedy: 'start its workers, or correct the queue''s name; for a worker from cron, set `warn-after`' }

@@ -32,7 +32,13 @@ pub(super) fn page(settings: &[NodeSetting]) -> String {
     let plain = Vec::from_iter(settings.iter().filter(|it| it.table.is_none()));
     for section in plain.chunk_by(|one, other| one.heading == other.heading) {
         page += &format!("\n### {}\n\n", section[0].heading);
-        let columns = ["key", "flag and variable", "default", "reload", "meaning"];
+        let columns = [
+            "setting",
+            "flag and variable",
+            "default",
+            "reload",
+            "meaning",
+        ];
         page += &table(columns, section.iter().map(|it| row(it)));
     }
     let tables = settings.iter();
@@ -79,7 +85,7 @@ fn section(setting: &NodeSetting, keys: &Table) -> String {
         setting.key.meaning,
         keys.in_file.join("\n"),
         flag.trim_end(),
-        table(["key", "default", "meaning"], keys.keys.iter().map(row))
+        table(["setting", "default", "meaning"], keys.keys.iter().map(row))
     )
 }
 

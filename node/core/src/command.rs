@@ -46,7 +46,7 @@ const PUBLISH_KEYED: &[u8] = b"$zmesh.publish-keyed";
 /// The text in which a worker explains why a task or request failed is cut to this length.
 const MAX_REASON_BYTES: usize = 1024;
 const KEY_RULE: &str = "an idempotency key has 1 to 255 bytes";
-const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group, credit, \
+const GROUPS: &str = "a consumer of a group sends [$zmesh.subscribe, prefix, group, credit, \
      \"sticky\"] or [$zmesh.unsubscribe, prefix, group]; the last two frames of the first are \
      optional";
 

@@ -131,7 +131,7 @@ fn service() -> Table {
             "in-flight",
             code(rule.in_flight),
             "Maximum number of unanswered requests to the service, in the whole mesh. Further \
-             requests fail with `busy`. If you set this key, all requests pass through the \
+             requests fail with `busy`. If this is set, all requests pass through the \
              service's owner, even if a worker is at the requester's node.",
         ),
         key(
@@ -211,15 +211,14 @@ fn work_queue() -> Table {
             time(WARN_AFTER),
             "The mesh [reports a problem](monitoring.md#alerts-for-work-queues) when a task has \
              waited this long for a free worker, or has kept failing for this long. The delay of a \
-             delayed task does not count as waiting. If you set this key, a queue without workers \
+             delayed task does not count as waiting. If this is set, a queue without workers \
              is also reported only after this time.",
         ),
         key(
             "absence",
             time(ABSENCE),
             "How long a group without consumers keeps collecting messages. Needs `group` or \
-             `group-prefix`. With `group-prefix`, this key applies only to groups whose consumers \
-             ack.",
+             `group-prefix`. With `group-prefix`, it applies only if the consumers ack.",
         ),
         key(
             "pull-port",

@@ -73,7 +73,7 @@ impl Wrong {
 
 /// The error text for a worker or group member that connects through a ZeroMQ proxy, which is not
 /// supported.
-pub(crate) const NO_PROXY: &str = "workers and members of groups connect to a node themselves, \
+pub(crate) const NO_PROXY: &str = "workers and consumers of groups connect to a node themselves, \
      not through a proxy: their node has to see when they go";
 
 /// Strips the envelope from the front of a message: a REQ socket's request number if `is_numbered`,

@@ -261,7 +261,7 @@ impl Driver {
 fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
     let why = match needs_room {
         true => "other queues need the room: raise tasks-budget",
-        false => "no member has returned in time",
+        false => "no consumer has returned in time",
     };
     let queue = text::of(queue);
     tracing::warn!(
@@ -282,7 +282,7 @@ fn log_emptied(what: &str, name: &str) {
 fn log_expired_group(queue: &[u8]) {
     tracing::warn!(
         queue = ?text::of(queue),
-        "a group misses all new messages, because no member has returned within its absence: \
+        "a group misses all new messages, because no consumer has returned within its absence: \
          start one, or delete the group with `zmesh queue delete`"
     );
 }

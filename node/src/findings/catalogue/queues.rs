@@ -38,8 +38,8 @@ pub const QUEUE_WITHOUT_WORKERS: Kind = Kind::new("queue_without_workers", Warni
 pub const GROUP_EXPIRED: Kind = Kind::new("group_expired", Warning, "workers")
     .about(About::Queue)
     .says(
-        "A group misses messages, because its members have stayed away",
-        "start a member and raise the group's `absence`, or end it with `zmesh queue delete QUEUE`",
+        "A group misses messages, because its consumers have stayed away",
+        "start a consumer and raise `absence`, or end the group with `zmesh queue delete QUEUE`",
     )
     .ticket("ZmeshGroupExpired", 0);
 pub const QUEUE_WITHOUT_REPLICA: Kind = Kind::new("queue_without_replica", Warning, "copies")

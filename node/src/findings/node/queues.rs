@@ -15,7 +15,7 @@ const REPLICATION_SECONDS: f64 = 60.0;
 /// message. A node assumes that each owner has as many as itself.
 const MANY_STRAY_QUEUES: u64 = 100;
 
-const START_MEMBER: &str = "start a member: a group loses messages when it is full or its \
+const START_CONSUMER: &str = "start a consumer: a group loses messages when it is full or its \
                             `absence` ends. `zmesh queue delete QUEUE` ends an unused group";
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
@@ -34,7 +34,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found.extend(refused.map(|queue| without_slot(name, queue)));
     found.extend(facts.local.drops.iter().map(dropped));
     found.extend(facts.local.expired_groups.iter().map(|name| {
-        let text = format!("{name} misses messages: no member has returned in time");
+        let text = format!("{name} misses messages: no consumer has returned in time");
         GROUP_EXPIRED.found(name, text)
     }));
     if has_many {
@@ -79,7 +79,7 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         let text = format!("{tasks} in {name}, which has no workers");
         let finding = QUEUE_WITHOUT_WORKERS.found(name, text);
         match name.starts_with("$group.") {
-            true => finding.advise(START_MEMBER),
+            true => finding.advise(START_CONSUMER),
             false => finding,
         }
     } else {

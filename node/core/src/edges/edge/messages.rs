@@ -390,7 +390,7 @@ fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeS
     }
     for (group, ids) in orphans {
         let text = format!(
-            "the hub no longer has the group {:?}: start a member, and retry",
+            "the hub no longer has the group {:?}: start a consumer, and retry",
             String::from_utf8_lossy(group)
         );
         queues.end_in_outbox(&OUTBOX, &ids, Some(&text), context.now);
