@@ -20,10 +20,10 @@ In a mesh with a key, requests need the [HTTP password](security.md). Send the p
 token, or use basic authentication with any user name. `/livez`, `/readyz` and `/metrics` need no
 password.
 
-A node restricts requests from browsers, so that foreign web sites cannot use it. If a
-[web page](browsers.md) comes from another server, list the page's origin in `http-origin`.
+By default, a node refuses API calls from web pages that it has not served itself. To allow your own
+[web page](browsers.md), list the page's origin in the setting `http-origin`.
 
-For a page that the node itself serves, such as the console, the node checks the host in the URL.
+To prevent DNS rebinding, the node checks the host in the URL of its own pages, such as the console.
 This host must be an IP address, the node's own name, or a name in the setting `http-host`. In a
 mesh with a key, this check applies to POST, DELETE and WebSocket requests. In a mesh without a key,
 it also applies to GET requests. Programs other than browsers can use any host name.
@@ -69,7 +69,7 @@ pub(super) fn page() -> Result<String> {
         page += &format!("\n## {heading}\n\n");
         page += &table(["route", "meaning", "parameters", "JSON fields"], rows);
     }
-    page += "\n## Errors\n\nThe body of an error is a text with its reason and remedy.\n\n";
+    page += "\n## Errors\n\nAn error's body says what went wrong, and how to fix it.\n\n";
     Ok(page + &errors(&operations))
 }
 
