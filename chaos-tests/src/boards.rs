@@ -28,34 +28,36 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_tasks_bytes",
-        "the dashboard for queues and services shows how many of these bytes count against the \
-         limit `tasks-budget`",
+        "the dashboards show `zmesh_tasks_open_bytes`, which counts only the bytes that the \
+         setting `tasks-budget` limits",
     ),
     (
         "zmesh_queue_memory_bytes",
-        "it is needed only to tune the setting `queue-budget`. The dashboard Node shows \
-         zmesh_queued_bytes, and the dashboard Messages shows dropped messages",
+        "you need this metric only to tune `queue-budget`, the memory limit for subscribers' \
+         buffers",
     ),
     (
         "zmesh_config_reloads_total",
-        "reloads are manual, and a refused reload is reported as a finding",
+        "the console warns you if a node has refused to reload its settings",
     ),
     (
         "zmesh_config_hash",
-        "the value has no meaning by itself, and different settings are reported as a finding",
+        "the value is useful only for comparing nodes, and the console warns you if their \
+         settings differ",
     ),
     (
         "zmesh_certificate_valid_seconds",
-        "few nodes have this metric, and an expiring certificate is reported as a finding",
+        "only nodes with a TLS certificate have this metric, and the console warns you before a \
+         certificate expires",
     ),
     (
         "zmesh_uplink_up",
-        "only edges have this metric, and an offline uplink is reported as a finding",
+        "only edges have this metric, and the console warns you if an edge is offline",
     ),
     (
         "zmesh_uplink_overflow_total",
-        "only edges have this metric, and a finding reports when an edge has no room for more \
-         acked messages",
+        "only edges have this metric, and the console warns you if an edge has no room to store \
+         more messages for its hub",
     ),
     (
         "zmesh_key_last_used_timestamp_seconds",

@@ -11,23 +11,24 @@ use super::{NOT_ON_A_BOARD, PROCESS_METRICS};
 const HEAD: &str = "\
 # Metrics
 
-Every node serves `GET /metrics` at its client address. Every series also has the labels `cluster`
+Every node serves `GET /metrics` at its client address. All series have the labels `cluster`
 and `node` (the node's name). Counters start at 0 when a node starts.
 
 An *interested node* is a node with a subscriber for a given message. Each node accounts for every
-message, so the three equations below hold at any time. Their terms are short for metrics in the
-table: for example, `taken` is `zmesh_messages_taken_total`.
+message, so the three equations below hold at any time. They abbreviate the names of the metrics:
+for example, `taken` stands for `zmesh_messages_taken_total`.
 
-- A message that a node has taken from a publisher is acked by all interested nodes, dropped, or
-  still on its way: `taken = done + dropped{place=\"origin\"} + undone`.
+- A message that a node has received from a publisher (`taken`) is either dropped, still on its way
+  (`undone`), or acked by all interested nodes (`done`):
+  `taken = done + dropped{place=\"origin\"} + undone`.
 - A message that a node has sent to an interested node is acked, dropped, or still waiting for its
   ack: `routed = acked + dropped{place=\"owner\"} + unacked`. In this equation, leave out
-  the drops that have the reason `interest_unknown`.
+  the drops that have the reason `interest_unknown`, because those messages were never sent.
 - A message for one of the node's own subscribers is delivered, dropped, or still in that
   subscriber's buffer: `matched = delivered + dropped{place=\"subscriber\"} + queued`.
 
 The dashboards are in [dashboards/grafana](../dashboards/grafana). This page is generated from the
-code and the dashboards: `cargo run -p chaos-tests -- metrics > docs/metrics.md`
+code and the dashboards by `cargo run -p chaos-tests -- metrics > docs/metrics.md`.
 
 | metric | type | labels | meaning | dashboards |
 |---|---|---|---|---|
