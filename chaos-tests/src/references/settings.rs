@@ -10,15 +10,16 @@ or as an environment variable. For example, `queue-size`, `--queue-size` and `ZM
 the same setting. The settings file is in TOML, and you pass its path with `--config FILE` or
 `ZMESH_CONFIG`. Flags override variables, and variables override the settings file.
 
-A running node reloads its settings when it receives SIGHUP. A reload applies the settings that have
-a yes in the reload column below. If such a setting names a file, such as a key file, the node also
-reads that file again. To change any other setting, restart the node. [Operations](operations.md)
-explains how to reload and restart nodes, and [Limits](limits.md) says what happens at each limit.
+A running node reloads its settings when it receives SIGHUP. A reload applies the settings whose
+`reload` column says `yes` in the tables below. If such a setting names a file, such as a key file,
+the node also reads that file again. To change any other setting, restart the node.
+See also [how to reload and restart nodes](operations.md), and
+[what happens when a node reaches a limit](limits.md).
 
 - Write sizes as `64KiB`, `4MiB` or `1.5GiB`, and times as `250ms`, `5s`, `1m30s`, `1h` or `7d`.
 - To give a setting several values, repeat its flag, or separate the values with commas.
-- A relative path in the settings file starts at the folder that contains the settings file. This
-  also applies to the path in an `ipc://` address.
+- Relative paths in the settings file are resolved against the folder of that file. This also
+  applies to the path in an `ipc://` address.
 - A flag or variable replaces a list in the settings file, and does not add to that list. For
   example, one `--topic` flag replaces all `[[topic]]` sections.
 ";

@@ -275,8 +275,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         details: "A `[[topic]]` rule applies to all topics that begin with its prefix. With \
                   `order`, the rule can make all subscribers receive a topic's messages in the \
                   same order. With `keep`, it makes the mesh store last values. Each rule must set \
-                  at least one of these two keys. If several rules match a topic, the rule with \
-                  the longest prefix applies. Give all nodes the same rules.",
+                  `order`, `keep` or both. If several rules match a topic, the rule with the \
+                  longest prefix applies. Give all nodes the same rules.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| topics::read(given).map(|rules| s.node.topic_rules = rules),
@@ -303,9 +303,9 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         help: "Deadline, max-deadline, in-flight, idempotent, breaker or rep-port of a service, \
                or of prefix=PREFIX; repeatable",
         details: "A `[[service]]` rule changes the default settings of a \
-                  [service](request-reply.md). Each service uses only one rule. If a rule has the \
-                  exact name of the service, that rule applies. Otherwise, the rule with the \
-                  longest matching prefix applies. Give all nodes the same rules.",
+                  [service](request-reply.md). Rules are never combined. If a rule has the exact \
+                  name of the service, that rule applies. Otherwise, the rule with the longest \
+                  matching prefix applies. Give all nodes the same rules.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.service_rules = rules),
@@ -316,8 +316,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         value_name: "NAME:KEY=VALUE…",
         help: "Time, time-limit, attempts, retry-delay, outage, max-age, warn-after, tasks, size \
                or pull-port of a work queue, or of prefix=PREFIX or group=GROUP; repeatable",
-        details: "A `[[work-queue]]` rule changes the default settings of a [work queue or \
-                  group](work-queues.md). Each queue or group uses only one rule. If a rule has \
+        details: "A `[[work-queue]]` rule changes the default settings of a \
+                  [work queue or group](work-queues.md). Rules are never combined. If a rule has \
                   the exact name of the queue or group, that rule applies. Otherwise, the rule \
                   with the longest matching prefix applies. Give all nodes the same rules, because \
                   a queue uses the rules of whichever node currently owns it.",

@@ -7,8 +7,10 @@ pub(super) const ENDPOINT: Setting = Setting {
     name: endpoints::NAME,
     value_name: "KEY=VALUE,…",
     help: "Address to bind or connect to for an unchanged ZeroMQ program; repeatable",
-    details: "An endpoint is an extra address that a node binds or connects to, in order to \
-              exchange messages with an [unchanged ZeroMQ program](from-plain-zeromq.md).",
+    details: "An `[[endpoint]]` section attaches an \
+              [existing ZeroMQ program](from-plain-zeromq.md) to the mesh, without changes to its \
+              code. If the program binds an address, the node connects to it. If the program \
+              connects to an address, the node binds it.",
     heading: ADDRESSES,
     repeated: true,
     apply: |s, given| endpoints::read(given).map(|all| s.endpoints = all),
@@ -21,8 +23,8 @@ pub(super) const TUNNEL: Setting = Setting {
     help: "End of a tunnel for whole connections: name, and bind or connect; repeatable",
     details: "A [tunnel](tunnels.md) carries the connections between two programs from one node to \
               another, byte for byte. Each of the two nodes needs a `[[tunnel]]` section for its \
-              end of the tunnel. If the settings of a tunnel have not changed, its connections \
-              stay open during a reload.",
+              end of the tunnel. Reloading a node interrupts only the tunnels whose settings you \
+              have changed.",
     heading: ADDRESSES,
     repeated: true,
     apply: |s, given| tunnels::read(given).map(|all| s.tunnels = all),

@@ -52,10 +52,11 @@ fn endpoint() -> Table {
             "prefixes = [\"hashblock\", \"hashtx\"]",
         ],
         in_flag: "connect=tcp://127.0.0.1:28332,socket=PUB,prefix=hashblock,prefix=hashtx",
-        flag_details: "Each `bind=` or `connect=` begins a new endpoint. Commas separate the keys, \
-                       so if a value itself contains a comma, define that endpoint in the settings \
-                       file instead. If you pass `--endpoint=` without a value, the node ignores \
-                       all endpoints in the settings file.",
+        flag_details: "One value can define several endpoints: each `bind=` or `connect=` begins a \
+                       new endpoint. Commas separate the keys, so if a value itself contains a \
+                       comma, define that endpoint in the settings file instead. If you pass \
+                       `--endpoint=` without a value, the node ignores all endpoints in the \
+                       settings file.",
         accepted: endpoints::KEYS.into(),
         keys,
     }
@@ -231,7 +232,9 @@ fn client() -> Table {
             "subscribe = [\"STOCK.\"]",
         ],
         in_flag: "trader:publish=ORDER.:subscribe=STOCK.",
-        flag_details: "Separate several prefixes with spaces, and several rules with commas.",
+        flag_details: "Separate several prefixes with spaces, as in \
+                       `--client 'trader:publish=ORDER. QUOTE.'`. Separate several rules with \
+                       commas.",
         accepted: [ClientRule::SUBJECTS, ClientRule::KEYS].concat(),
         keys,
     }
