@@ -234,9 +234,8 @@ fn work_queue() -> Table {
         in_file: &["name = \"thumbs\"", "time = \"2m\"", "attempts = 3"],
         in_flag: "thumbs:time=2m:attempts=3",
         flag_details: "To apply a rule to all queues with a prefix, write \
-                       `--work-queue prefix=img.:time=2m`. For a group, write \
-                       `--work-queue group=billing:attempts=3`. Separate several rules with \
-                       commas.",
+                       `--work-queue prefix=img.:time=2m`. For a group, write `--work-queue \
+                       group=billing:attempts=3`. Separate several rules with commas.",
         accepted: [WorkQueueRule::SUBJECTS, WorkQueueRule::KEYS].concat(),
         keys,
     }
