@@ -25,6 +25,7 @@ Examples:
                                                             for node_exporter's textfile collector
 
 It checks twice, --interval apart. It reports what it finds both times, and drops in between.
+A member that is missing the second time always counts.
 It warns while data is copied to a new owner or replica: wait for OK before you stop the next node.
 `zmesh check --list` shows all findings and their levels.
 To accept one, give the nodes the setting mute = [\"FINDING:SUBJECT\"]; --json shows both parts.

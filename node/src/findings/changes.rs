@@ -26,7 +26,9 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
     let causes = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
     // An OK lets the operator stop the next node. So a move counts until its node reports the end.
     let is_move = |it: &Finding| [DATA_MOVING.name, MOVE_STUCK.name].contains(&&*it.name);
-    found.retain(|it| is_move(it) || causes.contains(&(&it.check, &it.subject)));
+    // For the same reason, a member counts as missing even if the first snapshot still had it.
+    let is_gone = |it: &Finding| [MEMBERS_TOO_FEW.name, MEMBER_DEAD.name].contains(&&*it.name);
+    found.retain(|it| is_move(it) || is_gone(it) || causes.contains(&(&it.check, &it.subject)));
     let is_silent = |name: &str| overviews(second).all(|it| it.node.name != name);
     found.extend(
         before

@@ -100,6 +100,16 @@ fn a_problem_in_only_one_snapshot_is_not_reported() {
 }
 
 #[test]
+fn a_member_that_dies_between_the_snapshots_is_reported() {
+    let (first, mut second) = (snapshot(&["a", "b"]), snapshot(&["a", "b"]));
+    second.members[1].state = "dead".into();
+    for (members, name) in [(None, "member_dead"), (Some(2), "members_too_few")] {
+        let found = lasting(&first, &second, members);
+        assert_eq!(Vec::from_iter(found.iter().map(|it| &*it.name)), [name]);
+    }
+}
+
+#[test]
 fn a_move_warns_from_its_first_snapshot_until_its_node_reports_the_end() {
     let [calm, mut moving, mut silent] = [(); 3].map(|()| snapshot(&["a", "b"]));
     let left = overview(&mut moving, 1).moving.get_or_insert_default();
