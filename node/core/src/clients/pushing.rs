@@ -9,6 +9,7 @@ use super::replies::Replies;
 use super::rights::Rights;
 use crate::command::{self, Cancel, MAX_NAME_BYTES, QueueCommand, Wrong};
 use crate::mesh::ClientId;
+use crate::names::groups::GROUP;
 use crate::output::{InquiryError, PushError, PushId};
 use crate::patterns::context::Context;
 use crate::queues::AckedPush;
@@ -80,6 +81,13 @@ impl Enveloped {
                 return None;
             }
         };
+        // The right to push to all queues must not include the removal of a group's messages.
+        if command.queue().starts_with(GROUP) && rights.rule_of(client).is_some() {
+            let text = "a client with a [[client]] rule or a token cannot cancel the messages of a \
+                        group: use the mesh's key";
+            refuse_push(replies, client, &id, "bad_request", text);
+            return None;
+        }
         if !rights.may(context, client, Right::Push, command.queue()) {
             let text = Right::Push.denial(command.queue());
             refuse_push(replies, client, &id, "denied", &text);

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
 
 use super::timers::MAX_DELAY;
-use super::{KEY_RULE, Wrong, is_id, wrong_queue_name};
+use super::{KEY_RULE, MAX_NAME_BYTES, Wrong, is_id, wrong_queue_name};
 use crate::mesh::Time;
+use crate::names::{MAX_PREFIX_BYTES, groups};
 use crate::wire::queues::TaskId;
 
 const PUSH: &[u8] = b"$zmesh.push";
@@ -118,7 +119,11 @@ impl Cancel {
         let (Some(queue), Some(task), 4) = (message.get(2), message.get(3), message.count()) else {
             return Err(CANCELS.into());
         };
-        if let Some(text) = wrong_queue_name(&queue) {
+        // A failing message blocks its topic in a sticky group, until an operator removes it.
+        let is_group = groups::parts(&queue).is_some_and(|(group, prefix)| {
+            (1..=MAX_NAME_BYTES).contains(&group.len()) && prefix.len() <= MAX_PREFIX_BYTES
+        });
+        if !is_group && let Some(text) = wrong_queue_name(&queue) {
             return Err(text);
         }
         let task = TaskId::parse(&task).ok_or(

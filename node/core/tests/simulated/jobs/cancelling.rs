@@ -195,6 +195,43 @@ fn open_cancellations_are_limited_in_number_and_time() {
 }
 
 #[test]
+fn an_operator_frees_the_topic_of_a_sticky_group_and_other_groups_keep_the_message() {
+    for node in 1..=3 {
+        let mut jobs = Jobs::new();
+        let [consumer, other, operator] = [1, 2, node].map(|it| jobs.dealer(it));
+        for (client, group) in [(consumer, "g"), (other, "h")] {
+            jobs.send(client, &["$zmesh.subscribe", "T", group, "1", "sticky"]);
+            jobs.pass(1);
+            assert_eq!(jobs.ids(client), ["$zmesh.subscribed"]);
+        }
+        let publisher = jobs.dealer(3);
+        for body in ["bad", "good"] {
+            jobs.send(publisher, &["$zmesh.publish", body, "T", body]);
+        }
+        jobs.pass(1);
+        let [id, _] = [(consumer, HOUR), (other, "20000")].map(|(client, delay)| {
+            let id = jobs.ids(client).remove(0);
+            jobs.send(client, &["$zmesh.retry", &id, delay, "typo"]);
+            id
+        });
+        let (cancel, stranger) = (
+            ["$zmesh.cancel", "1", "$group.g T", &id],
+            jobs.stranger(node),
+        );
+        jobs.send(stranger, &cancel);
+        jobs.pass(1);
+        assert_eq!(jobs.bodies(stranger), ["bad_request"]);
+        assert_eq!(jobs.ids(consumer), NONE);
+
+        jobs.send(operator, &cancel);
+        assert_eq!(jobs.outcome(operator), "removed");
+        jobs.pass(25);
+        assert_eq!(jobs.frames(consumer, 2), ["good"]);
+        assert_eq!(jobs.frames(other, 2), ["bad"]);
+    }
+}
+
+#[test]
 fn invalid_and_forbidden_commands_change_nothing() {
     let mut jobs = Jobs::new();
     let (id, client, stranger) = (jobs.track(1, "a", "0"), jobs.dealer(1), jobs.stranger(1));
@@ -202,7 +239,7 @@ fn invalid_and_forbidden_commands_change_nothing() {
         &["$zmesh.cancel"],
         &["$zmesh.cancel", "1", QUEUE],
         &["$zmesh.cancel", "1", QUEUE, "17"],
-        &["$zmesh.cancel", "1", "$group.a b", &id],
+        &["$zmesh.cancel", "1", "$group. b", &id],
         &["$zmesh.cancel", "1", QUEUE, &id, "more"],
         &["$zmesh.push-tracked", "1", ""],
         &["$zmesh.push-tracked", "1", "", QUEUE, "soon"],
