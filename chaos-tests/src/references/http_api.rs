@@ -16,23 +16,22 @@ const INTRODUCTION: &str = "\
 curl '127.0.0.1:5555/api/v1/owner?topic=STOCK.AAPL'
 ```
 
-In a mesh with a key, requests need the [HTTP password](security.md). Send the password as a bearer
-token, or use basic authentication with any user name. `/livez`, `/readyz` and `/metrics` need no
-password.
+If the mesh is secured with a key, HTTP requests need a [password](security.md#http). Send the
+password as a bearer token, or use basic authentication with any user name. `/livez`, `/readyz` and
+`/metrics` need no password.
 
 By default, a node refuses API calls from web pages that it has not served itself. To allow your own
 [web page](browsers.md), list the page's origin in the setting `http-origin`.
 
-To prevent DNS rebinding, the node checks the host in the URL of its own pages, such as the console.
-This host must be an IP address, the node's own name, or a name in the setting `http-host`. In a
-mesh with a key, this check applies to POST, DELETE and WebSocket requests. In a mesh without a key,
-it also applies to GET requests. Programs other than browsers can use any host name.
+When you open a node's own page in a browser, such as the console at `http://HOST:5555/`, `HOST`
+must be an IP address, the node's own name, or a name in the setting `http-host`. The node checks
+this to prevent DNS rebinding attacks. In a mesh with a key, this check applies to POST, DELETE and
+WebSocket requests. In a mesh without a key, it also applies to GET requests. Programs other than
+browsers can use any host name.
 
-The node assumes that a request comes from a browser in each of these cases:
-
-- The request has an `Origin` header or a `Sec-Fetch-Site` header.
-- The request's `User-Agent` header contains the word `Gecko`.
-- The request has an `Accept-Language` header, but no `Sec-Fetch-Mode` header.
+The node tells browsers from other programs by their headers. Any one of these marks a browser:
+`Origin`, `Sec-Fetch-Site`, a `User-Agent` that contains `Gecko`, or `Accept-Language` without
+`Sec-Fetch-Mode`.
 ";
 
 /// The tags of the operations, each with the heading of its section.
