@@ -19,8 +19,9 @@ pub const BOARDS: [&str; 5] = ["mesh", "work", "node", "messages", "gossip"];
 pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     (
         "zmesh_view_hash",
-        "the value has no meaning by itself. The dashboards Mesh and Gossip count the different \
-         values with the recording rule `zmesh:views`",
+        "the hash is useful only for checking that all nodes see the same members. The \
+         dashboards Mesh and Gossip show the number of different hashes, which should be 1. \
+         They get it from the recording rule `zmesh:views`",
     ),
     (
         "process_virtual_memory_bytes",
@@ -65,8 +66,8 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_denied_total",
-        "it is 0 unless you restrict the permissions of clients. `zmesh connections` shows the \
-         count for each client",
+        "this count of refused operations is 0 unless you restrict the permissions of clients. \
+         `zmesh connections` shows the count for each client",
     ),
     (
         "zmesh_log_lines_dropped_total",
@@ -74,7 +75,8 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_descriptor_shortages_total",
-        "the alert ZmeshNoDescriptors uses it, and the dashboard Node shows open files",
+        "the alert ZmeshNoDescriptors warns you if a node runs out of file descriptors, and the \
+         dashboard Node shows the number of open files",
     ),
 ];
 

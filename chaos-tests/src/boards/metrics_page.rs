@@ -12,11 +12,12 @@ const HEAD: &str = "\
 # Metrics
 
 Every node serves `GET /metrics` at its client address. All series have the labels `cluster`
-and `node` (the node's name). Counters start at 0 when a node starts.
+(the mesh's name) and `node` (the node's name). Counters start at 0 when a node starts.
 
-An *interested node* is a node with a subscriber for a given message. Each node accounts for every
-message, so the three equations below hold at any time. They abbreviate the names of the metrics:
-for example, `taken` stands for `zmesh_messages_taken_total`.
+An *interested node* is a node with a subscriber for a given message. Each node counts what happens
+to the messages that it handles, and its counts always satisfy the three equations below. The
+equations abbreviate the names of the metrics: for example, `taken` stands for
+`zmesh_messages_taken_total`.
 
 - A message that a node has received from a publisher (`taken`) is either dropped, still on its way
   (`undone`), or acked by all interested nodes (`done`):
@@ -52,7 +53,7 @@ pub fn page(boards: &[(&str, Board)]) -> String {
     for (name, kind, help) in PROCESS_METRICS {
         row(&mut page, boards, name, [kind, "", help]);
     }
-    page.push_str("\nMetrics that are not on a dashboard, with the reason:\n\n");
+    page.push_str("\nThe dashboards leave out the following metrics. Each entry says why:\n\n");
     for (name, why) in NOT_ON_A_BOARD {
         line(&mut page, &format!("- `{name}`: {why}."));
     }
