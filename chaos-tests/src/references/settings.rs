@@ -11,8 +11,8 @@ the same setting. The settings file is in TOML, and you pass its path with `--co
 `ZMESH_CONFIG`. Flags override variables, and variables override the settings file.
 
 A running node reloads its settings when it receives SIGHUP. A reload applies the settings whose
-`reload` column says `yes` in the tables below. If such a setting names a file, such as a key file,
-the node also reads that file again. To change any other setting, restart the node.
+`reload` column says `yes` in the tables below. The node also rereads the files that these settings
+name, such as key files. To change any other setting, restart the node.
 See also [how to reload and restart nodes](operations.md), and
 [what happens when a node reaches a limit](limits.md).
 
@@ -20,7 +20,7 @@ See also [how to reload and restart nodes](operations.md), and
 - To give a setting several values, repeat its flag, or separate the values with commas.
 - Relative paths in the settings file are resolved against the folder of that file. This also
   applies to the path in an `ipc://` address.
-- A flag or variable replaces a list in the settings file, and does not add to that list. For
+- If a setting has several values in the settings file, its flag or variable replaces them all. For
   example, one `--topic` flag replaces all `[[topic]]` sections.
 ";
 
@@ -29,7 +29,7 @@ const FIRST_TABLES: [&str; 4] = ["topic", "queue", "service", "work-queue"];
 
 pub(super) fn page(settings: &[NodeSetting]) -> String {
     let mut page = head("Configuration", "the code") + INTRODUCTION;
-    page += "\n## Node\n\nIn the settings file, put these keys above any `[[…]]` section.\n";
+    page += "\n## Node\n\nPut the following settings at the top of the file, before any section.\n";
     let plain = Vec::from_iter(settings.iter().filter(|it| it.table.is_none()));
     for section in plain.chunk_by(|one, other| one.heading == other.heading) {
         page += &format!("\n### {}\n\n", section[0].heading);
@@ -71,12 +71,12 @@ fn row(setting: &NodeSetting) -> [String; 5] {
 fn section(setting: &NodeSetting, keys: &Table) -> String {
     let (name, variable) = (setting.key.name, &setting.variable);
     let change = match setting.is_reloaded {
-        true => "To apply changes to these settings, reload the node.",
+        true => "To apply a change, reload the node with SIGHUP.",
         false => "A change needs a restart.",
     };
     let flag = format!(
-        "As a flag, this example is `--{name} {}`. The variable `{variable}` takes the same \
-         value as the flag. {}",
+        "The flag for the example above is `--{name} {}`. The variable `{variable}` takes the \
+         same value as the flag. {}",
         keys.in_flag, keys.flag_details
     );
     let row = |it: &Key| [format!("`{}`", it.name), it.default.clone(), meaning(it)];

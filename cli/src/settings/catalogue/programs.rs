@@ -21,10 +21,9 @@ pub(super) const TUNNEL: Setting = Setting {
     name: tunnels::NAME,
     value_name: "KEY=VALUE,…",
     help: "End of a tunnel for whole connections: name, and bind or connect; repeatable",
-    details: "A [tunnel](tunnels.md) carries the connections between two programs from one node to \
-              another, byte for byte. Each of the two nodes needs a `[[tunnel]]` section for its \
-              end of the tunnel. Reloading a node interrupts only the tunnels whose settings you \
-              have changed.",
+    details: "A [tunnel](tunnels.md) connects two programs through two nodes, which forward the \
+              bytes unchanged. Each of the two nodes needs a `[[tunnel]]` section for its end of \
+              the tunnel. Changing a section interrupts that tunnel, but no other.",
     heading: ADDRESSES,
     repeated: true,
     apply: |s, given| tunnels::read(given).map(|all| s.tunnels = all),

@@ -52,9 +52,9 @@ fn endpoint() -> Table {
             "prefixes = [\"hashblock\", \"hashtx\"]",
         ],
         in_flag: "connect=tcp://127.0.0.1:28332,socket=PUB,prefix=hashblock,prefix=hashtx",
-        flag_details: "One value can define several endpoints: each `bind=` or `connect=` begins a \
-                       new endpoint. Commas separate the keys, so if a value itself contains a \
-                       comma, define that endpoint in the settings file instead. If you pass \
+        flag_details: "One flag can define several endpoints: each `bind=` or `connect=` begins a \
+                       new endpoint. If a topic or other value contains a comma, the flag cannot \
+                       express it, so define that endpoint in the settings file. If you pass \
                        `--endpoint=` without a value, the node ignores all endpoints in the \
                        settings file.",
         accepted: endpoints::KEYS.into(),

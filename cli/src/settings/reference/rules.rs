@@ -65,8 +65,8 @@ fn topic() -> Table {
         title: "Topics",
         in_file: &["prefix = \"STATE.\"", "keep = 1", "keep-for = \"1h\""],
         in_flag: "STATE.=keep=1:keep-for=1h",
-        flag_details: "To set the order, write its value after the prefix: `--topic CHAT.=topic` \
-                       sets `order` to `topic`. Separate several rules with commas.",
+        flag_details: "To set `order = 'topic'` for the prefix `CHAT.`, write \
+                       `--topic CHAT.=topic`. Separate several rules with commas.",
         accepted: topics::KEYS.into(),
         keys,
     }
@@ -163,7 +163,7 @@ fn service() -> Table {
             "idempotent = true",
         ],
         in_flag: "prices:deadline=2s:idempotent=true",
-        flag_details: "To apply a rule to all services with a prefix, write \
+        flag_details: "For all services whose names begin with `risk.`, write \
                        `--service prefix=risk.:deadline=2s`. Separate several rules with commas.",
         accepted: [ServiceRule::SUBJECTS, ServiceRule::KEYS].concat(),
         keys,
@@ -233,7 +233,7 @@ fn work_queue() -> Table {
         title: "Work queues",
         in_file: &["name = \"thumbs\"", "time = \"2m\"", "attempts = 3"],
         in_flag: "thumbs:time=2m:attempts=3",
-        flag_details: "To apply a rule to all queues with a prefix, write \
+        flag_details: "For all queues whose names begin with `img.`, write \
                        `--work-queue prefix=img.:time=2m`. For a group, write `--work-queue \
                        group=billing:attempts=3`. Separate several rules with commas.",
         accepted: [WorkQueueRule::SUBJECTS, WorkQueueRule::KEYS].concat(),
