@@ -34,7 +34,7 @@ pub fn write() -> Result<()> {
 
 /// The title of a page, and the note that it is generated.
 fn head(title: &str, source: &str) -> String {
-    format!("# {title}\n\nThis page is generated from {source}: `{COMMAND}`\n\n")
+    format!("# {title}\n\nThis page is generated from {source}. To update it, run `{COMMAND}`.\n\n")
 }
 
 /// A table in Markdown.
