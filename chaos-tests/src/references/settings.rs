@@ -20,7 +20,7 @@ See also [how to reload and restart nodes](operations.md), and
 - To give a setting several values, repeat its flag, or separate the values with commas.
 - Relative paths in the settings file are resolved against the folder of that file. This also
   applies to the path in an `ipc://` address.
-- If a setting has several values in the settings file, its flag or variable replaces them all. For
+- A flag or variable does not add to a list in the settings file, but replaces the whole list. For
   example, one `--topic` flag replaces all `[[topic]]` sections.
 ";
 

@@ -259,11 +259,11 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         help: "Policy and size for topics with this prefix; repeatable",
         details: "A node holds the unread messages of each subscriber in a \
                   [buffer](publish-subscribe.md), which the settings call a queue. A `[[queue]]` \
-                  rule gives the topics with a given prefix their own space in each buffer, so \
-                  that they cannot crowd out other topics. The rule's `policy` decides what \
-                  happens when this space is full. If several rules match a topic, the rule with \
-                  the longest prefix applies. These rules do not affect tasks, which wait in \
-                  [work queues](#work-queues).",
+                  rule adds a separate space to each buffer. All topics that begin with the rule's \
+                  `prefix` share this space, so they cannot crowd out other topics. The rule's \
+                  `policy` decides what happens when this space is full. If several rules match a \
+                  topic, the rule with the longest prefix applies. These rules do not affect \
+                  tasks, which wait in [work queues](#work-queues).",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| rules::read(given).map(|rules| s.node.queue_rules = rules),
@@ -273,11 +273,12 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         name: topics::NAME,
         value_name: "PREFIX=ORDER|keep=N",
         help: "Topics with one order for all publishers, or with messages kept for new subscribers",
-        details: "A `[[topic]]` rule configures all topics that begin with a given prefix. Its key \
-                  `order` can make all subscribers receive a topic's messages in the same order. \
-                  Its key `keep` makes the mesh store last values. Each rule must set `order`, \
-                  `keep` or both. If several rules match a topic, the rule with the longest prefix \
-                  applies. Any node can become a topic's owner, so give all nodes the same rules.",
+        details: "A `[[topic]]` rule configures all topics that begin with a given prefix. The \
+                  setting `order` can make all subscribers receive a topic's messages in the same \
+                  order. The setting `keep` makes the mesh store last values. Each rule must set \
+                  `order`, `keep` or both. If several rules match a topic, the rule with the \
+                  longest prefix applies. Give all nodes the same rules. While their rules differ, \
+                  all nodes follow the rule that keeps more data.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| topics::read(given).map(|rules| s.node.topic_rules = rules),
@@ -304,9 +305,10 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         help: "Deadline, max-deadline, in-flight, idempotent, breaker or rep-port of a service, \
                or of prefix=PREFIX; repeatable",
         details: "A `[[service]]` rule changes the default settings of a \
-                  [service](request-reply.md). Each service uses only one rule: the rule with its \
-                  exact name, or else the rule with the longest matching prefix. Any node can \
-                  become a service's owner, so give all nodes the same rules.",
+                  [service](request-reply.md). A rule matches either one exact name, or all names \
+                  that begin with a prefix. If several rules match, only the most specific rule \
+                  applies. Give all nodes the same rules, so that a service behaves the same \
+                  whichever node handles a request.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.service_rules = rules),
@@ -318,10 +320,10 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         help: "Time, time-limit, attempts, retry-delay, outage, max-age, warn-after, tasks, size \
                or pull-port of a work queue, or of prefix=PREFIX or group=GROUP; repeatable",
         details: "A `[[work-queue]]` rule changes the default settings of a \
-                  [work queue or group](work-queues.md). Each queue or group uses only one rule: \
-                  the rule with its exact name, or else the rule with the longest matching prefix. \
-                  Give all nodes the same rules, because a queue uses the rules of whichever node \
-                  currently owns it.",
+                  [work queue or group](work-queues.md). A rule matches either one exact name, or \
+                  all names that begin with a prefix. If several rules match, only the most \
+                  specific rule applies. Give all nodes the same rules, because a queue uses the \
+                  rules of whichever node currently owns it.",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.work_queue_rules = rules),

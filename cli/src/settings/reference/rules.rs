@@ -65,8 +65,9 @@ fn topic() -> Table {
         title: "Topics",
         in_file: &["prefix = \"STATE.\"", "keep = 1", "keep-for = \"1h\""],
         in_flag: "STATE.=keep=1:keep-for=1h",
-        flag_details: "To set `order = 'topic'` for the prefix `CHAT.`, write \
-                       `--topic CHAT.=topic`. Separate several rules with commas.",
+        flag_details: "The value of `order` follows the prefix directly: `--topic CHAT.=topic` \
+                       sets `order = 'topic'` for the prefix `CHAT.`. Separate several rules with \
+                       commas.",
         accepted: topics::KEYS.into(),
         keys,
     }
