@@ -23,15 +23,15 @@ password as a bearer token, or use basic authentication with any user name. `/li
 By default, a node refuses API calls from web pages that it has not served itself. To allow your own
 [web page](browsers.md), list the page's origin in the setting `http-origin`.
 
-When you open a node's own page in a browser, such as the console at `http://HOST:5555/`, `HOST`
-must be an IP address, the node's own name, or a name in the setting `http-host`. The node checks
-this to prevent DNS rebinding attacks. In a mesh with a key, this check applies to POST, DELETE and
-WebSocket requests. In a mesh without a key, it also applies to GET requests. Programs other than
-browsers can use any host name.
+To prevent DNS rebinding attacks, a node checks the host name in the URL that a browser requests.
+The node accepts IP addresses, `localhost`, its node name, the host name of its client address, and
+the names in the setting `http-host`. Other names get status 403. In a mesh with a key, this check
+applies to POST, DELETE and WebSocket requests. In a mesh without a key, it also applies to GET
+requests.
 
-The node tells browsers from other programs by their headers. Any one of these marks a browser:
-`Origin`, `Sec-Fetch-Site`, a `User-Agent` that contains `Gecko`, or `Accept-Language` without
-`Sec-Fetch-Mode`.
+Programs other than browsers can use any host name to reach a node. The node treats a program as a
+browser if it sends any of these headers: `Origin`, `Sec-Fetch-Site`, a `User-Agent` that contains
+`Gecko`, or `Accept-Language` without `Sec-Fetch-Mode`.
 ";
 
 /// The tags of the operations, each with the heading of its section.
