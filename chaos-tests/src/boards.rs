@@ -21,16 +21,17 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
         "zmesh_view_hash",
         "the hash is useful only for checking that all nodes see the same members. The \
          dashboards Mesh and Gossip show the number of different hashes, which should be 1. \
-         They get it from the recording rule `zmesh:views`",
+         The Prometheus recording rule `zmesh:views` computes this number",
     ),
     (
         "process_virtual_memory_bytes",
-        "it shows reserved memory; process_resident_memory_bytes shows used memory",
+        "this memory is only reserved. The dashboards show the memory in use, \
+         `process_resident_memory_bytes`",
     ),
     (
         "zmesh_tasks_bytes",
-        "the dashboards show `zmesh_tasks_open_bytes`, which counts only the bytes that the \
-         setting `tasks-budget` limits",
+        "the dashboards show the similar `zmesh_tasks_open_bytes`, which includes only the tasks \
+         that count against the memory limit `tasks-budget`",
     ),
     (
         "zmesh_queue_memory_bytes",
@@ -62,7 +63,8 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_key_last_used_timestamp_seconds",
-        "it is needed only while a key is being replaced",
+        "you need this metric only when you replace the mesh's key, to see whether the old key is \
+         still in use",
     ),
     (
         "zmesh_denied_total",

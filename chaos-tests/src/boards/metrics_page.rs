@@ -14,16 +14,16 @@ const HEAD: &str = "\
 Every node serves `GET /metrics` at its client address. All series have the labels `cluster`
 (the mesh's name) and `node` (the node's name). Counters start at 0 when a node starts.
 
-An *interested node* is a node with a subscriber for a given message. Each node counts what happens
-to the messages that it handles, and its counts always satisfy the three equations below. The
-equations abbreviate the names of the metrics: for example, `taken` stands for
-`zmesh_messages_taken_total`.
+A published message goes to every *interested node*, which is a node with a matching subscriber.
+Each node counts what happens to the messages that it handles, and its counts always satisfy the
+three equations below. The equations abbreviate the names of the metrics: for example, `taken`
+stands for `zmesh_messages_taken_total`.
 
 - A message that a node has received from a publisher (`taken`) is either dropped, still on its way
   (`undone`), or acked by all interested nodes (`done`):
   `taken = done + dropped{place=\"origin\"} + undone`.
-- A message that a node has sent to an interested node is acked, dropped, or still waiting for its
-  ack: `routed = acked + dropped{place=\"owner\"} + unacked`. In this equation, leave out
+- A message that a node has sent to a subscriber's node (`routed`) is acked, dropped, or waiting
+  for its ack: `routed = acked + dropped{place=\"owner\"} + unacked`. In this equation, leave out
   the drops that have the reason `interest_unknown`, because those messages were never sent.
 - A message for one of the node's own subscribers is delivered, dropped, or still in that
   subscriber's buffer: `matched = delivered + dropped{place=\"subscriber\"} + queued`.
