@@ -40,7 +40,7 @@ PAIRS = {
 # What endpoints change, and the words of the manual's table for it. Tunnels change nothing.
 DIFFERENCES = {
     "identities": "DEALER\N{EN DASH}ROUTER sessions",
-    "subscriptions": "XPUB with its subscriptions",
+    "subscriptions": "XPUB sockets that need to see each subscription",
 }
 
 
