@@ -19,8 +19,8 @@ Each node counts what happens to the messages that it handles, and its counts al
 three equations below. The equations abbreviate the names of the metrics: for example, `taken`
 stands for `zmesh_messages_taken_total`.
 
-- A message that a node has received from a publisher (`taken`) is either dropped, still on its way
-  (`undone`), or acked by all interested nodes (`done`):
+- `taken` counts the messages that a node has received from publishers. Each has been acked by all
+  interested nodes (`done`), was dropped at this node, or is still on its way (`undone`):
   `taken = done + dropped{place=\"origin\"} + undone`.
 - A message that a node has sent to a subscriber's node (`routed`) is acked, dropped, or waiting
   for its ack: `routed = acked + dropped{place=\"owner\"} + unacked`. In this equation, leave out

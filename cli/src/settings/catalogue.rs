@@ -259,8 +259,8 @@ pub(crate) const SETTINGS: [Setting; 58] = [
         help: "Policy and size for topics with this prefix; repeatable",
         details: "A node holds the unread messages of each subscriber in a \
                   [buffer](publish-subscribe.md), which the settings call a queue. A `[[queue]]` \
-                  rule adds a separate space to each buffer. All topics that begin with the rule's \
-                  `prefix` share this space, so they cannot crowd out other topics. The rule's \
+                  rule gives the topics with its `prefix` their own space in each buffer. These \
+                  topics can fill only that space, so they cannot crowd out others. The rule's \
                   `policy` decides what happens when this space is full. If several rules match a \
                   topic, the rule with the longest prefix applies. These rules do not affect \
                   tasks, which wait in [work queues](#work-queues).",

@@ -221,7 +221,7 @@ fn client() -> Table {
             "idempotency-scope",
             "none",
             "A name such as `web`. Clients with the same scope share their [idempotency \
-             keys](publish-subscribe.md#idempotency-keys), even if they have different rules.",
+             keys](publish-subscribe.md#idempotency-keys), although their names differ.",
         ),
     ];
     Table {
