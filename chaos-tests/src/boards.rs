@@ -44,7 +44,7 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_config_hash",
-        "the value is useful only for comparing nodes, and the console warns you if their \
+        "the value is useful only for comparing nodes, and an alert fires if their \
          settings differ",
     ),
     (
