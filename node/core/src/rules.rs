@@ -57,8 +57,7 @@ pub struct MeshRules {
     /// The live peers that publish their topic rules in their gossip records. Their rules must not
     /// expire, even if such a peer counts as dead because no link reaches it.
     gossiping: BTreeSet<Instance>,
-    /// The setting `min-copies` of this node and of each present peer. Peers that run release 0.2.1
-    /// do not send it, and have no entry.
+    /// The setting `min-copies` of this node and of each present peer.
     min_copies: BTreeMap<Instance, u8>,
     /// The topic rules of all members, merged into one set.
     merged: Vec<TopicRule>,

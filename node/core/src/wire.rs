@@ -48,11 +48,11 @@ use crate::mesh::Instance;
 pub const PROTOCOL: u16 = 15;
 
 /// The oldest link protocol version that this node supports: that of the previous release.
-pub const OLDEST: u16 = 14;
+pub const OLDEST: u16 = 15;
 
 /// The advice in the error message for two nodes without a common link protocol version.
 pub const UPGRADE_REMEDY: &str =
-    "these releases cannot share a mesh: upgrade all nodes through 0.2.1 first";
+    "these releases cannot share a mesh: upgrade all nodes through 0.2.2 first";
 
 /// The maximum size of a link message's first frame. Clients' messages travel in the second frame,
 /// which can be larger.

@@ -46,12 +46,6 @@ impl Mesh {
         )
     }
 
-    /// Whether `node` understands this `version` of the protocol between nodes. Check it before
-    /// sending a newer kind of message, because a node closes the link on an unknown message.
-    pub(crate) fn supports(&self, node: Instance, version: u16) -> bool {
-        (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
-    }
-
     /// Whether the peer `node` has given up its partitions because it has failed and recovered
     /// repeatedly. Such a peer asks the members for their subscriptions before it acks a published
     /// message, so a new subscription need not wait for it while it is stalled.
@@ -127,8 +121,6 @@ pub(super) struct Sites {
     staying: Option<Instance>,
     leaving: BTreeSet<Instance>,
     standby: BTreeMap<Instance, Standby>,
-    /// For each peer, the newest version of the link protocol that it supports.
-    versions: BTreeMap<Instance, u16>,
 }
 
 impl Sites {
@@ -155,7 +147,6 @@ impl Sites {
             }
             sites.standby.extend(standby.map(|it| (node, it)));
             sites.leaving.extend(member.leaving.then_some(node));
-            sites.versions.insert(node, member.versions.1);
             sites.peers.insert(node, distance);
         }
         sites.staying = staying.map(|(_, _, node)| node);

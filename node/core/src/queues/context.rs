@@ -33,7 +33,7 @@ use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
-use crate::wire::queues::{BACKLOG_PROTOCOL, Change, Message, TaskId};
+use crate::wire::queues::{Change, Message, TaskId};
 use crate::wire::{PartitionId, PartitionSet, Trailing};
 
 /// The state that the roles of work queues (pusher, owner, replica and worker) share. Each role
@@ -189,13 +189,6 @@ impl Context {
     /// replica, into the copy that it has as the owner.
     pub(super) fn is_merging(&self, queue: &[u8]) -> bool {
         self.incoming.is_from(queue, self.me)
-    }
-
-    /// Whether a node is alive, and its link protocol has at least the version
-    /// [`BACKLOG_PROTOCOL`]. From that version on, the pieces of a queue's copy can omit the bodies
-    /// of tasks.
-    pub(super) fn knows_backlogs(&self, node: Instance) -> bool {
-        self.mesh.is_live(node) && self.mesh.supports(node, BACKLOG_PROTOCOL)
     }
 
     /// Whether this node has just become the owner of a queue, and delivers none of the queue's

@@ -98,7 +98,7 @@ impl Queues {
                 .chain(finished),
         );
         let ids = Vec::from_iter(held.ranges());
-        if !ids.is_empty() && self.context.knows_backlogs(to) {
+        if !ids.is_empty() && self.context.mesh.is_live(to) {
             let queue = queue.clone();
             self.context.send(to, Message::Has { queue, ids });
         }

@@ -108,7 +108,6 @@ pub(super) fn revoke_placement(context: &mut Context, from: Instance, message: &
         ..
     } = message
         && context.mesh.is_peer_draining(from)
-        && context.mesh.supports(Instance(id.requester), 15)
     {
         let placed = Message::Placed {
             number: id.number,

@@ -22,7 +22,7 @@ use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK};
 use crate::wire::services::Code;
-use crate::wire::values::{self, CursorText, Found, READ_PROTOCOL, Start};
+use crate::wire::values::{self, CursorText, Found, Start};
 
 /// How many reads can be open at a node, and for one of its clients.
 const MOST_OPEN: usize = 10_000;
@@ -40,7 +40,6 @@ const REMOVED: &str = "the rule with `keep` for this topic was removed: add it a
                        hour, and its history is back";
 const NOT_LOCAL: &str = "an edge reads only its `local` topics from a cursor: follow this topic \
                          at the hub, or subscribe to it here";
-const OLD_MEMBER: &str = "a member runs version 0.2.1, which has no cursors: upgrade all nodes";
 const STOPPING: &str = "this node is about to stop: ask another one";
 const LATE: &str = "the topic's owner has not answered within 9 s: ask again with the same cursor";
 
@@ -167,7 +166,7 @@ impl Reads {
         client: ClientId,
         topic: &[u8],
     ) -> Option<(Code, &'static str)> {
-        let (mesh, edge) = (&context.mesh, context.forwarding.as_ref());
+        let edge = context.forwarding.as_ref();
         if edge.is_some_and(|it| !it.is_local(topic)) {
             Some((Code::BadRequest, NOT_LOCAL))
         } else if rules.rule_of(topic).is_none_or(|it| it.keep == 0) {
@@ -176,12 +175,6 @@ impl Reads {
             Some((Code::Busy, REMOVED))
         } else if self.is_withdrawn {
             Some((Code::Busy, STOPPING))
-        } else if !mesh
-            .live()
-            .iter()
-            .all(|it| mesh.supports(*it, READ_PROTOCOL))
-        {
-            Some((Code::Busy, OLD_MEMBER))
         } else if self.of_client.get(&client).map(BTreeSet::len) >= Some(MOST_OF_CLIENT) {
             let text = "this client has 1000 open reads: ask later, or use another connection";
             Some((Code::Busy, text))
@@ -200,8 +193,6 @@ impl Reads {
         let owner = context.mesh.live_owner_of(open.partition);
         let step = if !has_room(context, open.client) {
             Step::Room(open.client)
-        } else if !context.mesh.supports(owner, READ_PROTOCOL) {
-            Step::Tick
         } else if !open.is_large {
             Step::Answer(owner)
         } else if self.at(Step::Page(owner)).count() < MOST_PAGES {

@@ -181,7 +181,7 @@ impl Answers {
                 context.reply(*to, Message::Claimed { term, refused });
                 return false;
             }
-            if context.knows_deltas(*to) {
+            if context.mesh.live().contains(to) {
                 context.send(*to, Message::Granted(term, granted));
             }
             true

@@ -8,7 +8,7 @@ use super::transfers::Transfers;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::{Inner, Output};
 use crate::wire::pubsub::RecordAck;
-use crate::wire::values::{DELTA_PROTOCOL, LastRecord, Message, Stamped};
+use crate::wire::values::{LastRecord, Message, Stamped};
 use crate::wire::{PartitionId, PartitionSet, StreamId, Term};
 
 /// The limits of one `Append` message to a replica: the number of records, and their bytes.
@@ -60,13 +60,6 @@ impl Context {
 
     pub(super) fn awake_time(&self) -> Awake {
         self.mesh.awake_time(self.now)
-    }
-
-    /// Whether a peer's protocol version supports [`Message::Delta`] and the variants declared
-    /// after it.
-    pub(super) fn knows_deltas(&self, node: Instance) -> bool {
-        // Require a live peer, because the link version of a dead peer is unknown.
-        self.mesh.live().contains(&node) && self.mesh.supports(node, DELTA_PROTOCOL)
     }
 
     /// Updates this context's copy of the mesh's state. Returns whether the live nodes or the ring

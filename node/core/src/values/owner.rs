@@ -249,7 +249,7 @@ impl Owner {
     }
 
     /// Sends a partition's replica only the changed topics in `names`, at once. Queues the whole
-    /// copy instead if one is already queued, or no replica supports partial copies.
+    /// copy instead if one is already queued, or there is no live replica.
     pub(super) fn replicate_topics(
         &mut self,
         context: &mut Context,
@@ -264,14 +264,15 @@ impl Owner {
                 .contains(node, Purpose::Replica(partition))
         };
         let node = copies.replica(partition).map(|it| it.node);
-        let Some(node) = node.filter(|it| context.knows_deltas(*it) && !is_queued(*it)) else {
+        let Some(node) = node.filter(|it| context.mesh.live().contains(it) && !is_queued(*it))
+        else {
             return self.replicate(context, copies, replicas, partition);
         };
         let replica = self.replication.begin_copy(context, replicas, node);
         copies.set_replica(partition, Some(replica));
         let mut copy = copies.snapshot(partition, None, Scope::Topics(names), context.now);
         while !copy.is_sent() {
-            context.send(node, copy.next_piece(true).0);
+            context.send(node, copy.next_piece().0);
         }
         self.note_copy_sent(context, copies, partition, copy.last);
     }

@@ -91,7 +91,7 @@ impl Snapshot {
 
     /// Builds the message with the copy's next piece. Also returns the bytes to charge to the
     /// peer's send window.
-    pub(super) fn next_piece(&mut self, splits_topics: bool) -> (Message, usize) {
+    pub(super) fn next_piece(&mut self) -> (Message, usize) {
         let basis = match self.index {
             0 => self.basis,
             _ => self.begun.is_some().then_some(Basis::Piece),
@@ -107,9 +107,7 @@ impl Snapshot {
         let mut bytes = HEAD_BYTES;
         while bytes < PIECE_BYTES && !self.is_sent() {
             if let Some(mut topic) = self.begun.take().or_else(|| self.topics.next()) {
-                if splits_topics {
-                    self.begun = split_after(&mut topic, PIECE_BYTES - bytes);
-                }
+                self.begun = split_after(&mut topic, PIECE_BYTES - bytes);
                 bytes += cost_of(&topic);
                 piece.contents.topics.push(topic);
             } else if let Some(key) = self.keys.next() {

@@ -198,14 +198,6 @@ impl Replicas {
         !self.asked.next().is_empty()
     }
 
-    /// Whether the next disk batch must have all changed values, whatever its size. It must if an
-    /// owner waits for the sync, and its protocol version is too old to be told which partitions
-    /// were left out.
-    pub(super) fn awaits_all(&self, context: &Context) -> bool {
-        let mut owners = self.asked.next().keys();
-        owners.any(|it| context.mesh.live().contains(it) && !context.knows_deltas(*it))
-    }
-
     /// Notes that a batch goes to the disk. The owners that have asked for a sync so far are
     /// answered once that batch is synced.
     pub(super) fn note_batch(&mut self) {
@@ -218,9 +210,6 @@ impl Replicas {
         for (owner, request) in self.asked.take_synced() {
             let answer = match lagging.is_empty() {
                 true => Message::Synced(request),
-                // Some partitions are not synced yet, and this owner's protocol version cannot
-                // express that. So send no answer; the owner will ask again.
-                false if !context.knows_deltas(owner) => continue,
                 false => Message::SyncedExcept(request, lagging.clone()),
             };
             context.reply(owner, answer);

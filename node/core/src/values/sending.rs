@@ -63,7 +63,7 @@ impl LastValues {
             .filter(|it| it.offer.is_none_or(is_open));
         let mut copy = rest.unwrap_or_else(|| Box::new(self.snapshot(to, purpose, &transfer)));
         let (context, syncs) = (&mut self.context, self.owner.syncs_mut());
-        let (message, bytes) = copy.next_piece(context.knows_deltas(to));
+        let (message, bytes) = copy.next_piece();
         context.send(to, message);
         let window = self.windows.entry(to).or_default();
         window.add(bytes, context.now, || syncs.request(context, to));
@@ -102,7 +102,7 @@ impl LastValues {
         };
         let compares = !transfer.differs
             && self.copies.values().bytes_in(partition) >= least
-            && self.context.knows_deltas(to)
+            && self.context.mesh.live().contains(&to)
             && self.context.mesh.is_answering(to)
             && !self.context.mesh.is_unreachable();
         let scope = if compares { Scope::Digest } else { Scope::All };

@@ -114,9 +114,6 @@ impl LastValues {
     /// into `recent`.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let values = self.copies.values_mut();
-        if self.replicas.awaits_all(&self.context) {
-            values.lift_batch_limit();
-        }
         self.owner
             .syncs()
             .delayed()

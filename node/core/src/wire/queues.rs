@@ -20,11 +20,6 @@ use super::{Body, Frame, Retired, Trailing};
 use crate::memory::compact;
 use crate::mesh::{ClientId, WorkerId};
 
-/// The first link protocol version in which a replica keeps a partly received queue when the
-/// transfer restarts, and in which a transfer can omit the task bodies that the receiver already
-/// has.
-pub(crate) const BACKLOG_PROTOCOL: u16 = 15;
-
 /// The most tasks in one link message.
 const BATCH_TASKS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
@@ -135,8 +130,7 @@ pub enum Change {
     /// Tasks that the owner has forgotten, because the next owner has them.
     HandedOff(Vec<TaskId>),
     /// A piece of the queue's existing content for a new replica. Unlike with [`Change::Merge`],
-    /// its tasks are placed before those that were pushed during the transfer. Since link version
-    /// 15.
+    /// its tasks are placed before those that were pushed during the transfer.
     Backlog(Piece),
 }
 
@@ -335,7 +329,7 @@ pub enum Message {
         number: u64,
     },
     /// Former owner → new owner: announces the size of a queue whose hand-off has more pieces to
-    /// come, so that the new owner reserves room. Since link version 15.
+    /// come, so that the new owner reserves room.
     Announce {
         /// The name of the queue.
         #[bincode(with_serde)]
@@ -347,7 +341,7 @@ pub enum Message {
         bytes: u64,
     },
     /// New owner or replica → node that is sending it a queue: lists tasks that it already has or
-    /// knows to be finished, so that their bodies need not be sent. Since link version 15.
+    /// knows to be finished, so that their bodies need not be sent.
     Has {
         /// The name of the queue.
         #[bincode(with_serde)]
@@ -357,15 +351,14 @@ pub enum Message {
         ids: Vec<IdRange>,
     },
     /// New owner → former owner: asks for some more pieces of a hand-off, even if the limit of
-    /// unacked pieces is reached. Since version 15.
+    /// unacked pieces is reached.
     AskPieces {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
     /// Draining node → owner: asks to commit the sender's pushed tasks up to the sequence number
-    /// `number` even if the queue is full, because the sender is about to stop. Since link version
-    /// 15.
+    /// `number` even if the queue is full, because the sender is about to stop.
     LastTasks {
         /// The name of the queue.
         #[bincode(with_serde)]

@@ -16,7 +16,7 @@ pub use self::fetch_id::{FetchId, FetchKind};
 pub use self::history::{Ancestry, Appended, Epoch, Fingerprint, Version};
 pub(crate) use self::page::RETIRED;
 pub use self::page::{LastHeard, Page};
-pub(crate) use self::read::{CURSOR_BYTES, CursorText, READ_PROTOCOL};
+pub(crate) use self::read::{CURSOR_BYTES, CursorText};
 pub use self::read::{Cursor, Found, Read, Start};
 use super::batch::Header;
 use super::partitions::PartitionSet;
@@ -25,10 +25,6 @@ use crate::mesh::Instance;
 use crate::wire::{
     LogSeq, MessageSeq, OfferSeq, PartitionId, ReplicationSeq, Stamp, SyncSeq, Term,
 };
-
-/// The first version of the link protocol that has [`Message::Delta`] and the variants that are
-/// declared after it.
-pub(crate) const DELTA_PROTOCOL: u16 = 15;
 
 /// The highest sequence number that is accepted from a peer. Real numbers never get this high, and
 /// the limit ensures that additions to a received number cannot overflow.

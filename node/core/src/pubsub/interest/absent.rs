@@ -32,8 +32,7 @@ impl Departure {
 }
 
 /// The reserved prefix by which a node tells its peers that its clients in the group `name` have no
-/// credit, and so do not ack messages. Without this prefix, peers assume that the clients ack,
-/// because the previous release never sends it.
+/// credit, and so do not ack messages. Without this prefix, peers assume that the clients ack.
 pub(crate) fn no_credit_mark(name: &[u8]) -> Vec<u8> {
     mark(b"$zmesh.announced no-credit ", name)
 }

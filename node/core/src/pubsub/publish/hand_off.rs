@@ -15,9 +15,6 @@ use crate::pubsub::timers::HAND_OFF_TIMEOUT;
 use crate::wire::pubsub::Message;
 use crate::wire::{PartitionId, PartitionSet, StreamId, StreamKind};
 
-/// The first version of the protocol between nodes that has [`Message::AskSwitched`].
-const VERSION: u16 = 15;
-
 /// Holds back this origin's messages for partitions whose owner has changed, until all members
 /// confirm that they have finished with the former owners.
 ///
@@ -166,6 +163,5 @@ impl Questions {
 
 fn can_answer(context: &Context, node: Instance) -> bool {
     let mesh = &context.mesh;
-    let is_heard = mesh.is_live(node) && mesh.is_linked(node) && !mesh.is_cut_off_from(node);
-    is_heard && mesh.supports(node, VERSION)
+    mesh.is_live(node) && mesh.is_linked(node) && !mesh.is_cut_off_from(node)
 }

@@ -78,7 +78,7 @@ impl Router {
     }
 
     /// Restores the groups that one part of a backup lists in `stored`, so that they collect
-    /// messages again. A backup of the previous release has no such list, so groups are also
+    /// messages again. A backup of 0.2.1 or earlier has no such list, so groups are also
     /// derived from the names of the backup's `queues`.
     pub(crate) fn restore_groups<'a>(
         &mut self,

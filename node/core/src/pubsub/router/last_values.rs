@@ -49,7 +49,7 @@ impl Router {
         context.refresh.handle_restored(restored);
         for peer in context.peers.members_mut() {
             let node = peer.instance();
-            if context.mesh.is_live(node) && context.mesh.supports(node, 15) {
+            if context.mesh.is_live(node) {
                 peer.traffic.due.queue_restored(restored);
                 context.outputs.push_back(Output::Link(node));
             }

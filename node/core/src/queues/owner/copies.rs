@@ -212,7 +212,7 @@ impl QueueOwner {
                     .is_some_and(|it| it.wants_pieces(context));
                 is_wanted
                     && *from != context.me
-                    && context.knows_backlogs(*from)
+                    && context.mesh.is_live(*from)
                     && context.owns(queue)
             });
         if let Some((queue, from)) = wanted.map(|it| (it.0.clone(), it.1)) {

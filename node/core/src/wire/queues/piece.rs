@@ -25,7 +25,7 @@ pub struct Piece {
     /// tasks and those that are still delayed are not listed.
     pub ages: Trailing<(TaskId, u64)>,
     /// The indices in `tasks` of the tasks that are sent without their bodies, because the
-    /// receiving node already has these bodies. Added in version 15 of the link protocol.
+    /// receiving node already has these bodies.
     pub omitted: Trailing<u16>,
 }
 

@@ -19,8 +19,7 @@ pub enum FetchKind {
     /// A client has subscribed, and needs the current values of the matching topics.
     Subscription,
     /// A watcher (a subscriber of `$zmesh.current`) needs a snapshot of all values that it
-    /// subscribes to. Owners with a link protocol before version 15 do not warn if values may be
-    /// missing from their answer.
+    /// subscribes to.
     Snapshot,
     /// The node reads a partition again, because its subscribers may have missed values. The answer
     /// always includes the deletions of topics.

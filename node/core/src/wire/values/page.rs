@@ -40,7 +40,7 @@ pub struct Page {
     /// `$zmesh.get`.
     pub stamps: Trailing<Stamp>,
     /// Whether the answering owner is sure that it lacks no values that other nodes have in this
-    /// page's partitions. Added in version 14 of the link protocol.
+    /// page's partitions.
     pub is_complete: Flag,
 }
 

@@ -6,9 +6,6 @@ use super::{Epoch, Fingerprint};
 use crate::mesh::mix;
 use crate::wire::{Body, Frame};
 
-/// The first version of the link protocol whose nodes keep fingerprints, and answer a [`Read`].
-pub(crate) const READ_PROTOCOL: u16 = 15;
-
 /// The length of a cursor's text.
 pub(crate) const CURSOR_BYTES: usize = 40;
 

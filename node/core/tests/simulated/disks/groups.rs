@@ -86,7 +86,7 @@ fn a_node_that_misses_the_members_on_its_disk_keeps_its_groups_until_they_are_fo
 
 #[test]
 fn the_groups_of_a_backup_collect_messages() {
-    // Only the first page names them. Without it, the backup is like one of the previous release.
+    // Only the first page names them. Without it, the backup is like one of 0.2.1.
     for (cursor, collects) in [(&[][..], [true; 2]), (&[0; 3], [true, false])] {
         let (mut source, mut table, mut rows) =
             (Stored::with_groups(1), Table::new(), Rows::default());

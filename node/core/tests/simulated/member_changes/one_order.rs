@@ -1,15 +1,11 @@
 //! Subscribers get a topic in one order while its owner changes in a join or a drain.
 
-use std::collections::BTreeSet;
-
 use zmesh_core::core::{ClientKind, Core, Input, Rules};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::settings::{TopicOrder, TopicRule};
-use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::Message;
 
 use crate::mesh::{Mesh, START};
-use crate::support::{member, plain_rules, topology, wide_limits};
+use crate::support::{plain_rules, wide_limits};
 
 const STEADY: &[u64] = &[1, 2];
 const ALL: &[u64] = &[1, 2, 3];
@@ -131,25 +127,6 @@ fn no_topic_waits_for_other_rings_after_a_death() {
     let mut world = World::new(ALL, ALL);
     world.0.nodes.remove(&3);
     world.0.view_of(1, STEADY, STEADY);
-    world.publish(1);
-    assert_eq!(world.0.read(2, READER).len(), TOPICS);
-}
-
-#[test]
-fn nodes_of_version_14_are_neither_asked_nor_awaited() {
-    let mut world = World::new(ALL, ALL);
-    world.0.intercept = |_, _, it| {
-        assert!(!matches!(it, Carried::PubSub(Message::AskSwitched { .. })));
-    };
-    let [all, owners] = [ALL, STEADY].map(|it| BTreeSet::from_iter(it.iter().copied()));
-    let mut view = topology(1, &all, &owners);
-    view.record = member(1).encode().into();
-    for peer in &mut view.peers {
-        let mut record = member(peer.instance.0);
-        record.versions = (14, 14);
-        peer.record = record.encode().into();
-    }
-    world.0.input(1, Input::Topology(view));
     world.publish(1);
     assert_eq!(world.0.read(2, READER).len(), TOPICS);
 }

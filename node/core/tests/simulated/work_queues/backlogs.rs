@@ -9,7 +9,7 @@ use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{Change, Message};
 
 use super::net::{Net, nodes, owners};
-use crate::support::{member, message, topology};
+use crate::support::message;
 
 const TASKS: usize = 600;
 const BODY: usize = 500;
@@ -27,8 +27,6 @@ struct Backlog {
     /// The bodies that links have carried in pieces, and the most tasks of a link in one round.
     bodies: usize,
     burst: usize,
-    /// Sees each message before it arrives.
-    tamper: fn(&mut Message),
 }
 
 impl Backlog {
@@ -57,7 +55,6 @@ impl Backlog {
             pushed: 0,
             bodies: 0,
             burst: 0,
-            tamper: |_| {},
         };
         (0..TASKS).for_each(|_| it.push(third));
         it.net.carry_all();
@@ -93,8 +90,7 @@ impl Backlog {
 
     fn carry(&mut self, from: u64, to: u64) {
         let mut tasks = 0;
-        while let Some(mut message) = self.net.at(from, |it, _| it.take_message(Instance(to))) {
-            (self.tamper)(&mut message);
+        while let Some(message) = self.net.at(from, |it, _| it.take_message(Instance(to))) {
             if let Message::Handoff { piece, .. }
             | Message::Replicate {
                 change: Change::Merge(piece) | Change::Backlog(piece),
@@ -329,51 +325,6 @@ fn a_replica_is_promoted_in_steps() {
         ready.windows(2).all(|it| it[1] - it[0] <= TASKS / 10),
         "{ready:?}"
     );
-}
-
-#[test]
-fn a_node_of_link_version_14_gets_only_its_own_messages_and_confirms_only_a_whole_replica() {
-    let mut it = Backlog::new();
-    it.tamper = |message| match message {
-        Message::Announce { .. }
-        | Message::Has { .. }
-        | Message::AskPieces { .. }
-        | Message::Replicate {
-            change: Change::Backlog(_),
-            ..
-        } => panic!("{message:?}"),
-        Message::Handoff { piece, .. }
-        | Message::Replicate {
-            change: Change::Merge(piece),
-            ..
-        } => assert!(piece.omitted.is_empty()),
-        _ => {}
-    };
-    let record = |node| {
-        zmesh_gossip::Member {
-            versions: (13, 14),
-            ..member(node)
-        }
-        .encode()
-        .into()
-    };
-    for (members, waits) in [([it.owner, it.third], 1), ([it.replica, it.third], 0)] {
-        for node in nodes(3) {
-            let mut view = topology(node, &nodes(3), &members.into());
-            view.record = record(node);
-            view.peers
-                .iter_mut()
-                .for_each(|it| it.record = record(it.instance.0));
-            it.net.at(node, |it, now| {
-                it.feed(now, |it| it.handle_topology(&view, now))
-            });
-        }
-        it.push(it.third);
-        it.rounds(4);
-        assert_eq!(it.uncommitted(), waits);
-        it.settle();
-    }
-    it.assert_order(it.third);
 }
 
 #[test]

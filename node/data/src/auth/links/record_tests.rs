@@ -1,4 +1,4 @@
-//! Tests the records of links against those of rustls, which nodes of 0.2.1 use.
+//! Tests the records of links against those of rustls.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind::{InvalidData, WouldBlock};

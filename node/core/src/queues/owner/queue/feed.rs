@@ -42,10 +42,6 @@ struct Feed {
     /// The sequence number of the change that ends the backfill. Once the replica has acked it, the
     /// replica is complete. `MAX` until that change is sent.
     begun: ChangeSeq,
-    /// The replica's acks commit tasks only once they reach this sequence number. It is normally
-    /// zero. For a peer with link protocol version 14, it is the end of the backfill, because such
-    /// a peer drops an incomplete replica when the owner restarts the replication.
-    trusted_from: ChangeSeq,
     backfill: Option<Box<Backfill>>,
     /// The tasks whose bodies the replica's node already has.
     held: Held,
@@ -74,11 +70,6 @@ impl Feeds {
             seq: ChangeSeq::ZERO,
             acked: ChangeSeq::ZERO,
             begun: ChangeSeq::MAX,
-            trusted_from: if context.knows_backlogs(to) {
-                ChangeSeq::ZERO
-            } else {
-                ChangeSeq::MAX
-            },
             backfill: None,
             held: Held::default(),
         });
@@ -108,7 +99,7 @@ impl Feeds {
         let seq = ChangeSeq(context.next_seq());
         self.last = seq;
         if let Some(feed) = &mut self.current {
-            let change = feed.adapt(context, change);
+            let change = feed.omit_held(change);
             let message = Message::Replicate {
                 queue: queue.clone(),
                 after: std::mem::replace(&mut feed.seq, seq).0,
@@ -207,7 +198,7 @@ impl Feeds {
     pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
         self.send(context, queue, Change::Seen(Vec::new()));
         if let Some(feed) = &mut self.current {
-            (feed.begun, feed.trusted_from) = (feed.seq, feed.trusted_from.min(feed.seq));
+            feed.begun = feed.seq;
             feed.backfill.iter_mut().for_each(|it| it.reader = None);
         }
     }
@@ -260,25 +251,15 @@ impl Feeds {
     /// to this node's disk. If there is no replica or no disk, only the other counts. With neither,
     /// the result is `MAX`.
     pub(super) fn acked_change(&self, context: &Context) -> ChangeSeq {
-        let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |feed| {
-            if feed.acked >= feed.trusted_from {
-                feed.acked
-            } else {
-                ChangeSeq::ZERO
-            }
-        });
+        let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |it| it.acked);
         acked.min(context.synced())
     }
 }
 
 impl Feed {
-    /// Removes from a change the task bodies that the replica's node already has, if that node's
-    /// protocol version allows it.
-    fn adapt(&mut self, context: &Context, mut change: Change) -> Change {
+    /// Removes from a change the task bodies that the replica's node already has.
+    fn omit_held(&mut self, mut change: Change) -> Change {
         match &mut change {
-            Change::Backlog(piece) if !context.knows_backlogs(self.to) => {
-                return Change::Merge(std::mem::take(piece));
-            }
             Change::Backlog(piece) => {
                 self.held.omit(piece);
                 self.note_sent(piece);

@@ -49,11 +49,6 @@ impl Handoff {
         matches!(&self.phase, Phase::Staying)
     }
 
-    /// Whether pieces of a hand-off to `node` are still to be sent.
-    pub(super) fn is_sending_to(&self, node: Instance) -> bool {
-        matches!(&self.phase, Phase::Moving(it) if it.to() == node && !it.is_sent())
-    }
-
     /// The transfer to `node`, if one is under way.
     pub(super) fn transfer_to(&mut self, node: Instance) -> Option<&mut Transfer> {
         match &mut self.phase {

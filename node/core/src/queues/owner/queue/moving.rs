@@ -151,13 +151,11 @@ impl OwnedQueue {
     }
 
     /// Whether node `to` owns the queue, but may not know that tasks from this node are still to
-    /// come. Either the hand-off has not begun, or it is unfinished and `to` runs a release that
-    /// cannot be told of remaining tasks.
+    /// come, because the hand-off has not begun.
     pub(in crate::queues::owner) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
-        let is_waiting = (self.arrival.has_unacked() || self.store().len() > 0)
+        (self.arrival.has_unacked() || self.store().len() > 0)
             && self.handoff.is_staying()
-            && context.owner_of(self.name()) == to;
-        is_waiting || self.handoff.is_sending_to(to) && !context.knows_backlogs(to)
+            && context.owner_of(self.name()) == to
     }
 
     pub(in crate::queues::owner) fn note_same_ring(&mut self, node: Instance) {

@@ -82,10 +82,6 @@ impl Transfer {
         self.is_sent && self.unacked.is_empty()
     }
 
-    pub(super) fn is_sent(&self) -> bool {
-        self.is_sent
-    }
-
     /// Whether the hand-off is still at the start of the queue, so that all its pieces have yet to
     /// be sent.
     pub(super) fn is_unread(&self) -> bool {
@@ -157,7 +153,7 @@ impl Transfer {
     /// Tells the next owner how many tasks and bytes this hand-off brings. That owner then reserves
     /// room for them, and keeps newly pushed tasks from overtaking them.
     pub(super) fn announce(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
-        if self.is_sent || self.is_announced || !context.knows_backlogs(self.to) {
+        if self.is_sent || self.is_announced {
             return;
         }
         self.is_announced = true;
