@@ -114,3 +114,11 @@ fn arguments() -> Vec<OsString> {
 pub fn settings_of(text: &str, host: &str) -> anyhow::Result<String> {
     Ok(settings::Settings::of_file(text, host)?.to_toml())
 }
+
+/// The configuration that `zmesh init` gives the first of these hosts, without its key. The
+/// simulation runs nodes with it.
+#[doc(hidden)]
+pub fn config_of_init(hosts: &[&str]) -> anyhow::Result<zmesh_node::NodeConfig> {
+    let text = command::init::default_settings(hosts)?;
+    Ok(settings::Settings::of_file(&text, "host")?.node)
+}

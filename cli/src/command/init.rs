@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, FromArgMatches};
 use toml::Value;
 use zmesh_node::auth::{http_token, read_only_password};
 use zmesh_node::keys::KeyPair;
@@ -268,6 +269,13 @@ max-retry-delay = "1h"
 outage = "6h"
 "#
     )
+}
+
+/// The settings that `zmesh init HOST…` writes for the first host.
+pub(crate) fn default_settings(hosts: &[&str]) -> Result<String> {
+    let command = InitArgs::augment_args(clap::Command::new("init").no_binary_name(true));
+    let args = InitArgs::from_arg_matches(&command.try_get_matches_from(hosts)?)?;
+    Ok(settings(&args, &args.hosts[0]))
 }
 
 fn scrape_config(args: &InitArgs) -> String {

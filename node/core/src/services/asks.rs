@@ -117,6 +117,10 @@ pub(super) struct Asks {
 }
 
 impl Asks {
+    pub(super) fn next_number(&self) -> RequestSeq {
+        RequestSeq::new(self.last.get() + 1)
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Time> {
         let deadline = self.deadlines.peek().map(|Reverse((at, _))| *at);
         let all = [
