@@ -447,7 +447,7 @@ impl Services {
     /// The number in the id of the next request at this node. With it, tests find the request that
     /// an error belongs to.
     pub fn next_request_number(&self) -> u64 {
-        self.asks.next_number().get()
+        self.asks.last.get() + 1
     }
 
     /// Number of requests that wait here for a worker or for its reply.

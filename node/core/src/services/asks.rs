@@ -95,7 +95,7 @@ pub(super) struct Asks {
     pub(super) open: HashMap<RequestSeq, Ask, FixedState>,
     /// The requests' deadlines, earliest first. Those of finished requests are removed lazily.
     deadlines: BinaryHeap<Reverse<(Time, RequestSeq)>>,
-    last: RequestSeq,
+    pub(super) last: RequestSeq,
     /// The total size of the request bodies that are stored to be retried or sent to all workers.
     retry_bytes: usize,
     shares: Shares,
@@ -117,10 +117,6 @@ pub(super) struct Asks {
 }
 
 impl Asks {
-    pub(super) fn next_number(&self) -> RequestSeq {
-        RequestSeq::new(self.last.get() + 1)
-    }
-
     pub(super) fn next_deadline(&self) -> Option<Time> {
         let deadline = self.deadlines.peek().map(|Reverse((at, _))| *at);
         let all = [
