@@ -56,6 +56,7 @@ def parser(description: str | None) -> argparse.ArgumentParser:
         ("zmesh", ROOT / "target/debug/zmesh", "the program of the commands"),
         ("node", None, "the program of the nodes, if it is another one"),
         ("pyzmesh", ROOT / "packaging/python/src", "the folder that contains the module pyzmesh"),
+        ("go", ROOT / "packaging/go", "the folder of the Go library"),
         ("rust", ROOT / "target/debug/examples", "the folder with the examples of zmesh-client"),
     ]:
         parser.add_argument(f"--{name}", type=os.path.abspath, default=default, help=text)
@@ -153,6 +154,7 @@ class Lab:
     def __init__(self, options: argparse.Namespace) -> None:
         self.zmesh, self.node = str(options.zmesh), str(options.node or options.zmesh)
         self.rust = Path(options.rust)
+        self._go = Path(options.go)
         self.folder = Path(tempfile.mkdtemp(prefix="zmesh-lab-"))
         (self.folder / "logs").mkdir()
         self._environment = {
@@ -230,7 +232,7 @@ class Lab:
 
     def go_program(self, name: str) -> Path:
         """Builds a test program of the Go library at its first use."""
-        program, module = self.folder / f"go-{name}", ROOT / "packaging/go"
+        program, module = self.folder / f"go-{name}", self._go
         build = ["go", "build", "-buildvcs=false", "-o", str(program), f"./internal/cmd/{name}"]
         variables = {**os.environ, "GOWORK": str(module / "debian.work")}
         with self._building:

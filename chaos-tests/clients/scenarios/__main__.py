@@ -16,12 +16,15 @@ SCENARIOS_AT_ONCE = 5
 MODULES = ["watchers", "moving", "followers", "senders", "workers", "values"]
 
 
+def numbers(version: str) -> list[int]:
+    return [int(part) for part in version.split(".")]
+
+
 class Runner:
     def __init__(self, options: argparse.Namespace) -> None:
-        self.lab, self.is_oldest = lab.Lab(options), options.oldest
+        self.lab = lab.Lab(options)
+        self.release: str | None = options.release
         self.kinds, self.options = options.clients, options
-        is_own_module = str(options.pyzmesh) == str(lab.parser(None).get_default("pyzmesh"))
-        self.has_released_part = bool(options.node) or not is_own_module
         self.failures: list[str] = []
         for key in ["mesh", "other"]:
             self.lab.run("key", key)
@@ -46,20 +49,16 @@ class Runner:
         return f"{scenario.name:<62}{row}{time.monotonic() - begin:4.1f} s{reasons}"
 
     def obstacle(self, scenario: Scenario, kind: str) -> str:
-        if scenario.is_unreleased and self.has_released_part:
+        if self.release and numbers(scenario.since) > numbers(self.release):
             return "is newer"
-        if kind in scenario.lacks:
-            return "lacks it"
-        if scenario.needs_new_nodes and self.lab.node != self.lab.zmesh:
-            return "is newer"
-        return "is newer" if self.is_oldest and scenario.is_new else ""
+        return "lacks it" if kind in scenario.lacks else ""
 
     def run(self, scenario: Scenario, stage: Stage, company: Company) -> str:
         try:
             scenario.play(stage)
         except Exception:
             title = f"{scenario.name} with {stage.kind} ({stage.name()})"
-            flags = [f"--clients={stage.kind}", *(["--oldest"] if self.is_oldest else [])]
+            flags = [f"--clients={stage.kind}"]
             command = lab.repetition(self.options, "scenarios", scenario.name, *flags)
             self.failures.append(f"\n{title}:\n{traceback.format_exc(chain=False)}{command}")
             return "FAILED"
@@ -74,9 +73,9 @@ def main() -> int:
     parser.add_argument("words", nargs="*", help="only the scenarios with one of these words")
     parser.add_argument("--clients", nargs="+", choices=CLIENTS, default=list(CLIENTS))
     parser.add_argument(
-        "--oldest",
-        action="store_true",
-        help="--pyzmesh is of version 0.2.0: play only what that can do",
+        "--release",
+        metavar="VERSION",
+        help="the release of --node, --pyzmesh or --go: play only what that can do",
     )
     options = parser.parse_args()
     lab.isolate()

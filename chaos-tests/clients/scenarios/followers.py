@@ -10,7 +10,7 @@ def publish(stage: Stage, topic: str, bodies: list[str]) -> None:
         peer.publish(topic, body)
 
 
-@scenario(nodes=3, is_unreleased=True)
+@scenario(nodes=3, since="0.2.2")
 def a_follower_misses_nothing_through_a_drain_and_a_kill(stage: Stage) -> None:
     topic, bodies = stage.name("history"), numbers(15)
     follower = stage.client().start("follow", topic, after="now")
@@ -24,7 +24,7 @@ def a_follower_misses_nothing_through_a_drain_and_a_kill(stage: Stage) -> None:
     assert follower.followed(15) == bodies
 
 
-@scenario(is_unreleased=True)
+@scenario(since="0.2.2")
 def a_follower_begins_at_the_oldest_message_a_cursor_or_now(stage: Stage) -> None:
     topic, client, bodies = stage.name("history"), stage.client(), numbers(7)
     # These need several pages.
@@ -38,7 +38,7 @@ def a_follower_begins_at_the_oldest_message_a_cursor_or_now(stage: Stage) -> Non
     assert new.followed(1) == client.start("follow", topic, after=start).followed(1) == bodies[6:]
 
 
-@scenario(is_unreleased=True)
+@scenario(since="0.2.2")
 def a_follower_that_returns_too_late_gets_a_gap(stage: Stage) -> None:
     topic, client, bodies = stage.name("history"), stage.client(), numbers(HISTORY + 2)
     publish(stage, topic, bodies[:1])
@@ -49,7 +49,7 @@ def a_follower_that_returns_too_late_gets_a_gap(stage: Stage) -> None:
     assert client.start("follow", topic, after=late.texts("gap")[0]).followed(HISTORY) == bodies[2:]
 
 
-@scenario(is_unreleased=True)
+@scenario(since="0.2.2")
 def a_follower_of_a_last_value_sees_its_deletion(stage: Stage) -> None:
     topic, bodies = stage.name("kept"), ["1", "2", "", "3"]
     follower = stage.client().start("follow", topic)
@@ -59,7 +59,7 @@ def a_follower_of_a_last_value_sees_its_deletion(stage: Stage) -> None:
         assert follower.followed(count) == bodies[:count]
 
 
-@scenario(is_unreleased=True)
+@scenario(since="0.2.2")
 def a_follower_fails_with_a_bad_cursor_or_without_keep(stage: Stage) -> None:
     topic, client = stage.name("history"), stage.client()
     [cursor] = client.start("follow", topic, after="now").expect("ready")
@@ -72,7 +72,7 @@ def a_follower_fails_with_a_bad_cursor_or_without_keep(stage: Stage) -> None:
         assert code == ("exit" if stage.kind == "commands" else "bad_request") and word in text
 
 
-@scenario(is_unreleased=True, lacks={"commands": "`sub` follows one topic"})
+@scenario(since="0.2.2", lacks={"commands": "`sub` follows one topic"})
 def the_followers_of_a_client_share_a_connection(stage: Stage) -> None:
     client, peer = stage.client(proxy := stage.proxy()), stage.peer()
     topics = [stage.name("history", it) for it in numbers(40)]

@@ -16,7 +16,7 @@ def drain(node: Node) -> None:
     node.process.succeed()
 
 
-@scenario(nodes=2, is_new=True)
+@scenario(nodes=2, since="0.2.1")
 def a_drain_fails_no_call(stage: Stage) -> None:
     first, second = stage.nodes
     service, client = stage.name(), stage.client()
@@ -32,7 +32,7 @@ def a_drain_fails_no_call(stage: Stage) -> None:
     assert sorted(worker.expect("begin", count), key=int) == numbers(count)
 
 
-@scenario(nodes=2, is_new=True)
+@scenario(nodes=2, since="0.2.1")
 def a_drain_keeps_pushes_and_messages_in_order(stage: Stage) -> None:
     name, client = stage.name(), stage.client()
     subscriber = stage.subscriber(name)
@@ -48,7 +48,7 @@ def a_drain_keeps_pushes_and_messages_in_order(stage: Stage) -> None:
     assert before + subscriber.bodies(published - PROGRESS) == numbers(published)
 
 
-@scenario(nodes=2, is_new=True)
+@scenario(nodes=2, since="0.2.1")
 def workers_move_while_a_long_job_holds_their_node(stage: Stage) -> None:
     first, second = stage.nodes
     name, client, peer = stage.name(), stage.client(), stage.peer()
@@ -93,7 +93,7 @@ def a_job_can_use_its_only_node_while_that_leaves(stage: Stage) -> None:
     node.process.succeed()
 
 
-@scenario(nodes=2, is_unreleased=True)
+@scenario(nodes=2, since="0.2.2")
 def clients_with_one_address_use_their_node_while_it_leaves(stage: Stage) -> None:
     own, name, peer = stage.nodes[0], stage.name(), stage.peer()
     early, subscriber = stage.client(own), stage.subscriber(name)
@@ -114,7 +114,7 @@ def clients_with_one_address_use_their_node_while_it_leaves(stage: Stage) -> Non
     own.process.succeed()
 
 
-@scenario(nodes=2, is_unreleased=True)
+@scenario(nodes=2, since="0.2.2")
 def a_drain_fails_no_call_to_a_worker_of_the_same_host(stage: Stage) -> None:
     own, service = stage.nodes[0], stage.name()
     worker = stage.client(own).start("serve", service)
@@ -125,7 +125,7 @@ def a_drain_fails_no_call_to_a_worker_of_the_same_host(stage: Stage) -> None:
     assert not calls.has_ended(), calls.error()
 
 
-@scenario(nodes=2, is_new=True, needs_new_nodes=True)
+@scenario(nodes=2, since="0.2.1")
 def clients_leave_a_node_that_lacks_a_replica(stage: Stage) -> None:
     alone, name = Node(stage.lab, f"alone-{stage.kind}", {"min-copies": 2}), stage.name()
     alone.start()
@@ -182,13 +182,13 @@ def follow_values(stage: Stage, stop: Callable[[], None]) -> tuple[list[str], in
     return subscription.texts("message"), count
 
 
-@scenario(nodes=2, is_new=True)
+@scenario(nodes=2, since="0.2.1")
 def a_subscription_gets_each_message_once_in_a_drain(stage: Stage) -> None:
     received, count = follow_values(stage, stage.nodes[0].process.popen.terminate)
     assert received == numbers(count), received
 
 
-@scenario(nodes=2, is_new=True)
+@scenario(nodes=2, since="0.2.1")
 def a_subscription_misses_nothing_in_a_crash(stage: Stage) -> None:
     received, count = follow_values(stage, stage.nodes[0].process.popen.kill)
     assert set(received) == set(numbers(count)), received
@@ -200,7 +200,7 @@ def close_link_port(node: Node) -> None:
     subprocess.run(["nft", table], check=True)
 
 
-@scenario(nodes=3, is_new=True)
+@scenario(nodes=3, since="0.2.1")
 def clients_leave_an_unreachable_node(stage: Stage) -> None:
     bad, good, _ = stage.nodes
     name, client, peer = stage.name(), stage.client(bad, good), stage.peer()
@@ -226,7 +226,7 @@ def clients_leave_an_unreachable_node(stage: Stage) -> None:
     assert subscription.expect("message") == ["after"]
 
 
-@scenario(nodes=2, is_new=True, lacks={"commands": "a member prints, and has no long jobs"})
+@scenario(nodes=2, since="0.2.1", lacks={"commands": "a member prints, and has no long jobs"})
 def a_busy_member_keeps_its_group_when_its_node_has_gone(stage: Stage) -> None:
     first, second = stage.nodes
     name, client = stage.name(), stage.client()

@@ -26,12 +26,12 @@ def each_pattern_works(stage: Stage) -> None:
     assert client.start("call", stage.name(suffix="none"), body="x").error()[0] == "no_worker"
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_host_without_a_port_has_the_default_port(stage: Stage) -> None:
     stage.client(ZMESH_NODE=stage.nodes[0].host).do("push", stage.name(), body="task")
 
 
-@scenario(nodes=1, has_key=True, is_new=True)
+@scenario(nodes=1, has_key=True, since="0.2.1")
 def the_first_key_of_a_list_is_used(stage: Stage) -> None:
     client = stage.client(ZMESH_KEY="mesh.key_secret,other.key_secret")
     client.do("push", stage.name(), body="task")
@@ -44,7 +44,7 @@ def an_operation_without_a_node_ends_at_its_timeout(stage: Stage) -> None:
     assert address in text, text
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_failed_call_has_the_id_for_a_trace(stage: Stage) -> None:
     service, client = stage.name(), stage.client()
     client.start("serve", service)
@@ -53,7 +53,7 @@ def a_failed_call_has_the_id_for_a_trace(stage: Stage) -> None:
     assert json.loads(stage.nodes[0].http(f"/api/v1/request?id={id}"))["steps"], id
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_caller_chooses_its_deadline_up_to_the_maximum(stage: Stage) -> None:
     service, client = stage.name("brief"), stage.client()
     worker = client.start("serve", service, concurrency=4)
@@ -69,7 +69,7 @@ def a_caller_chooses_its_deadline_up_to_the_maximum(stage: Stage) -> None:
     assert code == "bad_request" and "max-deadline" in text, (code, text)
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def unacked_messages_have_arrived_after_a_flush(stage: Stage) -> None:
     topic, client = stage.name(), stage.client()
     subscriber = stage.subscriber(topic)
@@ -78,7 +78,7 @@ def unacked_messages_have_arrived_after_a_flush(stage: Stage) -> None:
     assert subscriber.bodies(500) == numbers(500)
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def an_unacked_message_over_the_limit_is_an_error(stage: Stage) -> None:
     _, text = stage.client().start("unacked", stage.name(), count=1, size=2_000_000).error()
     assert "max-message" in text, text
@@ -95,7 +95,7 @@ def an_id_belongs_to_the_name_of_its_client(stage: Stage) -> None:
     assert stage.queue(queue)["ready"] == (1 if stage.kind == "commands" else 2)
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_key_holds_across_processes_clients_and_http(stage: Stage) -> None:
     name, other = stage.name(), stage.name(suffix="other")
     subscriber, first = stage.subscriber(name), stage.client()
@@ -112,7 +112,7 @@ def a_key_holds_across_processes_clients_and_http(stage: Stage) -> None:
     assert [stage.queue(it)["ready"] for it in [name, other]] == [2, 1]
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_task_is_cancelled_by_the_id_from_its_ack(stage: Stage) -> None:
     queue, client, other = stage.name(), stage.client(), stage.client(stage.nodes[1])
     first = client.do("track", queue, body="first", key="order-17")
@@ -130,7 +130,7 @@ def a_task_is_cancelled_by_the_id_from_its_ack(stage: Stage) -> None:
     stage.open_gate()
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_full_queue_stops_nothing_else_and_keeps_its_order(stage: Stage) -> None:
     queue, other, client = stage.name("full"), stage.name(), stage.client()
     client.start("serve", other)
@@ -146,7 +146,7 @@ def a_full_queue_stops_nothing_else_and_keeps_its_order(stage: Stage) -> None:
     burst.result()
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_full_queue_is_usable_after_its_pushes_have_timed_out(stage: Stage) -> None:
     queue, client, peer = stage.name("full"), stage.client(), stage.peer()
     for _ in range(QUEUE_ROOM):

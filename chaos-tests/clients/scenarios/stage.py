@@ -31,12 +31,8 @@ class Scenario:
     has_disks: bool = False
     # The clients that lack this by design, each with the reason.
     lacks: Mapping[str, str] = field(default_factory=dict)
-    # Neither the nodes nor the pyzmesh of the previous release can play it.
-    is_unreleased: bool = False
-    # pyzmesh 0.2.0 cannot play it.
-    is_new: bool = False
-    # Nodes of the previous release cannot play it.
-    needs_new_nodes: bool = False
+    # The first release whose nodes and clients can play it.
+    since: str = "0.2.0"
 
     @property
     def name(self) -> str:

@@ -5,7 +5,7 @@ from lab import until
 from .stage import Stage, numbers, scenario
 
 
-@scenario(is_new=True, lacks={"commands": "`get` takes a prefix"})
+@scenario(since="0.2.1", lacks={"commands": "`get` takes a prefix"})
 def one_value_is_read_without_its_longer_topics(stage: Stage) -> None:
     topic, client, peer = stage.name("kept"), stage.client(), stage.peer()
     peer.publish(f"{topic}longer", "other")
@@ -15,7 +15,7 @@ def one_value_is_read_without_its_longer_topics(stage: Stage) -> None:
     assert client.start("value", stage.name()).error()[0] == "bad_request"
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_value_is_deleted(stage: Stage) -> None:
     prefix, client, peer = stage.name("kept"), stage.client(), stage.peer()
     for it in ["a", "ab", "b"]:
@@ -26,7 +26,7 @@ def a_value_is_deleted(stage: Stage) -> None:
     assert client.do("get", prefix).split() == [f"{prefix}{it}={it}" for it in left]
 
 
-@scenario(is_new=True, lacks={"commands": "`sub` prints messages, and `sub --last` ends there"})
+@scenario(since="0.2.1", lacks={"commands": "`sub` prints messages, and `sub --last` ends there"})
 def a_watch_marks_the_end_of_the_first_values(stage: Stage) -> None:
     prefix, client, peer = stage.name("kept"), stage.client(), stage.peer()
     empty = client.start("watch", prefix)
@@ -45,7 +45,7 @@ def a_watch_marks_the_end_of_the_first_values(stage: Stage) -> None:
     assert watch.events[2:] == later, watch.events
 
 
-@scenario(is_new=True, lacks={"commands": "`sub` ends at a signal, or after `--count`"})
+@scenario(since="0.2.1", lacks={"commands": "`sub` ends at a signal, or after `--count`"})
 def a_drained_subscription_ends_after_what_was_delivered(stage: Stage) -> None:
     topic, peer = stage.name(), stage.peer()
     subscription = stage.client().start("subscribe", topic, drain=True)
@@ -57,7 +57,7 @@ def a_drained_subscription_ends_after_what_was_delivered(stage: Stage) -> None:
     assert subscription.texts("message") == numbers(100)
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_slow_subscriber_learns_how_many_messages_it_has_missed(stage: Stage) -> None:
     topic, proxy, peer = stage.name("slow"), stage.proxy(), stage.peer()
     subscription = stage.client(proxy).start("subscribe", topic)

@@ -5,10 +5,10 @@ from lab import until, wait_for_mesh
 from .moving import drain
 from .stage import Stage, numbers, scenario
 
-WATCH = {"is_new": True, "needs_new_nodes": True, "lacks": {"commands": "`sub` keeps no state"}}
+WATCH = {"lacks": {"commands": "`sub` keeps no state"}}
 
 
-@scenario(nodes=2, is_unreleased=True, **WATCH)
+@scenario(nodes=2, since="0.2.2", **WATCH)
 def a_watch_learns_what_has_changed_during_a_restart(stage: Stage) -> None:
     prefix, own, peer = stage.name("kept"), stage.nodes[0], stage.peer()
     for it in "abc":
@@ -24,7 +24,7 @@ def a_watch_learns_what_has_changed_during_a_restart(stage: Stage) -> None:
     assert len(watch.texts("current")) == watch.texts("value").count(f"{prefix}c=1") == 1
 
 
-@scenario(nodes=2, has_disks=True, is_unreleased=True, **WATCH)
+@scenario(nodes=2, has_disks=True, since="0.2.2", **WATCH)
 def a_watch_concludes_nothing_while_values_are_missing(stage: Stage) -> None:
     prefix, (own, other), peer = stage.name("kept"), stage.nodes, stage.peer()
     peer.publish(f"{prefix}gone", "1")
@@ -54,7 +54,7 @@ def a_watch_concludes_nothing_while_values_are_missing(stage: Stage) -> None:
     assert set(running.texts("deleted")) == {f"{prefix}gone"}, running.events
 
 
-@scenario(**WATCH)
+@scenario(since="0.2.1", **WATCH)
 def a_watch_without_a_rule_still_gets_its_mark_and_changes(stage: Stage) -> None:
     watch = stage.client().start("watch", topic := stage.name())
     watch.expect("current")

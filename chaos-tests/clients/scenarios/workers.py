@@ -42,7 +42,7 @@ def a_stop_finishes_the_running_job(stage: Stage) -> None:
     until("the ack", lambda: stage.queue(queue)["given"] + stage.queue(queue)["ready"] == 0)
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_stop_answers_the_request_that_is_on_its_way(stage: Stage) -> None:
     service, proxy, peer = stage.name(), stage.proxy(), stage.peer()
     client = stage.client(proxy)
@@ -59,7 +59,7 @@ def a_stop_answers_the_request_that_is_on_its_way(stage: Stage) -> None:
     worker.result()
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_stop_does_the_task_that_is_on_its_way(stage: Stage) -> None:
     queue, proxy, peer = stage.name(), stage.proxy(), stage.peer()
     client = stage.client(proxy)
@@ -77,7 +77,7 @@ def a_stop_does_the_task_that_is_on_its_way(stage: Stage) -> None:
     until("the acks", lambda: stage.queue(queue)["given"] + stage.queue(queue)["ready"] == 0)
 
 
-@scenario(is_new=True, lacks={"commands": "a signal before the start ends the process"})
+@scenario(since="0.2.1", lacks={"commands": "a signal before the start ends the process"})
 def a_stop_before_the_worker_is_remembered(stage: Stage) -> None:
     for verb in ["work", "serve"]:
         client = stage.client()
@@ -110,14 +110,14 @@ def a_task_that_keeps_failing_becomes_a_dead_letter(stage: Stage) -> None:
     assert worker.expect("begin", 3) == ["fail"] * 3
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_task_has_the_number_of_its_delivery(stage: Stage) -> None:
     queue = stage.name("failing")
     stage.peer().push(queue, "fail")
     assert stage.client().start("work", queue).expect("delivery", 3) == ["1", "2", "3"]
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_reply_over_the_limit_fails_only_its_request(stage: Stage) -> None:
     service, peer = stage.name(), stage.peer()
     stage.client().start("serve", service)
@@ -126,7 +126,7 @@ def a_reply_over_the_limit_fails_only_its_request(stage: Stage) -> None:
     assert peer.call(service, "small") == ["small"]
 
 
-@scenario(is_new=True)
+@scenario(since="0.2.1")
 def a_member_learns_that_its_group_is_ready_for_all_prefixes(stage: Stage) -> None:
     prefixes, peer = [stage.name(suffix=it) for it in "ab"], stage.peer()
     member = stage.client().start("work", ",".join(prefixes), group=stage.name())
@@ -148,7 +148,7 @@ def a_group_outlives_the_restart_of_its_only_member(stage: Stage) -> None:
     assert stage.client().start("work", name, group=name).expect("end", 20) == numbers(20)
 
 
-@scenario(is_unreleased=True)
+@scenario(since="0.2.2")
 def a_member_learns_whether_its_group_is_new(stage: Stage) -> None:
     name = stage.name()
     for state in "new", "continued":
