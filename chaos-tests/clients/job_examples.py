@@ -12,6 +12,7 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
@@ -25,6 +26,14 @@ BURST = 12
 # These tasks exceed the queue's 1 MiB and a pusher's 4 MiB of uncommitted tasks together.
 LARGE_TASKS, LARGE_BYTES = 130, 50_000
 MAX_MESSAGE_KIB = 56
+
+
+@dataclass(frozen=True)
+class Examples:
+    """How the examples run. In the command, NAME stands for the name of one."""
+
+    command: list[str]
+    has_key: bool
 
 
 class Site(ThreadingHTTPServer):
@@ -75,17 +84,26 @@ class Scene:
     """A mesh, a pusher at its first node, and the web server of their tasks."""
 
     def __init__(
-        self, place: Lab, command: list[str], names: str, rule: Mapping[str, object]
+        self, place: Lab, examples: Examples, names: str, rule: Mapping[str, object]
     ) -> None:
-        self.lab, self.command, self.site = place, command, Site()
+        self.lab, self.command, self.site = place, examples.command, Site()
         settings = {
             "cluster": f"jobs-{os.environ.get('TEST_SEED', 0)}",
             "max-message": f"{MAX_MESSAGE_KIB}KiB",
             "work-queue": [{"name": QUEUE, **rule}],
         }
+        self.variables = {key: it for key, it in os.environ.items() if key.startswith("DOTNET_")}
+        password = ""
+        if examples.has_key:
+            place.run("key", "mesh")
+            password = place.run("key", "--http-password", "mesh.key_secret")
+            settings["key"] = ["mesh.key_secret"]
+            self.variables["ZMESH_SERVER_KEY"] = "mesh.key"
+
         self.nodes: list[Node] = []
         for name in names:
             self.nodes.append(node := Node(place, name, settings))
+            node.password = password
             node.join(self.nodes)
         lab.wait_for_mesh(self.nodes)
         self.pusher = self.start("acked_pusher", 0)
@@ -97,8 +115,7 @@ class Scene:
     def start(self, name: str, first: int) -> Process:
         nodes = [f"tcp://{it.address}" for it in self.nodes[first:] + self.nodes[:first]]
         command = [it.replace("NAME", name) for it in self.command]
-        runtime = {key: it for key, it in os.environ.items() if key.startswith("DOTNET_")}
-        return self.lab.start(name, command + nodes, runtime)
+        return self.lab.start(name, command + nodes, self.variables)
 
     def node_of(self, program: Process) -> Node:
         def find() -> Node | None:
@@ -230,8 +247,8 @@ def stop_in_mid_job(scene: Scene, worker: Process) -> None:
     assert scene.site.requests.count("/long") == 1, "the long job has begun again"
 
 
-def survive_faults(place: Lab, command: list[str]) -> None:
-    scene = Scene(place, command, "abc", {"time": f"{TIME_SECONDS}s", "size": "1MiB"})
+def survive_faults(place: Lab, examples: Examples) -> None:
+    scene = Scene(place, examples, "abc", {"time": f"{TIME_SECONDS}s", "size": "1MiB"})
     worker = begin_long_job(scene)
     disturb_nodes(scene, worker)
     fill_queue(scene)
@@ -242,8 +259,8 @@ def survive_faults(place: Lab, command: list[str]) -> None:
     assert len(set(scene.pusher.lines)) == len(scene.pushed), "the pusher has not waited for acks"
 
 
-def report_failures(place: Lab, command: list[str]) -> None:
-    scene = Scene(place, command, "a", {"attempts": 1, "time-limit": f"{TIME_SECONDS}s"})
+def report_failures(place: Lab, examples: Examples) -> None:
+    scene = Scene(place, examples, "a", {"attempts": 1, "time-limit": f"{TIME_SECONDS}s"})
     worker = scene.start("job_worker", 0)
     scene.push("/bad")
     [letter] = until("a dead letter", lambda: scene.nodes[0].tasks("dead-tasks"))
@@ -262,11 +279,12 @@ def report_failures(place: Lab, command: list[str]) -> None:
 def main() -> None:
     parser = lab.parser(__doc__)
     parser.add_argument("command", nargs="+", help="runs an example, with NAME for its name")
+    parser.add_argument("--key", action="store_true", help="give the mesh a key")
     options = parser.parse_args()
     for trial in [survive_faults, report_failures]:
         place, has_failed = Lab(options), True
         try:
-            trial(place, options.command)
+            trial(place, Examples(options.command, options.key))
             has_failed = False
         finally:
             place.close(keeps_logs=has_failed)

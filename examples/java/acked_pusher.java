@@ -2,9 +2,12 @@
 // It exits with 0 when all are acked. Run a mesh (`zmesh dev`) and job_worker, then:
 //   echo http://127.0.0.1:5555/metrics |
 //     java -cp 'target/dependency/*' acked_pusher.java [tcp://HOST:PORT ...]
+// If the mesh has a key, set ZMESH_SERVER_KEY to the file of its public key.
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -13,6 +16,7 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.BlockingQueue;
+import java.util.regex.Pattern;
 import org.zeromq.SocketType;
 import org.zeromq.ZMQ;
 import org.zeromq.ZMQException;
@@ -29,6 +33,7 @@ class AckedPusher {
     static final ZMQ.Context context = ZMQ.context(1);
     static final BlockingQueue<String> input = new ArrayBlockingQueue<>(WINDOW);
     static final Map<String, String> unacked = new LinkedHashMap<>();
+    static ZMQ.Curve.KeyPair ownKeys; // the same for all nodes
     static volatile boolean hasInputEnded;
     static long lines;
 
@@ -116,12 +121,28 @@ class AckedPusher {
         socket.setReconnectIVL(-1); // a hidden reconnect would lose the notices and the open pushes
         socket.setLinger(0);
         socket.setReceiveTimeOut(50);
+        var keyFile = System.getenv("ZMESH_SERVER_KEY");
+        if (keyFile != null) encrypt(socket, keyFile);
         try {
             socket.connect(node);
         } catch (ZMQException error) {
             System.err.println(error); // the name of a host that is down can be unknown
         }
         return socket;
+    }
+
+    static void encrypt(ZMQ.Socket socket, String keyFile) {
+        try {
+            var text = Files.readString(Path.of(keyFile));
+            var key = Pattern.compile("public-key\\s*=\\s*\"(.{40})\"").matcher(text);
+            if (!key.find()) fail(keyFile + " contains no public key");
+            socket.setCurveServerKey(ZMQ.Curve.z85Decode(key.group(1)));
+        } catch (IOException error) {
+            fail(error.toString());
+        }
+        if (ownKeys == null) ownKeys = ZMQ.Curve.generateKeyPair();
+        socket.setCurvePublicKey(ZMQ.Curve.z85Decode(ownKeys.publicKey));
+        socket.setCurveSecretKey(ZMQ.Curve.z85Decode(ownKeys.secretKey));
     }
 
     // A send fails only if the connection has ended. The silence then leads to the next node.

@@ -2,11 +2,14 @@
 // fail. After SIGTERM or Ctrl-C, it finishes them and exits. Run a mesh (`zmesh dev`), then:
 //   mvn dependency:copy-dependencies
 //   java -cp 'target/dependency/*' job_worker.java [tcp://HOST:PORT ...]
+// If the mesh has a key, set ZMESH_SERVER_KEY to the file of its public key.
 import java.io.IOException;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -15,6 +18,7 @@ import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.regex.Pattern;
 import org.zeromq.SocketType;
 import org.zeromq.ZMQ;
 import org.zeromq.ZMQException;
@@ -49,6 +53,7 @@ class JobWorker {
     static final Map<String, Job> jobs = new HashMap<>(); // by the id without its redelivery mark
     static final Queue<Outcome> outcomes = new ConcurrentLinkedQueue<>();
     static final Queue<String> acks = new ArrayDeque<>();
+    static ZMQ.Curve.KeyPair ownKeys; // the same for all nodes
     static volatile boolean isStopping;
 
     public static void main(String[] args) {
@@ -194,12 +199,28 @@ class JobWorker {
         socket.setReconnectIVL(-1); // a hidden reconnect would lose the notices and the last acks
         socket.setLinger(0);
         socket.setReceiveTimeOut(50);
+        var keyFile = System.getenv("ZMESH_SERVER_KEY");
+        if (keyFile != null) encrypt(socket, keyFile);
         try {
             socket.connect(node);
         } catch (ZMQException error) {
             System.err.println(error); // the name of a host that is down can be unknown
         }
         return socket;
+    }
+
+    static void encrypt(ZMQ.Socket socket, String keyFile) {
+        try {
+            var text = Files.readString(Path.of(keyFile));
+            var key = Pattern.compile("public-key\\s*=\\s*\"(.{40})\"").matcher(text);
+            if (!key.find()) fail(keyFile + " contains no public key");
+            socket.setCurveServerKey(ZMQ.Curve.z85Decode(key.group(1)));
+        } catch (IOException error) {
+            fail(error.toString());
+        }
+        if (ownKeys == null) ownKeys = ZMQ.Curve.generateKeyPair();
+        socket.setCurvePublicKey(ZMQ.Curve.z85Decode(ownKeys.publicKey));
+        socket.setCurveSecretKey(ZMQ.Curve.z85Decode(ownKeys.secretKey));
     }
 
     // A send fails only if the connection has ended. The silence then leads to the next node.
