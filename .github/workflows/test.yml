@@ -37,7 +37,7 @@ jobs:
       - run: cargo build --locked -p zmesh
       - run: .ci/smoke target/debug/zmesh
 
-  # `make lint-windows` does the same with the clippy of Debian, whose version cannot be chosen.
+  # .ci/run does the same for MinGW. The wheel is built with Microsoft's compiler.
   lint-windows:
     runs-on: windows-latest
     timeout-minutes: 40
