@@ -1,6 +1,6 @@
 //! A network with a node on each host, and clients that generate load while faults happen.
 //!
-//! The code that injects a fault also defines which messages may be lost. An [`Excuse`] names the
+//! The code that injects a fault also defines which messages may be lost. An `Excuse` names the
 //! hosts that are separated, and ends when all subscriptions are ready again. All other losses are
 //! violations.
 

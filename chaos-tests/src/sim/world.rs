@@ -152,7 +152,7 @@ impl World {
     }
 
     /// Simulates until the condition holds. Returns `false` if it does not hold before `limit`.
-    /// The condition is checked every [`CHECK_INTERVAL`].
+    /// The condition is checked every `CHECK_INTERVAL`.
     pub fn run_until(&mut self, limit: Time, mut done: impl FnMut(&mut Self) -> bool) -> bool {
         let end = self.now + limit;
         while self.now < end {

@@ -7,7 +7,7 @@ use crate::mesh::Time;
 
 impl Core {
     /// Tells the core that this node has a disk, and passes the rows that were read from it. Call
-    /// it once, after the first [`Input::Clock`] and before the node meets other nodes.
+    /// it once, after the first `Input::Clock` and before the node meets other nodes.
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
         let has_data = rows.tasks() + rows.topics() > 0;

@@ -73,7 +73,7 @@ impl From<Partition> for PartitionId {
 }
 
 /// Identifies one of an origin's streams, each of which has its own sequence numbers. The id packs
-/// a [`StreamKind`] into two bytes, because an origin stores and sorts an id for each message.
+/// a `StreamKind` into two bytes, because an origin stores and sorts an id for each message.
 #[derive(
     Clone,
     Copy,

@@ -9,7 +9,7 @@ use bincode::{Decode, Encode};
 
 /// A list whose encoding takes no bytes if the list is empty. The decoder recognises that case by
 /// the end of its input. So the list must be the last field of its message, or be encoded with
-/// [`Trailing::encode_before`].
+/// `Trailing::encode_before`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trailing<T>(pub Vec<T>);
 

@@ -28,7 +28,7 @@ impl Router {
     }
 
     /// Sets how many bytes this node may use to remember which last values its subscribers have
-    /// received. The limit is at least [`MIN_LATEST_BYTES`].
+    /// received. The limit is at least `MIN_LATEST_BYTES`.
     pub fn handle_kept_size(&mut self, bytes: usize) {
         self.context.refresh.latest.limit = bytes.max(MIN_LATEST_BYTES);
     }

@@ -17,7 +17,7 @@ pub struct Contents {
     /// overwritten messages, then with the current ones.
     pub topics: Vec<TopicEntries>,
     /// For each origin, the highest sequence number that this copy of the partition has stored. See
-    /// [`FinishedIds::highest`] for the encoding.
+    /// `FinishedIds::highest` for the encoding.
     pub finished: Vec<FinishedIds>,
     /// The idempotency keys of the acked messages that publishers may still resend.
     pub keys: Vec<Key>,
