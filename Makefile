@@ -184,7 +184,8 @@ test-upgrade: setup build-lab ## Upgrade a mesh from the previous release, at RA
 define OLD_CLIENTS
 git archive --prefix=target/older/$(1)/ $(2) packaging examples | tar -x
 $(LAB) scenarios $(RELEASE) --release $(1) --clients $(3) \
-	--pyzmesh target/older/$(1)/packaging/python/src --go target/older/$(1)/packaging/go
+	--pyzmesh target/older/$(1)/packaging/python/src \
+	$(if $(filter go,$(3)),--go target/older/$(1)/packaging/go)
 endef
 test-old-clients: setup build-lab ## Play the scenarios with pyzmesh and the Go library of all releases
 	$(call OLD_CLIENTS,0.2.0,62f4f209,pyzmesh)
