@@ -132,10 +132,12 @@ impl History {
         for sent in all.filter(|it| it.wants_answer) {
             if sent.answered.is_none() && sent.abandoned.is_none() {
                 verdict.report(Kind::Overdue, || format!("no answer for {sent:?}"));
-            } else if sent.acked.is_none()
-                && (self.is_quiet(sent.at) || self.with_edges(|it| it.was_calm(sent)))
-            {
-                verdict.report(Kind::Unanswered, || format!("no ack for {sent:?}"));
+            } else if sent.acked.is_none() {
+                let must_succeed =
+                    self.is_quiet(sent.at) || self.with_edges(|it| it.was_calm(sent));
+                verdict.reject(Kind::Unanswered, !must_succeed, || {
+                    format!("no ack for {sent:?}")
+                });
             }
         }
     }

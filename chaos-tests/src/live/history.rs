@@ -230,6 +230,7 @@ impl Messages {
         let missing = missing.iter().flatten().map(|at| at.as_nanos() as u64);
         let late = (missing.clone()).filter(|at| faults.iter().any(|it| it.is_late(*at)));
         self.history.subscribers.push(subscriber);
+        self.history.transit = Time::from_nanos(IN_FLIGHT);
         let verdict = judge(&self.history);
         let count = |kind| verdict.violated.get(&kind).copied().unwrap_or(0);
         Findings {

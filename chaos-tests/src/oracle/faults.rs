@@ -70,6 +70,16 @@ pub struct Death {
 }
 
 impl Fault {
+    pub(super) fn may_hit(&self, node: Node) -> bool {
+        self.nodes.is_empty() || self.nodes.contains(&node)
+    }
+
+    /// Whether it can keep a message from a node. A topic with one order passes its owner, which
+    /// can be any node.
+    pub(super) fn is_between(&self, sent: &Sent, node: Node) -> bool {
+        sent.is_ordered || sent.nodes.iter().any(|it| self.separates(*it, node))
+    }
+
     fn separates(&self, one: Node, other: Node) -> bool {
         let is_across = self.nodes.contains(&one) != self.nodes.contains(&other);
         one != other && (self.nodes.is_empty() || is_across)
@@ -88,7 +98,12 @@ impl History {
         faults.any(|it| it.nodes.iter().any(|node| nodes.contains(node)))
     }
 
-    fn faults_in(&self, effects: &[Effect], from: Time, to: Time) -> impl Iterator<Item = &Fault> {
+    pub(super) fn faults_in(
+        &self,
+        effects: &[Effect],
+        from: Time,
+        to: Time,
+    ) -> impl Iterator<Item = &Fault> {
         let faults = self.faults.iter();
         faults.filter(move |it| it.from <= to && from <= it.until && effects.contains(&it.effect))
     }
@@ -103,6 +118,17 @@ impl History {
     /// When something that is sent at this time has arrived, if it ever does.
     pub(super) fn arrival(&self, at: Time) -> Time {
         self.repaired(at.saturating_add(self.transit))
+    }
+
+    /// When no attempt is on its way any more. The last one can wait for room until its answer.
+    pub(super) fn last_arrival(&self, sent: &Sent) -> Time {
+        self.arrival(sent.last_attempt().max(sent.answered.unwrap_or_default()))
+    }
+
+    /// When the mesh has taken something at the latest, if it ever does.
+    pub(super) fn taken(&self, sent: &Sent) -> Time {
+        sent.acked
+            .unwrap_or_else(|| self.arrival(sent.last_attempt()))
     }
 
     /// Whether the manual's promise covers the whole run, so that nothing acked may be lost.
@@ -139,11 +165,9 @@ impl History {
             || self.has_hit(&[node], &[Effect::Join], from, to);
         // A node that was only paused waits for the current subscriptions.
         self.faults_in(APART, from, to).any(|it| {
-            // A topic with one order passes its owner, which can be any node.
-            let mut origins = sent.nodes.iter();
-            let is_between = sent.is_ordered || origins.any(|origin| it.separates(*origin, node));
             let is_given_up = it.is_long && is_too_long(it);
-            is_between && (is_given_up || has_joined || is_new && it.effect != Effect::Pause)
+            it.is_between(sent, node)
+                && (is_given_up || has_joined || is_new && it.effect != Effect::Pause)
         })
     }
 }

@@ -68,7 +68,9 @@ fn check_complete(
             .iter()
             .find(|it| it.1.sent.acked.is_some_and(|at| at < page.asked))
         {
-            let is_allowed = history.had(&[Cut], page.asked, page.at);
+            let replicated = history.last_arrival(&missing.1.sent);
+            let mut cuts = history.faults_in(&[Cut], page.asked, page.at);
+            let is_allowed = cuts.any(|it| it.from <= replicated);
             verdict.reject(Kind::SilentGap, is_allowed, || {
                 format!("a follower got {page:?}, but never {missing:?}")
             });
@@ -111,41 +113,63 @@ fn check_gaps(
     writes: &[(Id, &Write)],
     verdict: &mut Verdict,
 ) {
+    let mut explained = 0;
     for pair in follower.pages.windows(2).filter(|it| it[1].is_gap) {
-        let (from, to) = (pair[0].asked, pair[1].at);
-        // The cursor of a gap is before all stored messages, so all writes can be unread then.
-        let may_be_unread = |it: &&Write| {
-            let stored = it
-                .sent
-                .acked
-                .unwrap_or_else(|| history.arrival(it.sent.last_attempt()));
-            it.sent.at <= to && (from <= stored || pair[0].is_gap)
-        };
-        let unread = Vec::from_iter(writes.iter().map(|it| it.1).filter(may_be_unread));
-        let may_expire = |it: &Write| {
-            follower
-                .keep_for
-                .is_some_and(|most| it.sent.at + most <= to)
-        };
-        let is_real = unread.len() > follower.keep
-            || unread
-                .iter()
-                .any(|it| may_expire(it) || it.deletes && unread.len() > 1);
-        if !is_real {
-            let is_allowed = history.had(APART, from, to) || may_have_lost(history, from, to);
-            verdict.reject(Kind::FalseGap, is_allowed, || {
-                format!("a follower of {} got {pair:?}", follower.topic)
-            });
+        let from = pair[0].asked;
+        let to = pair[1].at;
+        if may_have_missed(history, follower, writes, &pair[0], to) {
+            continue;
         }
+
+        let mut is_allowed = history.had(APART, from, to) || may_have_lost(history, from, to);
+        if !is_allowed && explained < silent_losses(history, to) {
+            explained += 1;
+            is_allowed = true;
+        }
+        verdict.reject(Kind::FalseGap, is_allowed, || {
+            format!("a follower of {} got {pair:?}", follower.topic)
+        });
     }
 }
 
-/// Whether the mesh may have learned of a loss of data in a period. With `min-copies = 1`, a host
-/// that has fallen silent may have acked messages alone, before its data was lost.
+/// Whether an unread message may have gone between the `previous` page and `now`.
+fn may_have_missed(
+    history: &History,
+    follower: &Follower,
+    writes: &[(Id, &Write)],
+    previous: &Page,
+    now: Time,
+) -> bool {
+    let is_new = |it: &Write| previous.asked <= history.taken(&it.sent);
+    let may_expire = |it: &Write| {
+        follower.keep_for.is_some_and(|most| {
+            let latest = history.arrival(history.last_arrival(&it.sent).saturating_add(most));
+            it.sent.at + most <= now && previous.asked <= latest
+        })
+    };
+
+    // The cursor of a gap is before all stored messages, so all writes can be unread then. But
+    // only a new write or an eviction displaces one.
+    let sent = writes.iter().map(|it| it.1).filter(|it| it.sent.at <= now);
+    let unread = Vec::from_iter(sent.filter(|it| is_new(it) || previous.is_gap));
+    let may_displace = follower.keep == 0 || unread.iter().any(|it| is_new(it));
+    let has_deletion = unread.len() > 1 && unread.iter().any(|it| it.deletes);
+
+    may_displace && (unread.len() > follower.keep || has_deletion)
+        || unread.iter().any(|it| may_expire(it))
+}
+
+/// Whether the mesh may have learned of a loss of data in a period.
 fn may_have_lost(history: &History, from: Time, to: Time) -> bool {
     let mut deaths = history.deaths.iter().filter(|it| it.at <= to);
-    deaths.any(|it| {
-        history.breaks_promise(it) && from <= history.arrival(it.at)
-            || it.loses_data && it.is_silent && history.min_copies < 2
-    })
+    deaths.any(|it| history.breaks_promise(it) && from <= history.arrival(it.at))
+}
+
+/// How many hosts have fallen silent and lost their data, and may have acked messages alone. Each
+/// causes one gap when it returns, which can be at any time.
+fn silent_losses(history: &History, now: Time) -> usize {
+    let deaths = history.deaths.iter().filter(|it| it.at <= now);
+    deaths
+        .filter(|it| it.loses_data && it.is_silent && history.min_copies < 2)
+        .count()
 }

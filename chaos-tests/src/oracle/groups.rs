@@ -1,6 +1,6 @@
 //! A group gets each message while it has a member, and for its absence after that.
 
-use super::Effect::{Clock, Crash, Drain, Outage};
+use super::Effect::{Churn, Clock, Crash, Drain, Outage};
 use super::faults::APART;
 use super::{Fault, History, Node, Task, Time};
 
@@ -32,8 +32,7 @@ pub(super) fn may_be_unknown(history: &History, task: &Task) -> bool {
     let is_too_long = |fault: &Fault| {
         let mut sides = history.minorities.iter().filter(|it| it.0 == fault.from);
         let is_suspended = sides.any(|it| sent.nodes.iter().all(|node| it.1.contains(node)));
-        sent.acked
-            .is_none_or(|at| fault.from + absence(history) <= at && !is_suspended)
+        fault.from + absence(history) <= history.taken(sent) && !is_suspended
     };
     history.may_skip(sent, (node, ready), is_too_long)
         || (task.absent_since).is_some_and(|it| may_be_forgotten(history, task, (node, ready), it))
@@ -58,9 +57,20 @@ fn may_be_forgotten(
         || losses.any(|it| history.breaks_promise(it) || history.had(&[Outage], it.at, it.at))
 }
 
-/// Whether one side of a long cut may have moved the message to another prefix of its group, under
-/// a new id, while the other side has kept it.
-pub(super) fn may_have_forked(history: &History, task: &Task, at: Time) -> bool {
+/// Whether a resend may have gone to another prefix of its group, because members have come or
+/// gone. The prefix of a former member collects messages for its absence.
+pub(super) fn may_change_prefix(history: &History, task: &Task) -> bool {
+    let from = task
+        .sent
+        .at
+        .saturating_sub(history.absence.unwrap_or(ABSENCE));
+    task.has_several_queues && history.had(&[Churn], from, history.last_arrival(&task.sent))
+}
+
+/// Whether one side of a long cut may have moved an unfinished message to another prefix of its
+/// group, under a new id, while the other side has kept it.
+pub(super) fn may_have_forked(history: &History, task: &Task, finished: Time) -> bool {
+    let unfinished = task.sent.at..=finished + history.transit;
     let mut cuts = history.minorities.iter();
-    task.has_several_queues && cuts.any(|it| (task.sent.at..at).contains(&it.0))
+    task.has_several_queues && cuts.any(|(from, _)| unfinished.contains(from))
 }

@@ -99,6 +99,8 @@ pub struct Subscriber {
     pub received: Vec<(Id, Time)>,
     /// The sum of its `$zmesh.dropped` reports, if its queue is small enough to overflow.
     pub dropped: u64,
+    /// Whether it reads so slowly that its queue can hold messages of any age.
+    pub is_slow: bool,
     /// With edges: when it has got reports that an uplink may have lost messages.
     pub gaps: Vec<Time>,
 }
@@ -198,6 +200,8 @@ pub struct Task {
     pub held: Option<(Time, Time)>,
     /// When a worker has first sent `done`, or an operator has purged it.
     pub finished: Option<Time>,
+    /// The times of each `done`. Without this list, workers finish a returning task at once.
+    pub dones: Option<Vec<Time>>,
     /// Whether it is listed as a dead letter in the end.
     pub is_dead: bool,
 }

@@ -13,6 +13,16 @@ type Stream<'a> = (Client, &'a str);
 /// The messages of each stream that a subscriber has received in order, with their times.
 type Streams<'a> = HashMap<Stream<'a>, Vec<(Id, Time)>>;
 
+/// A message that a subscriber has missed.
+pub(super) struct Hole<'a> {
+    pub(super) sent: &'a Sent,
+    pub(super) subscriber: &'a Subscriber,
+    /// When the previous message that the subscriber has of this stream was sent.
+    pub(super) previous: Option<Time>,
+    /// When the next message of this stream has arrived.
+    pub(super) next: Option<Time>,
+}
+
 pub(super) fn check(history: &History, verdict: &mut Verdict) {
     for subscriber in &history.subscribers {
         let mut has_arrived = vec![false; history.messages.len()];
@@ -33,12 +43,18 @@ fn check_order<'a>(
     verdict: &mut Verdict,
 ) -> Streams<'a> {
     let mut streams = Streams::new();
+    let mut repeats: HashMap<Id, usize> = HashMap::new();
     for &(id, at) in &subscriber.received {
         let (sent, node) = (&history.messages[id as usize], subscriber.node);
         let text = || format!("message {id} at node {node}, {at:?}: {sent:?}");
         if std::mem::replace(&mut has_arrived[id as usize], true) {
-            // Nodes forget an id after some time.
-            let is_forgotten = sent.resent.is_some() && history.had(&[Clock], sent.at, at);
+            let repeats = repeats.entry(id).or_default();
+            *repeats += 1;
+
+            // The subscriber's node can forget an id at each jump of its clock.
+            let jumps = history.faults_in(&[Clock], sent.at, at.min(history.last_arrival(sent)));
+            let jumps = jumps.filter(|it| it.may_hit(node)).count();
+            let is_forgotten = sent.resent.is_some() && *repeats <= jumps;
             let is_resent = history.with_edges(|it| it.may_duplicate(sent, node, at));
             verdict.reject(Kind::Duplicated, is_forgotten || is_resent, text);
         } else if sent.keeps_order() {
@@ -62,11 +78,18 @@ fn check_holes(
     streams: &Streams<'_>,
     verdict: &mut Verdict,
 ) {
-    let (node, mut reported) = (subscriber.node, subscriber.dropped);
-    let mut waiting = subscriber.subscriptions.iter();
-    if let Some(it) = waiting.find(|it| it.ready.or(it.until).is_none() && reported == 0) {
-        verdict.report(Kind::Overdue, || format!("not ready at {node}: {it:?}"));
+    let node = subscriber.node;
+    let mut reported = subscriber.dropped;
+    for it in &subscriber.subscriptions {
+        if it.ready.or(it.until).is_none() {
+            // A full queue drops `$zmesh.ready` like any message.
+            verdict.reject(Kind::Overdue, reported > 0, || {
+                format!("not ready at {node}: {it:?}")
+            });
+            reported = reported.saturating_sub(1);
+        }
     }
+
     for (id, sent) in (0..).zip(&history.messages) {
         let mut promises = subscriber.subscriptions.iter().filter(|it| {
             let is_ready = it.ready.is_some_and(|ready| ready <= sent.at);
@@ -78,12 +101,14 @@ fn check_holes(
         let same = streams.get(&stream(sent)).filter(|_| sent.keeps_order());
         let same = same.map_or(&[][..], Vec::as_slice);
         let (earlier, later) = same.split_at(same.partition_point(|it| it.0 < id));
-        let previous = earlier.last().map(|it| history.messages[it.0 as usize].at);
-        let overtaken = later.first().map(|it| it.1);
-        let is_excused = !history.is_quiet(sent.at)
-            && history.with_edges(|it| it.may_miss(sent, subscriber, previous, overtaken));
-        let broken =
-            promises.find(|it| !is_excused && !may_miss(history, sent, (node, it), overtaken));
+        let hole = Hole {
+            sent,
+            subscriber,
+            previous: earlier.last().map(|it| history.messages[it.0 as usize].at),
+            next: later.first().map(|it| it.1),
+        };
+
+        let broken = promises.find(|it| !may_miss(history, &hole, it));
         let is_reported = broken.is_some() && reported > 0;
         reported -= u64::from(is_reported);
         verdict.reject(Kind::Lost, broken.is_none() || is_reported, || {
@@ -92,28 +117,36 @@ fn check_holes(
     }
 }
 
-/// Whether a subscription may miss a message. A later one of its stream may have `overtaken` it.
-fn may_miss(
-    history: &History,
-    sent: &Sent,
-    (node, subscription): (super::Node, &Subscription),
-    overtaken: Option<Time>,
-) -> bool {
-    let (from, to) = (sent.at, history.arrival(sent.last_attempt()));
-    let origin_had = |effects| history.has_hit(&sent.nodes, effects, from, to);
+/// Whether a subscription may miss a message.
+fn may_miss(history: &History, hole: &Hole<'_>, subscription: &Subscription) -> bool {
+    let Hole {
+        sent,
+        subscriber,
+        next,
+        ..
+    } = *hole;
+    let ready = subscription.ready.unwrap_or_default();
+    let end = history.arrival(sent.last_attempt());
+    let origin_had = |effects| history.has_hit(&sent.nodes, effects, sent.at, end);
+
     // Only the last messages of a connection can be in flight at its end.
-    let was_in_flight = (subscription.until).is_some_and(|it| overtaken.is_none_or(|at| at >= it));
-    let was_unsent = sent.acked.is_none() && overtaken.is_none() && origin_had(&[Crash]);
+    let was_in_flight = subscription.until.is_some_and(|until| {
+        next.is_none_or(|at| at >= until)
+            && (until <= history.last_arrival(sent) || subscriber.is_slow)
+    });
+    let was_unsent = sent.acked.is_none() && next.is_none() && origin_had(&[Crash]);
+
     // Neither an ack nor a drain waits for a node that is reported dead. And a new owner may not
     // know that node.
     let has_changed =
-        origin_had(&[Crash, Drain]) || sent.is_ordered && history.had(&[Join], from, to);
+        origin_had(&[Crash, Drain]) || sent.is_ordered && history.had(&[Join], sent.at, end);
+    let mut separations = history.faults_in(APART, sent.at, end);
+
     was_in_flight
         || was_unsent
-        || has_changed && history.had(APART, from, to)
-        || history.may_skip(sent, (node, subscription.ready.unwrap_or_default()), |it| {
-            it.from <= to
-        })
+        || has_changed && separations.any(|it| it.is_between(sent, subscriber.node))
+        || history.may_skip(sent, (subscriber.node, ready), |_| true)
+        || !history.is_quiet(sent.at) && history.with_edges(|it| it.may_miss(hole, ready))
 }
 
 /// Only the messages in flight when an owner fails can arrive in different orders.

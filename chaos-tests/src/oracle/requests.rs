@@ -2,7 +2,7 @@
 //! receives it, unless its service is idempotent.
 
 use super::Effect::Pause;
-use super::{History, Kind, Outcome, Time, Verdict};
+use super::{History, Kind, Outcome, Request, Time, Verdict};
 
 /// Tolerance for timers and clients.
 const ALLOWANCE: Time = Time::from_millis(100);
@@ -12,8 +12,8 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
         let (sent, text) = (&request.sent, || format!("request {id}: {request:?}"));
         let end = sent.answered.or(sent.abandoned);
         if end.is_none_or(|at| at > sent.at + request.deadline + ALLOWANCE) {
-            let was_paused = |end| history.has_hit(&sent.nodes, &[Pause], sent.at, end);
-            verdict.reject(Kind::Overdue, end.is_some_and(was_paused), text);
+            let is_allowed = end.is_some_and(|end| was_paused(history, request, end));
+            verdict.reject(Kind::Overdue, is_allowed, text);
         }
         if request.workers.len() > 1 && !request.is_idempotent {
             verdict.report(Kind::DeliveredTwice, text);
@@ -27,12 +27,30 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
                 }
             }
             [Outcome::Error(code)] => {
-                let is_busy = code == "busy" && request.may_be_busy;
-                let is_allowed = (is_busy || !history.is_quiet(sent.at))
-                    && !history.with_edges(|it| it.is_wrong_error(request, code));
-                verdict.reject(Kind::Unanswered, is_allowed, text);
+                verdict.reject(Kind::Unanswered, may_fail(history, request, code), text);
             }
             _ => verdict.report(Kind::Outcomes, text),
         }
     }
+}
+
+/// Whether the requester's node was paused before the deadline, and until shortly before the `end`.
+fn was_paused(history: &History, request: &Request, end: Time) -> bool {
+    let sent = &request.sent;
+    let time = request.deadline + ALLOWANCE;
+    let had_pause = |from| history.has_hit(&sent.nodes, &[Pause], from, from + time);
+    had_pause(sent.at) && had_pause(end.saturating_sub(time))
+}
+
+/// Whether a request may end with this error. Before the quiet end of a run, workers can be late
+/// or absent. Those of a run with edges never are.
+fn may_fail(history: &History, request: &Request, code: &str) -> bool {
+    let denies_delivery = matches!(code, "no_worker" | "busy") && !request.is_idempotent;
+    if denies_delivery && !request.workers.is_empty() {
+        return false;
+    }
+
+    let is_at_limit = code == "busy" && request.may_be_busy;
+    (is_at_limit || !history.is_quiet(request.sent.at))
+        && !history.with_edges(|it| it.must_succeed(request, is_at_limit))
 }

@@ -44,56 +44,101 @@ fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
 
 /// What is wrong with a delivery, and whether the manual allows it.
 fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) -> Vec<(Kind, bool)> {
-    let (sent, mut flaws) = (&task.sent, Vec::new());
+    let sent = &task.sent;
     let had = |effects: &[_], from| history.had(effects, from, it.at);
-    let has_lost_ids = || history.was_promise_broken(sent.at, it.at);
-    let is_second_task = || {
-        sent.resent.is_some()
-            && (had(&[Pause, Outage, Cut, Clock], sent.at)
-                || has_lost_ids()
-                || task.has_several_queues)
-            || history.with_edges(|edges| edges.may_enter_twice(sent, it.at))
-    };
+    let first_at = earlier.first().map_or(sent.at, |first| first.at);
+    let mut flaws = Vec::new();
+
     // A delivery or its `done` can wait on an uplink, and arrive after a redelivery.
-    let may_be_late = history.with_edges(|edges| edges.may_redeliver(sent, it));
+    let may_be_late = || history.with_edges(|edges| edges.may_redeliver(task, it.at));
+    let has_entered_twice = || history.with_edges(|edges| edges.may_enter_twice(task, it.at));
+
     if it.is_marked == Some(false) && !earlier.is_empty() {
         // An owner that is cut off does not know of its replica's deliveries.
-        let is_first = earlier.iter().all(|it| it.is_marked != Some(false));
-        let is_allowed = is_first && (had(APART, sent.at) || may_be_late) || is_second_task();
+        let unmarked = earlier
+            .iter()
+            .filter(|it| it.is_marked == Some(false))
+            .count();
+        let is_allowed = unmarked == 0 && (had(APART, first_at) || may_be_late())
+            || unmarked.max(1) <= duplicates(history, task)
+            || has_entered_twice();
         flaws.push((Kind::Unmarked, is_allowed));
     }
+
     if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
-        let is_done_lost = history.had(&[Crash], finished, history.arrival(finished));
-        let is_allowed = is_done_lost
-            || may_be_late
-            || had(APART, it.at)
-            || has_lost_ids()
-            || is_second_task()
-            || groups::may_have_forked(history, task, it.at)
-            || it.is_marked == Some(true) && it.at <= report_arrival(history, finished);
+        let is_allowed =
+            may_return(history, task, finished, it) || may_be_late() || has_entered_twice();
         flaws.push((Kind::TaskReturned, is_allowed));
     }
+
     if !earlier.is_empty() && history.is_quiet(sent.at) {
         flaws.push((Kind::Redelivered, false));
-    } else if !earlier.is_empty() && history.edges.is_some() && (it.has_new_id || !may_be_late) {
-        flaws.push((Kind::Redelivered, is_second_task()));
+    } else if !earlier.is_empty() && history.edges.is_some() {
+        flaws.push((
+            Kind::Redelivered,
+            !it.has_new_id && may_be_late() || has_entered_twice(),
+        ));
     }
+
     let hindrances = [Delay, Pause, Outage, Cut, Clock];
     if (task.held).is_some_and(|(from, until)| (from..until).contains(&it.at)) {
-        let is_allowed = had(&hindrances, sent.at) || has_lost_ids();
+        let is_allowed = had(&hindrances, first_at)
+            || history.was_promise_broken(first_at, it.at)
+            || duplicates(history, task) > 0;
         flaws.push((Kind::Redelivered, is_allowed));
     }
+
     // The clocks of the nodes drift.
     if it.at < sent.at + task.delay.mul_f64(0.99) {
         flaws.push((Kind::EarlyTask, had(&[Clock], sent.at)));
     }
+
     for pause in history.pauses.iter().filter(|it| it.name == sent.name) {
         if pause.from < sent.at && it.at < pause.until.unwrap_or(Time::MAX) {
             let is_lost = history.was_promise_broken(pause.from, it.at);
-            flaws.push((Kind::EarlyTask, is_lost || had(&hindrances, pause.from)));
+            let is_unknown = had(&hindrances, it.at.saturating_sub(history.transit));
+            flaws.push((Kind::EarlyTask, is_lost || is_unknown));
         }
     }
     flaws
+}
+
+/// How many further tasks the resends may have created, at nodes that could not know their id.
+fn duplicates(history: &History, task: &Task) -> usize {
+    let sent = &task.sent;
+    let end = history.last_arrival(sent);
+    let may_be_unknown = history.had(&[Pause, Outage, Cut, Clock], sent.at, end)
+        || history.was_promise_broken(sent.at, end)
+        || groups::may_change_prefix(history, task);
+
+    match sent.resent.is_some() && may_be_unknown {
+        true => sent.nodes.len().max(1),
+        false => 0,
+    }
+}
+
+/// Whether a finished task may be delivered. Its `done` must still be on its way, or a copy must
+/// have missed it. Such a copy can wait for any time, but the next `done` ends it.
+fn may_return(history: &History, task: &Task, finished: Time, delivery: &Delivery) -> bool {
+    let may_be_missed = |done: Time| {
+        let reported = report_arrival(history, done);
+        let mut separations = history.faults_in(APART, delivery.at, delivery.at);
+        delivery.at <= history.arrival(done)
+            || delivery.is_marked == Some(true) && delivery.at <= reported
+            || separations.any(|it| it.from <= reported.max(history.arrival(done)))
+            || history.had(&[Crash], done, history.arrival(done))
+    };
+    let end = history.arrival(finished);
+    let copies = usize::from(may_be_missed(finished))
+        + usize::from(history.was_promise_broken(task.sent.at, end))
+        + usize::from(groups::may_have_forked(history, task, finished))
+        + duplicates(history, task);
+
+    let deliveries = Vec::from_iter(task.deliveries.iter().map(|it| it.at));
+    let returned = deliveries.iter().find(|at| **at > end).unwrap_or(&end);
+    let dones = task.dones.as_ref().unwrap_or(&deliveries).iter();
+    let ended = dones.filter(|done| *done >= returned && !may_be_missed(**done));
+    ended.count() < copies
 }
 
 /// When a `done` has reached the owner, if it waits on a link behind the reports about all earlier
@@ -123,14 +168,16 @@ fn check_order(history: &History, verdict: &mut Verdict) {
     for (id, task, first) in Vec::from_iter(firsts).into_iter().rev() {
         let (sent, worker) = (&task.sent, (!task.is_sticky).then_some(first.worker));
         let later = earliest.entry((sent.client, &sent.name, worker));
-        let later = later.or_insert(first.number);
-        if *later < first.number {
+        let later = later.or_insert(first);
+        if later.number < first.number {
             let faults = [Drain, Churn, Delay, Crash, Pause, Outage, Cut];
-            let is_allowed = history.had(&faults, sent.at, first.at)
-                || history.with_edges(|it| it.may_be_overtaken(sent, first.at));
+            let overtaken = first.at.min(history.arrival(later.at));
+            let is_allowed = history.had(&faults, sent.at, overtaken)
+                || history.with_edges(|it| it.may_be_overtaken(sent, overtaken));
             let text = || format!("task {id} came after a later one: {task:?}");
             verdict.reject(Kind::TaskOrder, is_allowed, text);
+        } else {
+            *later = first;
         }
-        *later = first.number.min(*later);
     }
 }

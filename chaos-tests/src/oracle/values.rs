@@ -7,6 +7,9 @@ use super::Effect::{Clock, Cut};
 use super::faults::APART;
 use super::{Change, Get, History, Id, Kind, Time, Verdict, Watcher, Write};
 
+/// Subscribers learn within this time that a value is lost.
+const LOSS_NOTICE: Time = Time::from_secs(600);
+
 /// The writes of one topic.
 struct Topic<'a> {
     history: &'a History,
@@ -47,7 +50,10 @@ impl<'a> Topic<'a> {
         for death in &history.deaths {
             let is_excessive = history.breaks_promise(death);
             for id in writes.iter().filter(|it| death.writes.contains(it)) {
-                if is_excessive || history.writes[*id as usize].sent.acked.is_none() {
+                let sent = &history.writes[*id as usize].sent;
+                let is_written_again =
+                    sent.resent.min(sent.acked) > Some(history.arrival(death.at));
+                if is_excessive && !is_written_again || sent.acked.is_none() {
                     lost.entry(*id).or_insert(death.at);
                 }
             }
@@ -77,13 +83,18 @@ impl<'a> Topic<'a> {
         all.filter_map(move |(id, it)| (it.deletes && it.sent.at <= until).then_some(id))
     }
 
+    /// The writes that a value can come from. Deletions look alike.
+    fn sources(&self, value: Option<Id>, now: Time) -> Vec<Id> {
+        match value {
+            Some(id) => vec![id],
+            None => self.deletions(now).collect(),
+        }
+    }
+
     /// Returns `None` unless the `found` value is older than the `known` write. Otherwise, returns
     /// whether the manual allows that. The node has handed the value out between `since` and `now`.
     fn compare(&self, found: Option<Id>, known: Id, [since, now]: [Time; 2]) -> Option<bool> {
-        let sources = match found {
-            Some(id) => vec![id],
-            None => self.deletions(now).collect(),
-        };
+        let sources = self.sources(found, now);
         let is_older = |id: &Id| precedes(self.write(*id), self.write(known));
         sources.iter().all(is_older).then(|| {
             self.lost.get(&known).is_some_and(|at| *at <= now)
@@ -97,16 +108,22 @@ impl<'a> Topic<'a> {
     /// Whether an earlier write may replace a later one. While nodes are apart, only clocks decide,
     /// and a resend counts as new until they meet.
     fn may_win(&self, earlier: Id, later: Id, [since, now]: [Time; 2]) -> bool {
-        let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
-        let (earlier, later) = (&earlier.1.sent, &later.1.sent);
+        let history = self.history;
+        let earlier = &self.write(earlier).1.sent;
+        let later = &self.write(later).1.sent;
         let end = history.arrival(earlier.last_attempt().max(later.last_attempt()));
         let had = |effects| history.had(effects, earlier.at, end);
-        let is_close = earlier
-            .acked
-            .is_none_or(|at| later.at <= at + history.clock_error);
-        let is_unknown = had(APART) && since <= end || history.was_promise_broken(earlier.at, now);
-        had(APART) && (is_close || had(&[Clock]))
-            || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
+
+        let is_close = match earlier.acked {
+            Some(at) => later.at <= at + history.clock_error,
+            None => later.at <= history.last_arrival(earlier),
+        };
+        let may_follow = earlier.resent.is_some() && later.at <= history.last_arrival(earlier);
+        let is_unknown =
+            had(APART) && since <= end || history.was_promise_broken(earlier.at, now.min(end));
+
+        history.had(APART, later.at, end) && (is_close || had(&[Clock]))
+            || may_follow && (is_unknown || had(&[Clock]))
             || history.with_edges(|it| it.may_win(earlier, later, now))
     }
 
@@ -130,8 +147,7 @@ impl<'a> Topic<'a> {
         let due =
             acked.filter(|(_, write)| edges.is_none_or(|it| it.is_near(&write.sent, get.node)));
         let missing = due.filter_map(|(id, write)| {
-            let is_hidden =
-                || edges.is_some_and(|it| it.was_way_split(&write.sent, get.node, get.ended));
+            let is_hidden = || edges.is_some_and(|it| it.may_hide(&write.sent, get));
             Some((self.compare(found, id, [get.ended; 2])? || is_hidden(), id))
         });
         if let Some((is_allowed, id)) = missing.min() {
@@ -147,11 +163,22 @@ impl<'a> Topic<'a> {
     fn check_changes(&self, watcher: &Watcher, verdict: &mut Verdict) {
         let (history, mut seen, mut last) = (self.history, BTreeSet::new(), None);
         let has_history = watcher.histories.iter().any(|it| self.name.starts_with(it));
+        let mut previous = None;
         for change in watcher.changes.iter().filter(|it| it.topic == self.name) {
             let Change { at, value, .. } = change;
             let since = at.saturating_sub(change.waited);
             let is_apart = || history.had(APART, since, *at);
-            let is_restored = || is_apart() || self.lost.values().any(|it| it <= at);
+            let is_restored = || {
+                is_apart()
+                    || self
+                        .lost
+                        .values()
+                        .any(|lost| lost <= at && since <= self.noticed(*lost))
+            };
+            let may_cross_again = |id| {
+                history
+                    .with_edges(|it| it.may_cross_again(&self.write(id).1.sent, watcher.node, *at))
+            };
             let is_new = |id: Id| {
                 let sent = &self.write(id).1.sent;
                 sent.acked.is_none_or(|at| at >= watcher.from) || sent.resent.is_some()
@@ -166,16 +193,18 @@ impl<'a> Topic<'a> {
                 _ if back.is_some() => {
                     back.map(|it| it || has_history && is_apart() || last.is_some_and(is_lost))
                 }
-                // Values can cross an uplink again after a break.
-                _ if history.edges.is_some() => None,
                 Some(id) if seen.contains(&id) => {
                     let sent = &self.write(id).1.sent;
                     Some(
                         is_restored()
+                            || may_cross_again(id)
+                            || self.is_corrected(id, previous, watcher, *at)
                             || sent.resent.is_some() && self.may_win(id, id, [since, *at]),
                     )
                 }
-                None if seen.is_empty() && !self.deletions(*at).any(is_new) => Some(is_restored()),
+                None if seen.is_empty() && !self.deletions(*at).any(is_new) => {
+                    Some(is_restored() || self.deletions(*at).any(may_cross_again))
+                }
                 _ => None,
             };
             if let Some(is_allowed) = flaw {
@@ -185,8 +214,26 @@ impl<'a> Topic<'a> {
                 });
             }
             seen.extend(*value);
+            previous = *value;
             last = value.or(last);
         }
+    }
+
+    /// Whether an edge returns to a value, because the hub prefers it to the `previous` change.
+    fn is_corrected(&self, id: Id, previous: Option<Id>, watcher: &Watcher, now: Time) -> bool {
+        let sent = |id| &self.write(id).1.sent;
+        let mut rivals = self
+            .sources(previous, now)
+            .into_iter()
+            .filter(|it| *it != id);
+        self.history.with_edges(|edges| {
+            rivals.any(|it| edges.may_correct(sent(id), sent(it), watcher.node, now))
+        })
+    }
+
+    /// When all subscribers know of a loss.
+    fn noticed(&self, lost: Time) -> Time {
+        self.history.arrival(lost).saturating_add(LOSS_NOTICE)
     }
 
     /// The gets after the last write, and the subscribers that still run, all have the same value.
@@ -197,15 +244,21 @@ impl<'a> Topic<'a> {
         let end = attempts.map(|it| history.arrival(it.last_attempt())).max();
         let gets = self.gets().rev();
         let mut gets = gets.take_while(|it| Some(it.at) >= end && history.is_quiet(it.at));
-        let Some(current) = gets.next().map(|it| it.values.get(self.name).copied()) else {
+        let Some(last_get) = gets.next() else {
             return;
         };
+        let current = last_get.values.get(self.name).copied();
+
         let watchers = self.watchers().filter(|it| it.until.is_none());
-        let lasts = watchers.map(|it| it.changes.iter().rfind(|it| it.topic == self.name));
-        let ends = lasts.map(|it| it.and_then(|it| it.value));
-        let ends = ends.chain(gets.map(|it| it.values.get(self.name).copied()));
-        for own in ends.filter(|it| *it != current) {
-            let is_lost = own.is_some_and(|it| self.lost.contains_key(&it));
+        let kept = watchers.map(|watcher| {
+            let last = watcher.changes.iter().rfind(|it| it.topic == self.name);
+            let own = last.and_then(|it| it.value);
+            let lost = own.and_then(|id| self.lost.get(&id));
+            (own, lost.is_some_and(|at| last_get.at <= self.noticed(*at)))
+        });
+        let read = gets.map(|it| (it.values.get(self.name).copied(), false));
+
+        for (own, is_lost) in kept.chain(read).filter(|it| it.0 != current) {
             verdict.reject(Kind::StaleValue, is_lost, || {
                 let [own, current] = [own, current].map(|it| it.map(|id| self.write(id)));
                 format!("a reader ends with {own:?} instead of {current:?}")

@@ -192,6 +192,7 @@ impl Subscriber {
             // Values have subscribers of their own.
             [topic, _] if kept.iter().any(|it| topic.starts_with(it)) => {}
             [topic, prefix] if topic == READY => {
+                watch.subscriber(client).is_slow |= !self.pace.is_zero();
                 let subscription = watch.subscription(client, prefix).into_iter();
                 subscription.for_each(|it| _ = it.ready.get_or_insert(now));
             }

@@ -202,9 +202,15 @@ impl Run {
     fn observe(&mut self, mesh: usize) {
         self.restart_drained(mesh);
         let is_whole = self.is_whole(mesh);
+        let is_broken =
+            mesh != HUB && (self.has_bad_line(mesh) || !is_whole || !self.is_whole(HUB));
+
         let mut ledger = self.ledger.borrow_mut();
         let state = &mut ledger.meshes[mesh];
         state.observe(is_whole, self.world.now);
+        if is_broken {
+            state.note_break(self.world.now);
+        }
         if is_whole && state.is_sync_due(self.world.now) && self.is_synced(mesh) {
             state.note_synced(self.world.now);
         }

@@ -67,14 +67,19 @@ impl Client {
     ) -> Self {
         let (node, prefix, number) = (number % NODES, kind.prefix(number), number as u16);
         let (socket, monitor) = open(context, number, kind, endpoint);
+        let subscriber = kind
+            .subscribes()
+            .then(|| record.add_subscriber(node, prefix));
+        if let Some(index) = subscriber {
+            record.history.subscribers[index].is_slow = matches!(kind, Kind::HungSub);
+        }
+
         let client = Self {
             kind,
             number,
             node,
             prefix,
-            subscriber: kind
-                .subscribes()
-                .then(|| record.add_subscriber(node, prefix)),
+            subscriber,
             is_ready: !(kind.subscribes() || matches!(kind, Kind::Xpub | Kind::Member)),
             context: context.clone(),
             endpoint: endpoint.into(),

@@ -6,12 +6,18 @@ use serde::Deserialize;
 
 use crate::oracle::Time;
 
-/// The faults of one mesh. Those of its uplink are not listed, because an edge must work offline.
+/// Without a fault, anything reaches all meshes and their disks within this time.
+pub(super) const CROSSING: Time = Time::from_secs(3);
+
+/// The faults of one mesh.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct MeshFaults {
     /// The periods from any fault of a node until its repair.
     pub disturbances: Vec<Range<Time>>,
+    /// The periods from a fault of an edge's uplink, or of a node at either end, until the edge has
+    /// caught up. They excuse nothing within the edge, which must work offline.
+    pub breaks: Vec<Range<Time>>,
     /// The periods in which nodes may have served without knowing of each other.
     pub splits: Vec<Range<Time>>,
     /// For each loss of an edge's only disk, the period since the edge last had no backlog.
@@ -30,12 +36,57 @@ impl MeshFaults {
         !overlap(&self.disturbances, from, to)
     }
 
+    pub(super) fn had_outage(&self, from: Time, to: Time) -> bool {
+        self.outages.iter().any(|at| (from..=to).contains(at))
+    }
+}
+
+/// The faults of the meshes and uplinks that something passes.
+#[derive(Default)]
+pub(super) struct Route {
+    /// All faults, sorted by their beginning.
+    faults: Vec<Range<Time>>,
+    splits: Vec<Range<Time>>,
+}
+
+impl Route {
+    pub(super) fn new(meshes: &[&MeshFaults], has_uplinks: bool) -> Self {
+        let mut route = Self::default();
+        for mesh in meshes {
+            route.splits.extend_from_slice(&mesh.splits);
+            route.faults.extend_from_slice(&mesh.splits);
+            route.faults.extend_from_slice(&mesh.disturbances);
+            if has_uplinks {
+                route.faults.extend_from_slice(&mesh.breaks);
+            }
+        }
+
+        route.faults.sort_by_key(|it| it.start);
+        route
+    }
+
+    pub(super) fn had_fault(&self, from: Time, to: Time) -> bool {
+        overlap(&self.faults, from, to)
+    }
+
     pub(super) fn was_split(&self, from: Time, to: Time) -> bool {
         overlap(&self.splits, from, to)
     }
 
-    pub(super) fn had_outage(&self, from: Time, to: Time) -> bool {
-        self.outages.iter().any(|at| (from..=to).contains(at))
+    /// When something that is sent at this time has arrived, if it ever does.
+    pub(super) fn arrival(&self, at: Time) -> Time {
+        self.calm_for(CROSSING, at)
+    }
+
+    /// The end of the first period after `from` that has this length, and no fault.
+    pub(super) fn calm_for(&self, length: Time, from: Time) -> Time {
+        let mut end = from.saturating_add(length);
+        for fault in &self.faults {
+            if fault.start <= end {
+                end = end.max(fault.end.saturating_add(length));
+            }
+        }
+        end
     }
 }
 

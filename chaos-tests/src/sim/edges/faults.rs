@@ -73,6 +73,14 @@ impl Run {
         self.edges.hosts(edge).flat_map(ways).collect()
     }
 
+    /// Whether the line of an edge is cut, slow or lossy.
+    pub(super) fn has_bad_line(&mut self, edge: usize) -> bool {
+        self.line(edge).into_iter().any(|(from, to)| {
+            let path = self.world.net.path(from, to);
+            !path.open || path.bandwidth < BANDWIDTH || path.loss > 0.0
+        })
+    }
+
     fn change_line(&mut self, edge: usize, change: impl Fn(&mut Path)) {
         for (from, to) in self.line(edge) {
             change(self.world.net.path(from, to));
@@ -115,6 +123,8 @@ impl Run {
                 return self.hit_node(mesh, fault).map(|()| mesh);
             }
         }
+
+        self.ledger.borrow_mut().meshes[edge].note_break(self.world.now);
         Some(edge)
     }
 

@@ -1,5 +1,7 @@
 //! Follows the state of a hub or an edge, and records its faults for the oracle.
 
+use std::ops::Range;
+
 use crate::oracle::MeshFaults;
 use crate::sim::Time;
 
@@ -11,12 +13,14 @@ const REPORTING: Time = Time::from_secs(1);
 
 /// What the harness knows about one mesh.
 ///
-/// Invariant: a split lasts until the mesh is repaired.
+/// Invariant: a split lasts until the mesh is repaired, and a break until the edge has caught up.
 #[derive(Debug, Default)]
 pub(super) struct MeshState {
     pub(super) faults: MeshFaults,
     /// When it was last online without a backlog, unless it has lost its only disk since.
     synced_at: Option<Time>,
+    /// When its uplink last had a fault.
+    broken_at: Time,
     /// Whether its data may have only one copy, because a disk was wiped.
     pub(super) lacks_disk: bool,
     /// Whether its wall clocks differ or were set.
@@ -51,14 +55,13 @@ impl MeshState {
     }
 
     pub(super) fn note_split(&mut self, now: Time) {
-        if self
-            .faults
-            .splits
-            .last()
-            .is_none_or(|it| it.end != Time::MAX)
-        {
-            self.faults.splits.push(now..Time::MAX);
-        }
+        begin(&mut self.faults.splits, now);
+    }
+
+    /// Notes a fault of the edge's uplink, or of a node at either end.
+    pub(super) fn note_break(&mut self, now: Time) {
+        begin(&mut self.faults.breaks, now);
+        self.broken_at = now;
     }
 
     pub(super) fn is_sync_due(&self, now: Time) -> bool {
@@ -67,6 +70,11 @@ impl MeshState {
 
     pub(super) fn note_synced(&mut self, now: Time) {
         self.synced_at = Some(now);
+        if let Some(last) = self.faults.breaks.last_mut()
+            && self.broken_at + REPAIR <= now
+        {
+            last.end = last.end.min(now);
+        }
     }
 
     pub(super) fn note_wiped(&mut self, now: Time) {
@@ -76,5 +84,12 @@ impl MeshState {
 
     pub(super) fn knows_hub(&self) -> bool {
         self.synced_at.is_some()
+    }
+}
+
+/// Begins a period, unless the last one still lasts.
+fn begin(periods: &mut Vec<Range<Time>>, now: Time) {
+    if periods.last().is_none_or(|it| it.end != Time::MAX) {
+        periods.push(now..Time::MAX);
     }
 }

@@ -40,6 +40,8 @@ impl Role for Publisher {
 pub(super) struct Subscriber {
     /// Its position among the subscribers of the history.
     index: usize,
+    /// When each of its prefixes became ready.
+    ready: Vec<(String, Time)>,
 }
 
 impl Role for Subscriber {
@@ -53,6 +55,7 @@ impl Role for Subscriber {
         self.index = append(&mut client.ledger.history.subscribers, subscriber);
         for prefix in [
             "$zmesh.dropped",
+            "$zmesh.ready",
             "t.",
             "local.",
             SALES,
@@ -68,6 +71,11 @@ impl Role for Subscriber {
             client.ledger.history.subscribers[self.index].gaps.push(now);
             return Some(());
         }
+        if let ["$zmesh.ready", prefix] = *message {
+            self.ready.push((prefix.into(), now));
+            return Some(());
+        }
+
         let operation = client.find(message.get(1)?);
         let id = operation.filter(|it| it.name == message[0])?.message?;
         client.counts().delivered += 1;
@@ -80,7 +88,10 @@ impl Role for Subscriber {
     fn finish(&mut self, client: &mut Client<'_, '_, '_>) {
         let subscriptions = topics(client.mesh).map(|it| Subscription {
             prefix: scoped(&it, client.mesh),
-            ready: Some(Time::ZERO),
+            ready: self
+                .ready
+                .iter()
+                .find_map(|(prefix, at)| it.starts_with(prefix).then_some(*at)),
             until: None,
         });
         client.ledger.history.subscribers[self.index].subscriptions = subscriptions.into();

@@ -71,8 +71,9 @@ impl Watch {
     /// Records that a worker sends `done`, or that an operator has purged a task.
     pub fn finished(&mut self, task: Id) {
         self.trace(|| format!("Task({task}) is finished"));
-        let finished = &mut self.history.tasks[task as usize].finished;
-        finished.get_or_insert(self.now);
+        let task = &mut self.history.tasks[task as usize];
+        task.finished.get_or_insert(self.now);
+        task.dones.get_or_insert_default().push(self.now);
     }
 
     /// Records that the progress reports of a task's first worker cover the time until `until`.
