@@ -143,11 +143,12 @@ fn bench(flags: &str, runs: u16) -> Result<Value> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// The medians of each path: direct, mesh, and NATS if it was measured.
+/// The medians of each path: direct, mesh and NATS. The list ends before one that was not measured.
 fn medians(report: &Value, measured: &str, figure: &str) -> Vec<f64> {
     let paths = report[measured].as_array().into_iter().flatten();
-    let medians = paths.map(|path| path[figure]["median"].as_f64());
-    medians.map(Option::unwrap_or_default).collect()
+    paths
+        .map_while(|path| path[figure]["median"].as_f64())
+        .collect()
 }
 
 fn tables(reports: &[Value]) -> String {
@@ -192,6 +193,12 @@ fn row(text: &mut String, name: &str, figures: &[f64]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_median_is_no_zero() {
+        let report = serde_json::json!({"latency": [{"p50": {"median": 2.0}}, {}]});
+        assert_eq!(medians(&report, "latency", "p50"), [2.0]);
+    }
 
     #[test]
     fn a_row_has_ratios_where_there_are_figures() {

@@ -62,7 +62,7 @@ pub fn exceeded(limits: &[Limit], outcome: &Outcome) -> Vec<String> {
     } in limits
     {
         let longest = if *figure == PAUSE {
-            Some(outcome.total.pause.length.as_millis() as u64)
+            outcome.pause()
         } else {
             let times = outcome.measured.get(*figure).into_iter().flatten();
             times.copied().max()
@@ -96,7 +96,7 @@ mod tests {
             ..Findings::default()
         };
         Outcome {
-            total,
+            total: Some(total),
             measured: [(ONE_VIEW.into(), one_view.to_vec())].into(),
             ..Outcome::default()
         }
@@ -113,7 +113,13 @@ mod tests {
     #[test]
     fn missing_measurements_are_reported() {
         let reported = exceeded(SILENT, &Outcome::default());
-        assert_eq!(reported, ["one view again: not measured"]);
+        assert_eq!(
+            reported,
+            [
+                "longest pause: not measured",
+                "one view again: not measured"
+            ]
+        );
     }
 
     #[test]
@@ -121,6 +127,6 @@ mod tests {
         let nothing: [String; 0] = [];
         assert_eq!(exceeded(KILLED, &outcome(1500, &[3000])), nothing);
         assert_eq!(exceeded(ANY_TIME, &outcome(9999, &[9999])), nothing);
-        assert_eq!(exceeded(ORDERLY, &Outcome::default()), nothing);
+        assert_eq!(exceeded(ORDERLY, &outcome(0, &[])), nothing);
     }
 }

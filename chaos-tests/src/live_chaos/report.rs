@@ -1,13 +1,20 @@
 //! The tables of the faults in docs/design/results-messages.md.
 
 use super::limits::{PAUSE, REPORTED_DEAD};
-use super::table::{Row, percentiles, reasons};
+use super::table::{Row, counts, percentiles, reasons};
 use crate::live::history::Findings;
 use crate::live::site::ONE_VIEW;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 const HEAD: &str = "\
+A dash means that nothing was measured. **Lost** counts only messages that the mesh had promised to
+deliver. **Dropped** has the losses that the nodes have counted, also those that the manual allows.
+
+In the `saturated` runs, clients keep no records, and only the membership is checked. Publishers do
+not wait for subscribers, so a subscriber that falls behind by its whole buffer loses messages
+(`queue_full`).
+
 | fault | runs | messages | lost | duplicates | out of order | longest pause | one view \
 | dropped |
 |---|---|---|---|---|---|---|---|---|
@@ -24,9 +31,11 @@ struct Sum {
     runs: usize,
     /// Runs with violations, and runs that ended early.
     bad: usize,
-    total: Findings,
+    total: Option<Findings>,
+    delivered: Option<u64>,
     figures: BTreeMap<String, Vec<u64>>,
-    dropped: BTreeMap<String, u64>,
+    /// It is `None` if all runs ended early.
+    dropped: Option<BTreeMap<String, u64>>,
 }
 
 /// The tables. `what` returns the description of a fault.
@@ -74,9 +83,10 @@ impl Sum {
             name,
             runs: 0,
             bad: 0,
-            total: Findings::default(),
+            total: None,
+            delivered: None,
             figures: BTreeMap::new(),
-            dropped: BTreeMap::new(),
+            dropped: None,
         }
     }
 
@@ -84,33 +94,40 @@ impl Sum {
         self.runs += 1;
         self.bad += usize::from(!row.is_good());
         let Ok(outcome) = &row.outcome else { return };
-        self.total.add(&outcome.total);
-        let pause = outcome.total.pause.length.as_millis() as u64;
-        self.figures.entry(PAUSE.into()).or_default().push(pause);
+
+        if let Some(total) = &outcome.total {
+            self.total.get_or_insert_default().add(total);
+        }
+        if let Some(count) = outcome.delivered {
+            *self.delivered.get_or_insert(0) += count;
+        }
+
+        self.figures
+            .entry(PAUSE.into())
+            .or_default()
+            .extend(outcome.pause());
         for (figure, times) in &outcome.measured {
             self.figures
                 .entry(figure.clone())
                 .or_default()
                 .extend(times);
         }
+
+        let dropped = self.dropped.get_or_insert_default();
         for (reason, count) in &outcome.dropped {
-            *self.dropped.entry(reason.clone()).or_default() += count;
+            *dropped.entry(reason.clone()).or_default() += count;
         }
     }
 
     fn line(&self, what: &str) -> String {
-        let total = &self.total;
         format!(
-            "| `{}`: {what} | {} | {} | {} | {} | {} | {} | {} | {} |",
+            "| `{}`: {what} | {} | {} | {} | {} | {} |",
             self.name,
             self.runs,
-            total.received,
-            total.lost,
-            total.doubled,
-            total.out_of_order,
+            counts(self.total.as_ref(), self.delivered),
             self.spread(PAUSE),
             self.spread(ONE_VIEW),
-            reasons(&self.dropped)
+            self.dropped.as_ref().map_or("–".into(), reasons)
         )
     }
 
@@ -151,7 +168,7 @@ mod tests {
         Row {
             name,
             outcome: Ok(Outcome {
-                total,
+                total: Some(total),
                 measured: [(figure.into(), vec![time])].into(),
                 dropped: [("unreachable".into(), 2)].into(),
                 ..Outcome::default()
@@ -175,6 +192,29 @@ mod tests {
             assert!(text.lines().any(|it| it == line), "{line} in\n{text}");
         }
         assert!(!text.contains("Not as promised"), "{text}");
+    }
+
+    #[test]
+    fn what_was_not_measured_has_no_figure() {
+        let unrecorded = Outcome {
+            delivered: Some(9),
+            dropped: [("queue_full".into(), 2)].into(),
+            ..Outcome::default()
+        };
+        for (outcome, cells) in [
+            (
+                Ok(unrecorded),
+                "9 (counted by nodes) | – | – | – | – | – | 2 queue_full",
+            ),
+            (Ok(Outcome::default()), "– | – | – | – | – | – | 0"),
+            (Err("why".into()), "– | – | – | – | – | – | –"),
+        ] {
+            let text = report(&[Row { name: "a", outcome }], |_| "b");
+            assert!(
+                text.contains(&format!("| `a`: b | 1 | {cells} |")),
+                "{text}"
+            );
+        }
     }
 
     #[test]

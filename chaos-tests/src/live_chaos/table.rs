@@ -1,6 +1,7 @@
 //! The results of the faults as a table for the terminal.
 
 use super::limits::PAUSE;
+use crate::live::history::Findings;
 use crate::live::site::outcome::Outcome;
 use std::collections::BTreeMap;
 
@@ -43,17 +44,25 @@ fn line(row: &Row) -> String {
             return format!("| {} | failed: {error} | | | | | |", row.name);
         }
     };
-    let total = &outcome.total;
     format!(
-        "| {} | {} | {} | {} | {} | {} ms | {} |",
+        "| {} | {} | {} | {} |",
         row.name,
-        total.received,
-        total.lost,
-        total.doubled,
-        total.out_of_order,
-        total.pause.length.as_millis(),
+        counts(outcome.total.as_ref(), outcome.delivered),
+        outcome.pause().map_or("–".into(), |it| format!("{it} ms")),
         reasons(&outcome.dropped)
     )
+}
+
+/// The cells for received, lost, doubled and reordered messages. Only records can fill them all.
+pub(super) fn counts(total: Option<&Findings>, delivered: Option<u64>) -> String {
+    match (total, delivered) {
+        (Some(it), _) => format!(
+            "{} | {} | {} | {}",
+            it.received, it.lost, it.doubled, it.out_of_order
+        ),
+        (None, Some(count)) => format!("{count} (counted by nodes) | – | – | –"),
+        (None, None) => "– | – | – | –".into(),
+    }
 }
 
 pub(super) fn reasons(dropped: &BTreeMap<String, u64>) -> String {
@@ -83,8 +92,10 @@ pub fn figures(rows: &[Row]) -> String {
                 names.push(row.name);
                 names.len() - 1
             });
-        let pause = outcome.total.pause.length.as_millis() as u64;
-        found.entry((index, PAUSE)).or_default().push(pause);
+        found
+            .entry((index, PAUSE))
+            .or_default()
+            .extend(outcome.pause());
         for (what, times) in &outcome.measured {
             found.entry((index, what)).or_default().extend(times);
         }

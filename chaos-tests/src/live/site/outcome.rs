@@ -12,14 +12,24 @@ use std::collections::BTreeMap;
 pub struct Outcome {
     /// Messages sent.
     pub sent: u64,
-    /// The results of all subscribers, without the pauses that a fault permits.
-    pub total: Findings,
+    /// The results of all subscribers, without the pauses that a fault permits. It is `None` if no
+    /// subscriber has kept records.
+    pub total: Option<Findings>,
+    /// Without records: the messages that the nodes have counted as delivered.
+    pub delivered: Option<u64>,
     /// Dropped messages, by reason.
     pub dropped: BTreeMap<String, u64>,
     /// Measured times in milliseconds, by name.
     pub measured: BTreeMap<String, Vec<u64>>,
     /// All violations.
     pub complaints: Vec<String>,
+}
+
+impl Outcome {
+    /// The longest pause in milliseconds, if it was measured.
+    pub fn pause(&self) -> Option<u64> {
+        Some(self.total.as_ref()?.pause.length.as_millis() as u64)
+    }
 }
 
 impl Site {
@@ -64,20 +74,21 @@ impl Site {
         complaints.extend(sent.disagreements(&received, self.faults()));
         Outcome {
             sent: messages,
-            total,
+            total: (!received.is_empty()).then_some(total),
+            delivered: None,
             dropped: self.drops(),
             measured: std::mem::take(&mut self.measured),
             complaints,
         }
     }
 
-    /// Without records, the result contains only the violations noted so far.
+    /// Without records, the result has only the nodes' counters, and the violations noted so far.
     fn finish_unseen(&mut self) -> Outcome {
         let statuses = self.up().into_iter().map(|host| self.nodes[host].status());
         let mut outcome = Outcome::default();
         for status in statuses {
             outcome.sent += status.taken_messages;
-            outcome.total.received += status.delivered_messages;
+            *outcome.delivered.get_or_insert(0) += status.delivered_messages;
         }
         outcome.dropped = self.drops();
         outcome.complaints = std::mem::take(&mut self.complaints);

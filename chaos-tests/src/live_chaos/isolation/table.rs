@@ -35,6 +35,7 @@ check. Two faults have a seventh node.
 - **Operations** began at least 5 s after the cut or the kill, or after the detection.
   **Failed earlier** counts failures before that, which are permitted.
 - The others **work again** after the last operation that fails. It must begin within 15 s.
+  A dash means that none has failed, although some may have waited.
 - The mesh is **whole** when all nodes own data and have all links, at most 30 s after the repair.
   A node that has flapped waits that long by design, and gets 5 s more.
 - An operation has **failed** if it ends with an error, or takes more than 5 s. It lasts until its
@@ -92,15 +93,43 @@ fn line(fault: &str, phase: &Phase) -> String {
     } = phase;
     let seconds =
         |it: Option<Duration>| it.map_or("–".into(), |it| format!("{:.1} s", it.as_secs_f64()));
-    let [detected, works, whole] = [*detected, Some(summary.last_failure), *whole].map(seconds);
-    let (time, kind) = &summary.slowest;
+    let has_failure = !summary.failed.is_empty() || !summary.failed_earlier.is_empty();
+    let last_failure = has_failure.then_some(summary.last_failure);
+    let [detected, works, whole] = [*detected, last_failure, *whole].map(seconds);
+    let slowest = match &summary.slowest {
+        (Duration::ZERO, _) => "–".into(),
+        (time, kind) => format!("{} ms ({kind})", time.as_millis()),
+    };
+
     format!(
-        "| {fault} | {evidence} | {detected} | {works} | {} | {} | {} | {} | {} ms ({kind}) \
+        "| {fault} | {evidence} | {detected} | {works} | {} | {} | {} | {} | {slowest} \
          | {whole} |\n",
         summary.failed_earlier.len(),
         summary.checked,
         summary.failed.len(),
         summary.lost.len(),
-        time.as_millis(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_needs_an_operation_that_has_taken_it() {
+        let mut phase = Phase {
+            evidence: "n1".into(),
+            detected: None,
+            summary: Default::default(),
+            whole: None,
+        };
+        assert_eq!(
+            line("a", &phase),
+            "| a | n1 | – | – | 0 | 0 | 0 | 0 | – | – |\n"
+        );
+
+        phase.summary.failed_earlier.push("a get".into());
+        phase.summary.last_failure = Duration::from_secs(2);
+        assert!(line("a", &phase).contains("| 2.0 s | 1 |"));
+    }
 }

@@ -197,36 +197,55 @@ fn start_and_traffic(mesh: &mut Mesh) -> String {
     // In the largest mesh, churn would take too long to simulate.
     let churn = (mesh.size() < 1000).then(|| rate(traffic(mesh, seconds(120), churn)));
     mesh.run_until(seconds(60), Mesh::is_one);
-    let spread = spread(mesh, if mesh.size() < 100 { 40 } else { 10 });
+    let updates = if mesh.size() < 100 { 40 } else { 10 };
+    let spread = spread(mesh, updates);
     format!(
         "| {} | {:.1} | {} | {idle} | {} |\n",
         mesh.size(),
         start.as_secs_f64(),
-        median_and_longest(&spread, 2),
+        median_and(100, &spread, 2) + &never(updates - spread.len()),
         churn.unwrap_or("–".into()),
     )
 }
 
 fn times(found: &Detection) -> String {
-    let [half, most] = [50, 99].map(|percent| percentile(&found.times, percent).as_secs_f64());
-    let missed = match found.missed {
-        0 => String::new(),
-        missed => format!(" ({missed} never)"),
-    };
-    format!("{half:.2} / {most:.2}{missed}")
+    median_and(99, &found.times, 2) + &never(found.missed)
 }
 
 fn one_view(heals: &[Heal]) -> String {
     let mut times: Vec<Time> = heals.iter().filter_map(|heal| heal.took).collect();
     times.sort_unstable();
-    let never = match heals.len() - times.len() {
-        0 => String::new(),
-        never => format!(" ({never} never)"),
-    };
-    median_and_longest(&times, 1) + &never
+    median_and(100, &times, 1) + &never(heals.len() - times.len())
 }
 
-fn median_and_longest(sorted: &[Time], digits: usize) -> String {
-    let [median, longest] = [50, 100].map(|percent| percentile(sorted, percent).as_secs_f64());
-    format!("{median:.digits$} / {longest:.digits$}")
+/// The median and another percentile in seconds, or a dash if there are no times.
+fn median_and(percent: usize, sorted: &[Time], digits: usize) -> String {
+    if sorted.is_empty() {
+        return "–".into();
+    }
+
+    let [median, other] = [50, percent].map(|it| percentile(sorted, it).as_secs_f64());
+    format!("{median:.digits$} / {other:.digits$}")
+}
+
+fn never(count: usize) -> String {
+    match count {
+        0 => String::new(),
+        _ => format!(" ({count} never)"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_never_happened_has_no_time() {
+        let undetected = Detection {
+            missed: 2,
+            ..Detection::default()
+        };
+        assert_eq!(times(&undetected), "– (2 never)");
+        assert_eq!(one_view(&[Heal::default()]), "– (1 never)");
+    }
 }
