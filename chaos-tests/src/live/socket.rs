@@ -117,7 +117,12 @@ pub(crate) fn send(socket: &zmq::Socket, frames: &[&str]) {
 
 /// The messages that have arrived at a socket.
 pub(super) fn unread(socket: &zmq::Socket) -> impl Iterator<Item = Vec<String>> {
-    std::iter::from_fn(|| socket.recv_multipart(zmq::DONTWAIT).ok()).map(|it| text(&it))
+    std::iter::from_fn(|| {
+        // With `ZMQ_IMMEDIATE`, libzmq 4.3.4 aborts if it learns of a closed connection between two
+        // frames. This call lets it learn of that between two messages.
+        socket.get_events().ok()?;
+        Some(text(&socket.recv_multipart(zmq::DONTWAIT).ok()?))
+    })
 }
 
 pub(super) fn text(message: &Message) -> Vec<String> {
