@@ -6,7 +6,7 @@ mod due;
 mod flush;
 mod gap;
 mod interest;
-mod joining;
+pub(super) mod joining;
 pub(super) mod members;
 pub(super) mod outgoing;
 mod pace;

@@ -10,13 +10,13 @@ mod topic_counts;
 mod unheard;
 mod unstored;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 pub(crate) use self::acked::Acked;
-pub(crate) use self::backlog::Waiting;
+pub(crate) use self::backlog::{Backlog, Waiting};
 pub(crate) use self::guarded::Guarded;
 pub(crate) use self::storing::Storing;
 pub(crate) use self::unheard::Unheard;
@@ -55,7 +55,7 @@ pub(crate) struct Origin {
     pub(crate) groups: Groups,
     /// Published messages that are held back until this node knows the current subscriptions of its
     /// peers, as after a pause.
-    backlog: VecDeque<Waiting>,
+    pub(crate) backlog: Backlog,
     /// Collects the messages on topics with one order from the current read buffer, to group them
     /// by stream. It is empty between two inputs of the core.
     ordered: Gathered,

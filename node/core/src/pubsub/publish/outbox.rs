@@ -42,6 +42,8 @@ pub(crate) struct Outbox {
     /// The offset from this node's monotonic time to the nodes' shared clock, for computing stamps.
     clock_start: Stamp,
     next_stamp: Stamp,
+    /// The latest `taken_at` of any record so far.
+    last_taken_at: Time,
 }
 
 /// This origin's records of one partition that are not yet reported as done, and the owner that
@@ -115,8 +117,7 @@ impl Outbox {
         desired: impl FnOnce() -> Desired,
     ) -> Assigned {
         let taken_at = new.taken_at;
-        let stamp = self.next_stamp.max(self.clock_start.after(taken_at));
-        self.next_stamp = stamp.saturating_add(new.count.into()).next();
+        let stamp = self.stamp(&new);
         let state = self.streams.get_or_insert_with(new.stream, || StreamState {
             next: MessageSeq::FIRST,
             target: Instance(0),
@@ -162,6 +163,20 @@ impl Outbox {
         let to = state.moving.is_none().then_some(state.target);
         state.assigned += usize::from(to.is_some());
         Assigned { header, stamp, to }
+    }
+
+    /// The stamp of a new record. Stamps rise, except for an acked message that other records have
+    /// overtaken while it was held back. With a higher stamp, it could replace a later value.
+    fn stamp(&mut self, new: &New) -> Stamp {
+        let entered = self.clock_start.after(new.taken_at);
+        if new.acked_on.is_some() && new.taken_at < self.last_taken_at {
+            return entered;
+        }
+
+        let stamp = self.next_stamp.max(entered);
+        self.next_stamp = stamp.saturating_add(new.count.into()).next();
+        self.last_taken_at = self.last_taken_at.max(new.taken_at);
+        stamp
     }
 
     /// Removes and returns the record that ends with the sequence number `last`, which its owner

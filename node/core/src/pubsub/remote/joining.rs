@@ -35,7 +35,15 @@ pub(crate) struct Joining {
     /// The publishers that have sent a message that asks for an ack, and must wait until all
     /// members have answered a flush. By then, this node knows the members' current subscriptions.
     asking: BTreeSet<ClientId>,
-    flush: Option<u64>,
+    flush: Option<OpenFlush>,
+}
+
+/// A flush for which published messages are held back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OpenFlush {
+    pub(crate) id: u64,
+    /// How many entries the backlog had when the flush was requested. Later ones need another.
+    pub(crate) covered: usize,
 }
 
 impl Joining {
@@ -125,17 +133,27 @@ impl Joining {
     /// Whether a client's published messages must be held back until this node knows the current
     /// subscriptions of all members.
     pub(crate) fn holds(&self, client: ClientId) -> bool {
-        self.is_paused() || self.asking.contains(&client)
+        self.is_paused() || self.is_asking(client)
     }
 
-    /// Holds a client's messages back until all members have answered the request numbered `flush`.
-    /// By then, this node knows their current subscriptions.
-    pub(crate) fn await_flush(&mut self, client: ClientId, flush: u64) {
+    /// Whether a client has messages that wait for a flush.
+    pub(crate) fn is_asking(&self, client: ClientId) -> bool {
+        self.asking.contains(&client)
+    }
+
+    /// Holds a client's messages back until all members have answered a flush. By then, this node
+    /// knows their current subscriptions.
+    pub(crate) fn await_flush(&mut self, client: ClientId) {
         self.asking.insert(client);
-        self.flush = Some(flush);
     }
 
-    pub(crate) fn flush(&self) -> Option<u64> {
+    /// Notes a new flush, and the clients whose messages wait for it.
+    pub(crate) fn begin_flush(&mut self, flush: OpenFlush, clients: BTreeSet<ClientId>) {
+        self.flush = Some(flush);
+        self.asking = clients;
+    }
+
+    pub(crate) fn flush(&self) -> Option<OpenFlush> {
         self.flush
     }
 

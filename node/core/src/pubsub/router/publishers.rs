@@ -10,6 +10,7 @@ use crate::output::{PublishError, Receipt};
 use crate::peers::Sessions;
 use crate::pubsub::DropReason;
 use crate::pubsub::publish::origin::{Acked, Waiting};
+use crate::pubsub::remote::joining::OpenFlush;
 
 impl Router {
     /// Routes messages that a client has published. `spans` are the positions of these messages in
@@ -54,10 +55,16 @@ impl Router {
             key,
             topic: Bytes::copy_from_slice(topic),
             rest: Bytes::copy_from_slice(rest),
+            read_at: self.context.now,
         };
-        if self.members.joining.may_be_skipped() && !self.members.joining.holds(client) {
-            let flush = self.request_flush();
-            self.members.joining.await_flush(client, flush);
+
+        if self.members.joining.may_be_skipped() && !self.members.joining.is_paused() {
+            self.origin.hold(Waiting::Acked(client, acked));
+            match self.members.joining.flush() {
+                Some(_) => self.members.joining.await_flush(client),
+                None => self.begin_flush(),
+            }
+            return;
         }
         if self.members.joining.holds(client) {
             return self.origin.hold(Waiting::Acked(client, acked));
@@ -105,23 +112,62 @@ impl Router {
     /// stops such a client only for messages that it has published itself, not for those of other
     /// publishers.
     pub fn may_read_dealer(&mut self, client: ClientId) -> bool {
-        !self.members.joining.holds(client) && self.context.publishers.may_read_dealer(client)
-            || self.may_read(client)
+        // Keep reading while a flush is under way. A value that waited in its socket would get too
+        // late a stamp, and could replace a later value. The writes of edges bring their own.
+        let joining = &self.members.joining;
+        let reads_ahead =
+            !joining.is_paused() && !client.is_internal() && self.origin.backlog.has_room();
+        let is_held = joining.holds(client) && !reads_ahead;
+
+        !is_held && self.context.publishers.may_read_dealer(client) || self.may_read(client)
     }
 
     /// Publishes the messages that were held back because this node may have missed subscriptions
     /// of other nodes, for example during a pause. Does nothing while this node still waits for the
     /// peers' answers that bring it up to date.
     pub(super) fn resume(&mut self) {
-        let flush = self.members.joining.flush();
-        let has_passed = flush.is_some_and(|it| self.has_passed(it) != Some(false));
-        let joining = &mut self.members.joining;
-        let was_paused = joining.take_resumed();
-        if was_paused || has_passed && !joining.is_paused() {
-            joining.end_flush();
-            let (context, origin) = (&mut self.context, &mut self.origin);
-            origin.take_backlog(context, &mut self.owner, &mut self.receiver, was_paused);
-            context.resume_publishers();
+        if self.members.joining.take_resumed() {
+            self.release(self.origin.backlog.len(), true);
         }
+
+        while let Some(flush) = self.members.joining.flush()
+            && self.has_passed(flush.id) != Some(false)
+            && !self.members.joining.is_paused()
+        {
+            let count = match self.members.joining.may_be_skipped() {
+                true => flush.covered,
+                false => self.origin.backlog.len(),
+            };
+            self.release(count, false);
+        }
+    }
+
+    /// Publishes the first `count` entries of the backlog, and begins a flush for the others.
+    fn release(&mut self, count: usize, was_paused: bool) {
+        self.members.joining.end_flush();
+        let context = &mut self.context;
+        self.origin.take_backlog(
+            context,
+            &mut self.owner,
+            &mut self.receiver,
+            count,
+            was_paused,
+        );
+        context.resume_publishers();
+
+        if self.origin.backlog.len() > 0 {
+            self.begin_flush();
+        }
+    }
+
+    /// Requests a flush for all messages that are held back now.
+    fn begin_flush(&mut self) {
+        let flush = OpenFlush {
+            id: self.request_flush(),
+            covered: self.origin.backlog.len(),
+        };
+        self.members
+            .joining
+            .begin_flush(flush, self.origin.backlog.clients());
     }
 }

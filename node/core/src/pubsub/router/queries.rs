@@ -149,7 +149,9 @@ impl Router {
     /// no ack of a published message.
     pub fn has_published_all(&self, client: ClientId) -> bool {
         let acked = &self.origin.in_flight.acked;
-        self.context.publishers.of(client).undone == 0 && !acked.is_awaited_by(client)
+        self.context.publishers.of(client).undone == 0
+            && !acked.is_awaited_by(client)
+            && !self.members.joining.is_asking(client)
     }
 
     /// The traffic counters of the link to each peer that is alive, or may be.

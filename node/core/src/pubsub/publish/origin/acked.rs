@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Origin;
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::output::{Grouped, Inner, Output, PublishError, Receipt};
 use crate::pubsub::context::Context;
@@ -24,6 +24,7 @@ struct Encoded<'a> {
     /// The partition of the message's topic.
     of_topic: PartitionId,
     bytes: &'a Bytes,
+    taken_at: Time,
 }
 
 /// A message whose publisher asks for an ack.
@@ -33,6 +34,9 @@ pub(crate) struct Acked {
     pub(crate) key: u128,
     pub(crate) topic: Bytes,
     pub(crate) rest: Bytes,
+    /// When this node has read the message. A value gets its stamp from this time, also if it is
+    /// held back: meanwhile, another node can ack a resend, and later values can follow.
+    pub(crate) read_at: Time,
 }
 
 impl Origin {
@@ -50,6 +54,7 @@ impl Origin {
             key,
             topic,
             rest,
+            read_at,
         } = acked;
         let of_topic = context.partitions.of_topic(&topic);
         context.nodes.trim();
@@ -90,6 +95,7 @@ impl Origin {
             topic: &topic,
             of_topic,
             bytes: &bytes,
+            taken_at: if is_value { read_at } else { context.now },
         };
         let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
         self.end_buffer(context, owner, receiver, &bytes);
@@ -146,6 +152,7 @@ impl Origin {
             topic,
             of_topic,
             bytes,
+            taken_at,
         } = message;
         let stream = Self::stream_of(context, topic);
         let range = 0..bytes.len();
@@ -176,7 +183,7 @@ impl Origin {
             client,
             count: 1,
             body: bytes.clone(),
-            taken_at: context.now,
+            taken_at,
             acked_on: Some(of_topic),
         };
         let assigned = self.in_flight.assign(context, new);

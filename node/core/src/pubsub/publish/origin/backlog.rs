@@ -1,11 +1,17 @@
-//! Holds back published messages after a pause of this node, until it knows the current
-//! subscriptions of its peers.
+//! Holds back published messages until this node knows the current subscriptions of its peers:
+//! after a pause, and while it is on standby for flapping.
+
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 use super::{Acked, Batch, ClientId, Context, Origin, Owner, Receiver, TICK};
 use crate::wire::Stamp;
+
+/// A flapping node reads ahead until it holds back this many bytes. That covers thousands of
+/// values a second, for the time that it takes to declare a silent member dead.
+const READ_AHEAD_BYTES: usize = 4 << 20;
 
 /// Published messages that are held back until this node knows the current subscriptions of its
 /// peers, as after a pause.
@@ -20,19 +26,66 @@ pub(crate) enum Waiting {
     Given(Batch, Vec<Stamp>),
 }
 
+impl Waiting {
+    /// The memory that counts towards [`READ_AHEAD_BYTES`].
+    fn bytes(&self) -> usize {
+        let content = match self {
+            Self::Published(_, chunk, _) => chunk.len(),
+            Self::Acked(_, acked) => acked.id.len() + acked.topic.len() + acked.rest.len(),
+            Self::Given(..) => 0,
+        };
+        size_of::<Self>() + content
+    }
+}
+
+/// The messages that are held back, in the order in which they were read.
+///
+/// Invariant: `bytes` is the sum of their sizes.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    queue: VecDeque<Waiting>,
+    bytes: usize,
+}
+
+impl Backlog {
+    pub(crate) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.bytes < READ_AHEAD_BYTES
+    }
+
+    pub(crate) fn clients(&self) -> BTreeSet<ClientId> {
+        let clients = self.queue.iter().filter_map(|waiting| match waiting {
+            Waiting::Published(client, ..) | Waiting::Acked(client, _) => Some(*client),
+            Waiting::Given(..) => None,
+        });
+        clients.collect()
+    }
+
+    fn take(&mut self, count: usize) -> VecDeque<Waiting> {
+        let rest = self.queue.split_off(count);
+        self.bytes = rest.iter().map(Waiting::bytes).sum();
+        std::mem::replace(&mut self.queue, rest)
+    }
+}
+
 impl Origin {
     /// Holds back published messages until this node knows the current subscriptions of its peers.
     pub(crate) fn hold(&mut self, waiting: Waiting) {
-        self.backlog.push_back(waiting);
+        self.backlog.bytes += waiting.bytes();
+        self.backlog.queue.push_back(waiting);
     }
 
-    /// Publishes the messages that were held back while this node waited for the current
-    /// subscriptions of its peers. Call this before reading from publishers again.
+    /// Publishes the first `count` entries of the backlog. Call this before reading from paused
+    /// publishers again.
     pub(crate) fn take_backlog(
         &mut self,
         context: &mut Context,
         owner: &mut Owner,
         receiver: &mut Receiver,
+        count: usize,
         was_paused: bool,
     ) {
         // For one tick after a pause, refuse last values that ask for an ack. Their publishers may
@@ -40,7 +93,7 @@ impl Origin {
         if was_paused && (!context.mesh.live().is_empty() || context.mesh.is_split()) {
             self.stale_until = context.now + TICK;
         }
-        for waiting in std::mem::take(&mut self.backlog) {
+        for waiting in self.backlog.take(count) {
             match waiting {
                 Waiting::Published(client, chunk, spans) => {
                     self.handle_publish(context, owner, receiver, client, &chunk, &spans);

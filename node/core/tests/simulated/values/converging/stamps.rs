@@ -3,9 +3,10 @@
 
 use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Instance, Time};
+use zmesh_gossip::{Role, Standby};
 
 use super::{ALL, HERE, NOW, Nodes, Settings, Subscriber, TOPICS, state};
-use crate::support::{topology, wide_limits};
+use crate::support::{member, topology, wide_limits};
 
 const WRITER: ClientId = ClientId(7);
 const HOUR: Time = Time::from_secs(3600);
@@ -73,6 +74,35 @@ impl Nodes {
         assert_eq!(self.current(), state(0..TOPICS, value));
     }
 
+    /// Puts the second node on standby for flapping, among these live nodes.
+    fn flap(&mut self, live: &[u64]) {
+        let mut record = member(2);
+        record.set_role(Role::new(false, Some(Standby::Flapping), 0));
+
+        let mut view = topology(2, &live.iter().copied().collect(), &[1].into());
+        view.record = record.encode().into();
+        view.dead = ALL
+            .into_iter()
+            .filter(|it| !live.contains(it))
+            .map(Instance)
+            .collect();
+        self.input(2, Input::Topology(view));
+    }
+
+    /// The third node is cut off. The second one flaps, and still asks it before each ack.
+    fn with_flapping_node() -> Self {
+        let mut mesh = Self::with_clocks([1; 3]);
+        ALL.iter().for_each(|it| mesh.view_of(*it, &ALL[..], &[1]));
+        mesh.flap(&ALL);
+        mesh.run(4);
+
+        mesh.cut_off(3, &[1, 2], Time::MAX);
+        mesh.view_of(3, &[3], &[3]);
+        mesh.view_of(1, &[1, 2][..], &[1]);
+        mesh.run(1);
+        mesh
+    }
+
     /// The first attempts wait at the second node, which has not noticed yet that it is cut off.
     /// The third node acks the resends alone, and the first one the next values.
     fn with_waiting_attempts() -> Self {
@@ -117,6 +147,50 @@ fn a_late_attempt_fails_instead_of_replacing_a_later_value() {
     mesh.check_healed("second");
     mesh.write(2, "third");
     mesh.check_healed("third");
+}
+
+#[test]
+fn an_attempt_that_a_flapping_node_has_held_back_replaces_no_later_value() {
+    let mut mesh = Nodes::with_flapping_node();
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    subscriber.run(&mut mesh, 1);
+
+    mesh.attempt(2, "first");
+    mesh.write(3, "first");
+    mesh.write(1, "second");
+    // A value without an ack is not held back, and must not raise the stamps of the others.
+    mesh.publish(2, "S.other", "");
+    assert_eq!(mesh.answers(2, "timeout"), [0, 0]);
+
+    mesh.flap(&[1, 2]);
+    subscriber.run(&mut mesh, 4);
+    for topic in 0..TOPICS {
+        assert_eq!(subscriber.history(&format!("S.{topic}")), ["second"]);
+    }
+    assert_eq!(mesh.answers(2, "timeout"), [0, TOPICS]);
+
+    mesh.write(2, "third");
+    mesh.check_healed("third");
+}
+
+#[test]
+fn a_flapping_node_leaves_attempts_in_their_socket_only_beyond_a_limit() {
+    let mut mesh = Nodes::with_flapping_node();
+    let may_read = |mesh: &mut Nodes| mesh.at(2, |it, _| it.may_read(WRITER));
+
+    let body = vec![1; 64 << 10];
+    for id in 0..64 {
+        assert!(may_read(&mut mesh), "after {id} messages");
+        mesh.send_frames(2, WRITER, &[b"$zmesh.publish", &[id], b"S.a", &body]);
+    }
+    assert!(!may_read(&mut mesh));
+    assert!(!mesh.nodes[&2].is_idle(WRITER));
+
+    mesh.flap(&[1, 2]);
+    mesh.run(2);
+    // These nodes have a budget of only 1 MiB, and refuse what exceeds twice that.
+    assert_eq!(mesh.answers(2, "busy"), [33, 31]);
+    assert!(may_read(&mut mesh));
 }
 
 #[test]
