@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 /// it.
 pub const TIMEOUT: Duration = Duration::from_secs(40);
 
-const POLL: Duration = Duration::from_millis(20);
+/// The pause between two checks of a condition.
+pub const POLL: Duration = Duration::from_millis(20);
 
 /// Repeats a function until it returns a value.
 ///

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use zmesh_client::{Client, Subscription};
 
 use crate::operations::{key, start};
-use crate::{options, soon};
+use crate::{delivering, options, soon};
 
 const COUNT: usize = 120;
 const IN_FLIGHT: usize = 20;
@@ -48,13 +48,7 @@ async fn receive_all(subscription: &mut Subscription) {
 async fn check(signal: &str) {
     let (_folder, mut mesh, subscriber) = start(3).await;
     let mut news = subscriber.subscribe("news").await.unwrap();
-    let delivering = wait::until("a node that delivers", || {
-        mesh.nodes.iter().position(|it| {
-            it.clients()
-                .iter()
-                .any(|it| it.name.is_some() && it.delivers)
-        })
-    });
+    let delivering = delivering(&mesh.nodes).await;
     mesh.nodes.rotate_left(delivering);
     let (victim, first) = (&mesh.nodes[0], mesh.nodes[0].client.clone());
     let client = options(&mesh.nodes).key(key(7)).connect().await.unwrap();

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, mpsc};
 use zmesh_client::{Client, Event, Options};
 use zmesh_node::zmtp::heartbeat::numbered_ping;
 
-use crate::soon;
+use crate::{delivering, soon};
 
 /// Returns its address. After `jam`, its open connections swallow what the node sends.
 async fn proxy(node: &Node, jam: &Arc<Notify>) -> String {
@@ -52,14 +52,7 @@ async fn a_subscription_loses_nothing_in_a_proxy() {
     soon("both nodes", both).await;
     // The node has asked for receipts before it delivers this.
     soon("a message", news.receive()).await.unwrap();
-    let delivering = wait::until("a node that delivers", || {
-        mesh.nodes.iter().position(|it| {
-            it.clients()
-                .iter()
-                .any(|it| it.name.is_some() && it.delivers)
-        })
-    });
-    jams[delivering].notify_waiters();
+    jams[delivering(&mesh.nodes).await].notify_waiters();
     let mut missing = BTreeSet::from_iter((0..60).map(|it| it.to_string()));
     let mut pace = tokio::time::interval(Duration::from_millis(100));
     for number in &missing {

@@ -12,7 +12,7 @@ use zmesh_client::{Change, Client, ErrorKind, Frames, Subscription, Watcher};
 use zmesh_node::auth::http_token;
 
 use crate::operations::key;
-use crate::{options, soon};
+use crate::{delivering, options, soon};
 
 const KEEP: &str = "--topic=S.=keep=1";
 
@@ -26,15 +26,6 @@ fn restricted(prefixes: &str) -> (TempDir, Mesh) {
     let rule = format!("--client=*:subscribe={prefixes}");
     let flags = [KEEP, &key, &rule, "--plain-clients=allow"];
     (folder, Mesh::start_with(2, &flags))
-}
-
-/// Waits until all these nodes have the subscriber, and returns the one that delivers.
-fn delivering(nodes: &[Node]) -> usize {
-    wait::until("a node that delivers", || {
-        let named = |it: &Node| it.clients().into_iter().find(|it| it.name.is_some());
-        let all: Option<Vec<_>> = nodes.iter().map(named).collect();
-        all?.iter().position(|it| it.delivers)
-    })
 }
 
 async fn publish(client: &Client, topic: &str, numbers: Range<u32>, bytes: usize) {
@@ -71,12 +62,12 @@ async fn read_after_takeovers(signal: &str, bytes: usize) -> Vec<u32> {
     let client = options(&mesh.nodes).build().unwrap();
     let changes = client.subscribe("S.").await.unwrap();
     for first in [0, 20] {
-        let node = mesh.nodes.remove(delivering(&mesh.nodes));
+        let node = mesh.nodes.remove(delivering(&mesh.nodes).await);
         publish(&publisher, "S.a", first..first + 20, bytes / 20).await;
         node.signal(signal);
         ended(node).await;
     }
-    delivering(&mesh.nodes);
+    delivering(&mesh.nodes).await;
     publish(&publisher, "S.a", 40..41, 1).await;
     drain(changes).await
 }
@@ -115,7 +106,7 @@ async fn a_watcher_marks_the_end_of_the_first_values_once() {
         assert!(first.contains(&Change::Value { topic, value }), "{first:?}");
     }
     assert_eq!(next(&mut watcher).await, Change::CaughtUp);
-    let node = mesh.nodes.remove(delivering(&mesh.nodes));
+    let node = mesh.nodes.remove(delivering(&mesh.nodes).await);
     node.signal("TERM");
     ended(node).await;
     client.publish("S.a", "").await.unwrap();
@@ -185,8 +176,11 @@ async fn the_command_misses_nothing_at_a_failover() {
     let (program, nodes) = (sub(&mesh.nodes[..2]), &mesh.nodes[..2]);
     let publisher = Client::connect(&mesh.nodes[2].client).await.unwrap();
     nodes.iter().for_each(|it| it.wait_subscribed("news"));
-    nodes[delivering(nodes)].signal("STOP");
+    nodes[delivering(nodes).await].signal("STOP");
     publisher.publish_unacked("news", "1").await.unwrap();
+
+    // The client may leave the write to its task, which cannot run while `read_line` blocks.
+    publisher.flush().await.unwrap();
     assert_eq!(program.read_line(), "news\t1");
 }
 
