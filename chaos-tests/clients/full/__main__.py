@@ -23,7 +23,7 @@ def main() -> int:
         ("queues", 9000, "queues with one delayed task"),
         ("disk-rate", 40, "MB that a disk writes in a second, or 0 for no limit"),
         ("drain", 120, "seconds of drain-timeout; with 30, as by default, drains end early"),
-        ("limit", 240, "seconds after which a phase has failed, and the next one begins"),
+        ("limit", 240, "seconds without progress after which a phase has failed"),
     ]:
         parser.add_argument(f"--{name}", type=int, default=default, help=f"{text} ({default})")
     parser.add_argument("--phases", nargs="+", choices=phases.NAMES, default=phases.NAMES)

@@ -14,7 +14,7 @@ import lab
 import zmq
 
 from . import hosts, table
-from .data import Data
+from .data import VALUE_BYTES, Data
 from .hosts import Host
 from .table import Row
 from .traffic import BACKLOG, Traffic
@@ -32,6 +32,8 @@ ADDED_SETTINGS = {
 EXPECTED_FINDINGS = {"queue_without_workers"}
 ALARMS = ("disk keeps failing", "data thread hangs", "failed and returned several times")
 MB = 1e6
+# Links that carry the data more often than this in one phase make no progress.
+MOST_MOVES = 5
 
 
 @dataclass
@@ -45,6 +47,28 @@ class Phase:
     victim: Host | None = None
     # A phase that only fills or empties the mesh has fast disks, and no targets.
     has_targets: bool = True
+
+
+class Limit:
+    """A time limit that begins again if `progress` has risen meanwhile."""
+
+    def __init__(self, seconds: float, progress: Callable[[], int]) -> None:
+        self._seconds = seconds
+        self._progress = progress
+        self._reached = progress()
+        self._deadline = time.monotonic() + seconds
+
+    def is_over(self) -> bool:
+        if time.monotonic() < self._deadline:
+            return False
+
+        reached = self._progress()
+        if reached <= self._reached:
+            return True
+
+        self._reached = reached
+        self._deadline = time.monotonic() + self._seconds
+        return False
 
 
 class Mesh:
@@ -99,10 +123,13 @@ class Mesh:
         target = [f"--node={self.nodes[0].address}", f"--key={KEY}"]
         return self.lab.start(words[0], [self.lab.zmesh, *words, *target])
 
-    def command(self, *words: str) -> str:
+    def command(self, *words: str, progress: Callable[[], int] = lambda: 0) -> str:
         process = self.start_command(*words)
-        with suppress(subprocess.TimeoutExpired):
-            process.popen.wait(self._limit_seconds)
+        limit = Limit(self._limit_seconds, progress)
+        while process.runs() and not limit.is_over():
+            with suppress(subprocess.TimeoutExpired):
+                process.popen.wait(1)
+
         process.popen.kill()
         process.succeed()
         return "\n".join(process.lines)
@@ -114,6 +141,7 @@ class Mesh:
 
     def wait(self, obstacle: Callable[[], object]) -> None:
         """Waits until nothing is in the way. At the time limit, the run fails, but goes on."""
+        limit = Limit(self._limit_seconds, self._moved_tenths)
         pause = 0.02
         while True:
             try:
@@ -121,9 +149,15 @@ class Mesh:
                     return
             except OSError as error:
                 found = error
-            if time.time() > self._phase.began + self._limit_seconds:
-                return self.fail(f"not settled after {self._limit_seconds:.0f} s: {found}")
+            if limit.is_over():
+                return self.fail(f"no progress for {self._limit_seconds:.0f} s: {found}")
             time.sleep(pause := min(1.4 * pause, 0.5))
+
+    def _moved_tenths(self) -> int:
+        """The bytes on links in this phase, in tenths of the data. Small operations add less."""
+        size = self.data.tasks * self.data.task_bytes + self.data.values * VALUE_BYTES
+        moved = hosts.link_bytes() - self._phase.link_bytes
+        return min(10 * moved // max(size, 1), 10 * MOST_MOVES)
 
     def await_check(self) -> None:
         self.wait(lambda: [f"{it.name} is not ready" for it in self.nodes if not it.is_ready()])

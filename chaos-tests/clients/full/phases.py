@@ -109,9 +109,17 @@ def backup(mesh: Mesh) -> list[Operation]:
     saved = acked(mesh)
     with mesh.phase("backup"):
         mesh.traffic.use(mesh.nodes[0])
-        text = mesh.command("backup", BACKUP)
+        text = mesh.command("backup", BACKUP, progress=lambda: _written_blocks(mesh))
         print(f"  {text}, {(mesh.lab.folder / BACKUP).stat().st_size / MB:.0f} MB")
     return saved
+
+
+def _written_blocks(mesh: Mesh) -> int:
+    """The size of the unfinished backup. Its length says less, because it grows in large steps."""
+    try:
+        return sum(it.stat().st_blocks for it in mesh.lab.folder.glob("*.part"))
+    except FileNotFoundError:
+        return 0
 
 
 def restore(mesh: Mesh, saved: Sequence[Operation]) -> None:
