@@ -14,6 +14,8 @@ from typing import Any
 import pyzmesh
 
 PAUSE = 0.02
+# The most open operations of a series without a count.
+WINDOW = 20
 ARGUMENTS: dict[str, tuple[str, Callable[[str], object]]] = {
     "id": ("id", str),
     "key": ("idempotency_key", str),
@@ -85,9 +87,11 @@ class Operation:
 
     async def series(self) -> int:
         send: Callable[[str], Awaitable[object]] = getattr(self, self.keys["of"])
-        sent = []
+        sent: list[asyncio.Future[object]] = []
         for number in range(int(self.keys["count"])) if "count" in self.keys else itertools.count():
             if "count" not in self.keys:
+                if number >= WINDOW:
+                    await asyncio.wait([sent[number - WINDOW]])
                 await asyncio.sleep(PAUSE)
                 if is_gate_open():
                     break

@@ -22,8 +22,9 @@ A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` 
 | cancel          | number                          | cancels that operation                    |
 
 A series sends the numbers from 0 with `call`, `push` or `publish`, and none waits for an earlier
-one. Without a count, it goes on until the gate opens. A subscription with `drain` reads nothing
-until then. The gate is the file that the variable GATE names.
+one. Without a count, it goes on until the gate opens, with at most 20 open operations. Otherwise
+its backlog would grow without end on a slow machine. A subscription with `drain` reads nothing
+until the gate opens. The gate is the file that the variable GATE names.
 
 The events `ready` and `gap` of a follower have its cursor as their text.
 

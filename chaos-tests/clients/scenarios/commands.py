@@ -85,7 +85,8 @@ class Commands(Client):
         self._processes.append((verb, process))
         command = Command(operation, verb, process, cursor_file)
         if verb in ("series", "unacked"):
-            _in_thread(lambda: command.feed(self._series(keys), keys.get("of") == "call"))
+            is_answered = keys.get("of") in ("call", "publish")
+            _in_thread(lambda: command.feed(self._series(keys), is_answered))
         _in_thread(command.follow)
 
     def _series(self, keys: dict[str, str]) -> Iterator[str]:
@@ -116,7 +117,7 @@ class Command:
             for line in lines:
                 self._process.tell(line)
                 self._sent += 1
-                # Requests are sent one at a time, so further lines would only pile up.
+                # The command waits for each answer, so further lines would only pile up.
                 while is_answered and self._sent > len(self._process.lines) + 1:
                     if not self._process.runs():
                         return

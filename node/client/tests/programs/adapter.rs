@@ -17,6 +17,9 @@ use zmesh_client::{
 
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// The most open operations of a series without a count.
+const WINDOW: usize = 20;
+
 struct Operation {
     mesh: Client,
     number: usize,
@@ -141,9 +144,13 @@ impl Operation {
 
     /// It has no retries, because neither a drain nor a full queue may need them.
     async fn series(self: &Rc<Self>) -> Result<String> {
-        let (count, mut sent) = (self.count("count"), Vec::new());
+        let count = self.count("count");
+        let mut sent: Vec<JoinHandle<_>> = Vec::new();
         for number in 0..count.unwrap_or(usize::MAX) {
             if count.is_none() {
+                while number >= WINDOW && !sent[number - WINDOW].is_finished() {
+                    sleep(PAUSE).await;
+                }
                 sleep(PAUSE).await;
                 if is_gate_open() {
                     break;

@@ -19,6 +19,9 @@ import (
 
 const pause = 20 * time.Millisecond
 
+// window is the most open operations of a series without a count.
+const window = 20
+
 type operation struct {
 	client     *zmesh.Client
 	number     int
@@ -153,6 +156,12 @@ func (o operation) series(ctx context.Context) (count int, err error) {
 	var waits []func() error
 	for limit := o.count("count", -1); count != limit; count++ {
 		if limit < 0 {
+			if len(waits) == window {
+				if failure := waits[0](); failure != nil {
+					err = failure
+				}
+				waits = waits[1:]
+			}
 			if time.Sleep(pause); isGateOpen() {
 				break
 			}
