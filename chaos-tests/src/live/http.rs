@@ -19,9 +19,14 @@ pub fn use_password(password: &str) {
 
 /// The status and the body of a page.
 pub fn page(address: &str, path: &str) -> Result<(u16, String)> {
+    page_within(address, path, Duration::from_secs(5))
+}
+
+/// Like [`page`], with this time limit.
+pub fn page_within(address: &str, path: &str, limit: Duration) -> Result<(u16, String)> {
     let agent: ureq::Agent = ureq::Agent::config_builder()
         .http_status_as_error(false)
-        .timeout_global(Some(Duration::from_secs(5)))
+        .timeout_global(Some(limit))
         .build()
         .into();
     let mut request = agent.get(format!("http://{address}{path}"));

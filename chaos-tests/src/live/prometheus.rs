@@ -4,6 +4,7 @@ use super::http;
 use super::network::Host;
 use super::server::Server;
 use super::sooner;
+use super::wait::TIMEOUT;
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -169,7 +170,8 @@ impl Prometheus {
 
     fn ask<T: serde::de::DeserializeOwned>(&self, path: &str) -> Result<T> {
         let address = &self.server.address;
-        let (status, body) = self.server.beside(|| http::page(address, path))?;
+        let ask = || http::page_within(address, path, TIMEOUT);
+        let (status, body) = self.server.beside(ask)?;
         let answer: Answer<T> =
             serde_json::from_str(&body).with_context(|| format!("{path}: {status} {body}"))?;
         match answer.data {

@@ -75,11 +75,15 @@ fn encrypted_links_compress_messages_of_any_size_but_pause_for_random_ones() {
         before > 4_000_000 && after < before / 2,
         "{before} became {after}"
     );
+
+    // The pause lasts a second. The messages follow each other directly, because reading the
+    // metrics between them can take longer than that.
     let mut noise = vec![0u8; 200_000];
     StdRng::seed_from_u64(1).fill(&mut noise[..]);
-    wait::until_true("a message that is not compressed", || {
-        let [before, _] = compressed(&mesh.nodes[0]);
-        pass(&[noise.clone(), quotes(1).remove(0)]);
-        compressed(&mesh.nodes[0])[0] - before < 100_000
-    });
+    let mut payloads = vec![noise; 20];
+    payloads.extend(quotes(1));
+    pass(&payloads);
+
+    let tried = compressed(&mesh.nodes[0])[0] - before;
+    assert!(tried < 19 * 200_000, "{tried} random bytes were compressed");
 }

@@ -107,7 +107,12 @@ fn every_node_shows_all_three_and_a_killed_one_turns_dead() {
     // An event that both nodes report is shown once.
     browser.wait_text("#events", "member n3 is dead – seen by n1, n2");
     wait::until_true("a ring of two", || browser.count("#ring path") == 2);
-    expect_no_complaints(&browser);
+
+    // The page asks for the links of n3 until it learns of the death.
+    let mut complaints = browser.complaints();
+    complaints.retain(|it| !it.contains("/api/v1/links?node=n3 - Failed to load"));
+    assert!(complaints.is_empty(), "{complaints:#?}");
+
     browser.run("location.hash = 'node=n3'", &[]);
     browser.wait_text("#detail-health", "n3 is dead");
     browser.wait_text("#detail-body", "member n3 is dead");

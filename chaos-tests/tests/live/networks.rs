@@ -43,13 +43,18 @@ fn only_the_subscriber_behind_a_slow_link_misses_messages_and_it_learns_which() 
         let all = std::iter::repeat_with(|| receive_data(socket, TIMEOUT).unwrap());
         all.into_iter().find(|it| it.len() > 1).unwrap()
     };
-    let mut sent = 0;
+    let mut sent = 0_u64;
     wait::until_true("a full backlog", || {
-        for _ in 0..20 {
-            let frames = [b"A", sent.to_string().as_bytes(), &[0; 10_000]].map(<[u8]>::to_vec);
+        // One message at a time would be slower than the link on a busy machine.
+        let burst = sent..sent + 200;
+        for index in burst.clone() {
+            let frames = [b"A", index.to_string().as_bytes(), &[0; 10_000]].map(<[u8]>::to_vec);
             sender.send_multipart(frames, 0).unwrap();
-            assert_eq!(number(&next(&near)[1]), sent);
-            sent += 1;
+        }
+        sent = burst.end;
+
+        for index in burst {
+            assert_eq!(number(&next(&near)[1]), index);
         }
         dropped() > 100
     });

@@ -164,7 +164,7 @@ def test_keys_and_permissions(mesh, tmp_path):
         for denied in [client.push, client.subscribe, lambda it: client.work(it, print)]:
             with pytest.raises(pyzmesh.Denied):
                 denied("other")
-    with connect("stranger", timeout=0.5) as client, pytest.raises(pyzmesh.Timeout, match="keys"):
+    with connect("stranger") as client, pytest.raises(pyzmesh.WrongKey, match="keys"):
         client.push("jobs")
 
 

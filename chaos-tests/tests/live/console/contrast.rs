@@ -10,10 +10,16 @@ use super::render;
 /// Finds text with a contrast below 4.5, the minimum of WCAG 2.2.
 const FAINT: &str = r#"
 const canvas = document.createElement("canvas").getContext("2d", { willReadFrequently: true });
+// Reading a pixel is slow, and most elements have the same colours.
+const pixels = new Map();
 const pixel = (colours) => {
-  canvas.clearRect(0, 0, 1, 1);
-  for (const colour of colours) { canvas.fillStyle = colour; canvas.fillRect(0, 0, 1, 1); }
-  return canvas.getImageData(0, 0, 1, 1).data;
+  const key = colours.join();
+  if (!pixels.has(key)) {
+    canvas.clearRect(0, 0, 1, 1);
+    for (const colour of colours) { canvas.fillStyle = colour; canvas.fillRect(0, 0, 1, 1); }
+    pixels.set(key, canvas.getImageData(0, 0, 1, 1).data);
+  }
+  return pixels.get(key);
 };
 const luminance = ([red, green, blue]) => {
   const linear = (byte) => {

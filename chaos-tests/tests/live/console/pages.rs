@@ -12,7 +12,7 @@ fn lists_show_the_backlog_of_queues_and_the_roles_of_clients() {
     let node = &mesh.nodes[0];
     // The page lists 100 tasks of each kind, and the summary 4 findings of each name.
     for _ in 0..101 {
-        post(node, "push?queue=q5&delay=600000", "later");
+        post(node, "push?queue=q5&delay=86400000", "later");
     }
     for number in 1..=5 {
         post(node, &format!("push?queue=q{number}"), "at once");
@@ -34,7 +34,10 @@ fn lists_show_the_backlog_of_queues_and_the_roles_of_clients() {
     browser.wait_text("#list tbody tr:nth-child(5)", "! q5\t1\t");
     wait::until_true("five marks", || browser.count("#list th.warning") == 5);
     let oldest = "#list tbody td:nth-child(3)";
-    browser.wait_text(oldest, " s");
+    wait::until_true("the age of the oldest task", || {
+        let age = browser.text(oldest);
+        age.ends_with(" s") || age.ends_with(" min")
+    });
     let fits = "return document.querySelector(arguments[0]).getBoundingClientRect().right < 390";
     assert_eq!(browser.run(fits, &[oldest.into()]), true);
 

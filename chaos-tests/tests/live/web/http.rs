@@ -147,15 +147,14 @@ fn replies_and_errors_have_their_status() {
 
 /// Publishes until a condition holds. Returns the number of messages.
 fn flood(node: &Node, condition: impl Fn() -> bool) -> u64 {
-    let mut sent = 0;
-    wait::until_true("a full queue", || {
-        for _ in 0..20 {
-            post(node, "publish?topic=bulk", vec![b'x'; 20_000]);
+    // The limit is an amount, because the time to fill the socket buffers depends on the machine.
+    for sent in 1..=5000 {
+        post(node, "publish?topic=bulk", vec![b'x'; 20_000]);
+        if sent % 20 == 0 && condition() {
+            return sent;
         }
-        sent += 20;
-        condition()
-    });
-    sent
+    }
+    panic!("100 MB have not filled the queue");
 }
 
 #[test]
