@@ -15,7 +15,7 @@ use crate::live::keys::write_secret;
 use crate::live::language::Language;
 use crate::live::load::{CLIENT_PORT, Loader, Publish};
 use crate::live::mesh::{new_cluster, settle, wait_subscribed};
-use crate::live::named::{Received, Subscriber};
+use crate::live::named::{Received, Subscriber, reached_any};
 use crate::live::network::Network;
 use crate::live::options::{Options, program, zmesh};
 use crate::live::state::State;
@@ -176,11 +176,14 @@ fn drain_each(plan: &Plan, rate: u32) -> Vec<String> {
     let sent = site.finish();
     let seconds = began.elapsed().as_secs_f32();
     println!("{sent} messages published in {seconds:.0} s");
+
+    let cut_off = site.cut_off();
+    println!("{cut_off} lost with the connections of their publishers");
     for subscriber in &site.subscribers {
         let Received { messages, again } = subscriber.received();
         let (name, missing) = (&subscriber.name, sent - messages);
         println!("{name}: {missing} lost, {again} received twice");
-        if missing > 0 {
+        if missing > cut_off {
             complaints.push(format!("{name} has missed {missing} messages"));
         }
     }
@@ -356,6 +359,17 @@ impl<'a> Site<'a> {
         members.is_ok_and(|it| {
             it.members.len() == NODES && it.members.iter().all(|it| it.state == "alive")
         })
+    }
+
+    /// The number of losses that docs/operations.md allows. A plain socket can lose the message
+    /// that it is sending when its node stops. Each node stops once, and nobody gets that message.
+    fn cut_off(&self) -> u64 {
+        let mut count = 0;
+        for (number, publisher) in (1..).zip(&self.publishers) {
+            let lost = publisher.number("sent") - reached_any(&self.subscribers, number);
+            count += u64::from(lost == 1);
+        }
+        count
     }
 
     /// Ends the publishers, and waits until all their messages have arrived. Returns their number.

@@ -1,8 +1,8 @@
 //! A subscriber that is connected to two nodes under one name, and counts what it receives.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ pub struct Subscriber {
 
 #[derive(Default)]
 struct Shared {
+    known: Mutex<HashSet<[u8; ID_BYTES]>>,
     messages: AtomicU64,
     again: AtomicU64,
     ended: AtomicBool,
@@ -79,14 +80,26 @@ impl Drop for Subscriber {
     }
 }
 
+/// How many messages of a publisher have reached at least one of these subscribers.
+pub(crate) fn reached_any(subscribers: &[Subscriber], publisher: u16) -> u64 {
+    let mut ids = HashSet::new();
+    for subscriber in subscribers {
+        let known = subscriber.shared.known.lock().expect("no holder panics");
+        let own = known
+            .iter()
+            .filter(|id| id.starts_with(&publisher.to_ne_bytes()));
+        ids.extend(own.copied());
+    }
+    ids.len() as u64
+}
+
 fn count(socket: &zmq::Socket, counts: &Shared) {
-    let mut known = HashSet::new();
     while !counts.ended.load(Ordering::Relaxed) {
         let Some(message) = socket::receive(socket, TURN) else {
             continue;
         };
         let id: [u8; ID_BYTES] = message[1][..ID_BYTES].try_into().expect("the right length");
-        let is_new = known.insert(id);
+        let is_new = counts.known.lock().expect("no holder panics").insert(id);
         let count = if is_new {
             &counts.messages
         } else {
