@@ -1,5 +1,6 @@
 //! A worker keeps its registration and its credit while its queues move.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -8,9 +9,11 @@ use rand::RngExt;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
+use zmesh_core::wire::queues::Message;
 
 use super::net::{Net, nodes, owners, start};
 use crate::each_seed;
+use crate::mesh::Ends;
 
 const WORKER: u32 = 7;
 const STEP: Duration = Duration::from_millis(100);
@@ -187,7 +190,42 @@ fn the_last_member_gets_all_messages_when_the_other_nodes_drain_at_once() {
 
 #[test]
 fn reports_do_not_circle_among_nodes_whose_rings_differ() {
-    [422, 951, 1169, 1481]
-        .into_iter()
-        .for_each(three_drain_at_once);
+    thread_local!(static HOPS: RefCell<Vec<Ends>> = const { RefCell::new(Vec::new()) });
+
+    for (report, reason) in [("$zmesh.done", None), ("$zmesh.failed", Some("no"))] {
+        let mut net = Net::new(4, Limits::default());
+        let roles = owners("jobs", &nodes(4));
+        let [first, second, third] = [0, 1, 2].map(|it| roles[it]);
+        let node = net.ids().into_iter().find(|it| !roles[..3].contains(it));
+        let node = node.expect("there is a fourth node");
+
+        net.send(node, WORKER, &["$zmesh.work", "jobs", "1"]);
+        net.push(node, 1, "jobs", b"a");
+        net.pass(10 * STEP);
+        let [id, _] = net.receive(node, WORKER).pop().expect("the task");
+
+        // The first node takes the second for the owner, and the second the third. The third knows
+        // of no drain, so its owner is still the first.
+        let all = net.ids();
+        net.view_of(first, &all, &BTreeSet::from([second, third, node]));
+        net.view_of(second, &all, &BTreeSet::from([third, node]));
+
+        net.intercept = |_, ends, message| {
+            if matches!(message, Message::Done { .. } | Message::Failed { .. }) {
+                HOPS.with_borrow_mut(|hops| hops.push(ends));
+            }
+        };
+        let mut frames = vec![report, &id];
+        frames.extend(reason);
+        net.send(node, WORKER, &frames);
+        net.carry_all();
+
+        let one_round = [
+            (node, first),
+            (first, second),
+            (second, third),
+            (third, first),
+        ];
+        assert_eq!(HOPS.take(), one_round, "{report}");
+    }
 }
