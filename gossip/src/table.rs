@@ -194,6 +194,7 @@ impl Table {
         entry.member.age = entry.age(now);
         entry.stamped = now;
         let has_moved = entry.member.gossip != record.gossip;
+        assert_eq!(entry.member.id, id, "an entry is stored under its id");
         if !entry.member.merge(record) {
             return match entry.counted || entry.member.has_same_content(record) {
                 true => Merge::Nothing,

@@ -208,6 +208,7 @@ impl Join {
     pub(super) fn found_older(&mut self, record: Member) {
         match &mut self.older {
             Some(older) => {
+                assert_eq!(older.id, record.id, "both records have this node's id");
                 older.merge(&record);
             }
             None => self.older = Some(record),
