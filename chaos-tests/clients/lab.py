@@ -160,8 +160,6 @@ class Lab:
         self._environment = {
             "PATH": os.environ["PATH"],
             "PYTHONPATH": str(options.pyzmesh),
-            # Without a cache, the imports of each program take more time than its work.
-            "PYTHONPYCACHEPREFIX": str(ROOT / "target/pycache"),
             "PYTHONUNBUFFERED": "1",
             "XDG_RUNTIME_DIR": str(self.folder),
         }

@@ -39,6 +39,7 @@ pub mod stored;
 pub mod terminal;
 pub mod token;
 pub mod traffic;
+pub mod turn;
 pub mod wait;
 pub mod web;
 

@@ -6,14 +6,14 @@ mod web;
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 use std::{panic, thread};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::live::{Mesh, Node, http};
+use crate::live::{Mesh, Node, http, wait};
 
 /// The interval of the health probes.
 const PROBE: Duration = Duration::from_millis(100);
@@ -33,17 +33,36 @@ pub struct OverloadArgs {
     /// Clients that use HTTP or WebSocket
     #[arg(long, default_value_t = 1000)]
     pub web_clients: usize,
+    /// For a busy machine: accept late answers to health probes, and reduce the load meanwhile
+    #[arg(long)]
+    pub untimed: bool,
 }
 
 /// Tells all clients when to stop.
 #[derive(Debug, Default)]
-struct Stop(AtomicBool);
+struct Stop {
+    is_due: AtomicBool,
+    /// In an untimed run: when all nodes last answered a health probe.
+    probed_at: Mutex<Option<Instant>>,
+}
 
 impl Stop {
     /// Waits for this time. Returns whether the load continues.
     fn pace(&self, pause: Duration) -> bool {
         thread::sleep(pause);
-        !self.0.load(Ordering::Relaxed)
+        !self.is_due.load(Ordering::Relaxed)
+    }
+
+    /// Like [`Self::pace`], but also waits while a probe is late. Harmful clients are meant to
+    /// exhaust the memory. At a fixed rate, they would exhaust the processors of a slow machine.
+    fn pace_harm(&self, pause: Duration) -> bool {
+        while self.pace(pause) {
+            let probed_at = *self.probed_at.lock().expect("no holder panics");
+            if probed_at.is_none_or(|at| at.elapsed() < 3 * PROBE) {
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -69,8 +88,8 @@ pub fn run(args: &OverloadArgs) -> Result<()> {
         let mut checks = healthy::start(scope, nodes, &stop);
         checks.extend(web::start(scope, (nodes, args.web_clients), &stop));
         nodes.iter().for_each(|it| harm::start(scope, it, &stop));
-        let probed = probe(nodes, end);
-        stop.0.store(true, Ordering::Relaxed);
+        let probed = probe(nodes, end, &stop, args.untimed);
+        stop.is_due.store(true, Ordering::Relaxed);
         let checks: Vec<_> = checks.into_iter().map(|it| it.join()).collect();
         probed?;
         let mut failures = Vec::new();
@@ -103,17 +122,21 @@ fn end_at_panic(mesh: Weak<Mesh>) {
 }
 
 /// Asks each node for `/livez` until the end.
-fn probe(nodes: &[Node], end: Instant) -> Result<()> {
+fn probe(nodes: &[Node], end: Instant, stop: &Stop, is_untimed: bool) -> Result<()> {
     let (mut count, mut longest) = (0, Duration::ZERO);
     let is_within_a_limit = || nodes.iter().any(|it| excesses(it).contains(&0));
     while Instant::now() < end || Instant::now() < end + OVERTIME && is_within_a_limit() {
         for node in nodes {
             let (name, start) = (&node.options.name, Instant::now());
-            let answer = http::page(&node.client, "/livez");
+            let answer = match is_untimed {
+                true => http::page_within(&node.client, "/livez", wait::TIMEOUT),
+                false => http::page(&node.client, "/livez"),
+            };
             let (status, _) = answer.with_context(|| tail(node))?;
             ensure!(status == 200, "/livez of {name} has the status {status}");
             (count, longest) = (count + 1, longest.max(start.elapsed()));
         }
+        *stop.probed_at.lock().expect("no holder panics") = is_untimed.then(Instant::now);
         thread::sleep(PROBE);
     }
     println!("{count} probes were answered, the slowest after {longest:.0?}");

@@ -4,6 +4,8 @@
 use std::process::Command;
 use std::sync::{PoisonError, RwLock};
 
+use chaos_tests::live::turn::Turn;
+
 /// The faults share the machine, but unlimited load needs it alone.
 static MACHINE: RwLock<()> = RwLock::new(());
 
@@ -11,6 +13,7 @@ static MACHINE: RwLock<()> = RwLock::new(());
 fn keeps_its_promises_through(fault: &str) {
     // The failure of another fault does not matter here.
     let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    let _turn = Turn::take();
     run(fault);
 }
 

@@ -88,7 +88,9 @@ class Browser:
 
     def __init__(self, laboratory: lab.Lab) -> None:
         self._lock = threading.Lock()
-        driver = laboratory.start("chromedriver", ["chromedriver", "--port=0"])
+        # As root, Chromium would raise its own priority, and starve the nodes.
+        as_user = ["unshare", "--map-user=1", "--map-group=1"]
+        driver = laboratory.start("chromedriver", [*as_user, "chromedriver", "--port=0"])
         line = lab.until(
             "the port of chromedriver",
             lambda: next((it for it in driver.lines if "successfully on port" in it), None),

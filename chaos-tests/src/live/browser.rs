@@ -2,6 +2,7 @@
 //!
 //! The protocol is WebDriver (W3C): JSON over HTTP.
 
+use super::turn::Turn;
 use super::wait::{self, TIMEOUT};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
@@ -21,20 +22,24 @@ pub struct Browser {
     session: String,
     // The profile of the browser. It is removed when the browser has ended.
     _profile: tempfile::TempDir,
+    _turn: Turn,
 }
 
 impl Browser {
-    /// Starts a browser with a window of this size, in dark or light mode.
+    /// Starts a browser with a window of this size, in dark or light mode. It waits for a
+    /// [`Turn`], so a test must not have two browsers at a time.
     ///
     /// # Panics
     /// If Chromium is not installed. The message names the packages.
     pub fn start(width: u32, height: u32, dark: bool) -> Self {
+        let turn = Turn::take();
         let driver = (0..TRIES).find_map(|_| start_driver());
-        let (driver, port) = driver.expect("the driver prints its port");
+        let (driver, port) = driver.expect("chromedriver starts: run `make setup`");
         let mut browser = Self {
             driver,
             session: String::new(),
             _profile: tempfile::tempdir().expect("room for a profile"),
+            _turn: turn,
         };
         let root = format!("http://127.0.0.1:{port}/session");
         let profile = format!("--user-data-dir={}", browser._profile.path().display());
@@ -165,10 +170,23 @@ impl Drop for Browser {
     }
 }
 
+/// As root, Chromium raises its own priority, and starves the nodes of all tests on a busy machine.
+/// So it runs as an ordinary user of a user namespace.
+fn driver_command() -> Command {
+    let user = Command::new("id").arg("-u").output();
+    if !user.is_ok_and(|it| it.stdout == b"0\n") {
+        return Command::new(DRIVER);
+    }
+
+    let mut command = Command::new("unshare");
+    command.args(["--map-user=1", "--map-group=1", DRIVER]);
+    command
+}
+
 /// Starts the driver and returns its port. It returns `None` if the driver ends, because it chooses
 /// a free IPv4 port and then needs the same IPv6 port, which another driver may use.
 fn start_driver() -> Option<(Child, u16)> {
-    let mut driver = Command::new(DRIVER)
+    let mut driver = driver_command()
         .arg("--port=0")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

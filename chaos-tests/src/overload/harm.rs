@@ -36,7 +36,7 @@ pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, node: &'a Node, stop: &'a Stop
             let set = sender.set_sndhwm(10);
             set.and_then(|()| sender.connect(&node.endpoint()))
                 .expect("a valid endpoint");
-            for number in (0..).take_while(|_| stop.pace(Duration::from_millis(20))) {
+            for number in (0..).take_while(|_| stop.pace_harm(Duration::from_millis(20))) {
                 let (topic, size) = message(number);
                 let frames = [format!("{topic}.{name}").into_bytes(), vec![0; size]];
                 // The queues of the pusher are soon full.
@@ -61,7 +61,7 @@ fn hang(node: &Node, stop: &Stop) {
         let mut raw = Raw::handshake(&node.client, "SUB");
         raw.subscribe(prefix.as_bytes());
         keep(&mut all, raw);
-        if !stop.pace(Duration::from_secs(1)) {
+        if !stop.pace_harm(Duration::from_secs(1)) {
             return;
         }
     }
@@ -78,7 +78,7 @@ fn send_halves(node: &Node, stop: &Stop) {
         // The node may not read all of it.
         let _ = raw.stream.write(&body[..size]);
         keep(&mut all, raw);
-        if !stop.pace(Duration::from_millis(400)) {
+        if !stop.pace_harm(Duration::from_millis(400)) {
             return;
         }
     }

@@ -95,7 +95,7 @@ fn stall(node: &Node, most: usize, stop: &Stop) {
     let socket = |path: &str| Call::new(&node.client, &format!("GET {path}")).websocket();
     let upload = |head: &[u8]| [head, &body].concat();
     let post = "POST /api/v1/publish?topic=HALF HTTP/1.1\r\n";
-    for number in (0..).take_while(|_| stop.pace(Duration::from_millis(100))) {
+    for number in (0..).take_while(|_| stop.pace_harm(Duration::from_millis(100))) {
         let (mut stream, start) = match number % 7 {
             0 => (
                 open("GET /api/v1/subscribe?prefix=VALUE. HTTP/1.1"),

@@ -5,12 +5,13 @@
 use std::path::Path;
 use std::process::Command;
 
+use chaos_tests::live::turn::Turn;
 use chaos_tests::live::{language, options};
 
 fn module(name: &str) -> Command {
     let mut python = language::python_with_libraries();
     python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients"));
-    python.args(["-B", "-m", name]);
+    python.args(["-m", name]);
     python
 }
 
@@ -36,17 +37,20 @@ fn passes(command: &mut Command) {
 
 #[test]
 fn all_clients_behave_alike() {
+    let _turn = Turn::take();
     passes(&mut suite("scenarios"));
 }
 
 #[test]
 fn programs_do_not_notice_what_operators_do() {
+    let _turn = Turn::take();
     passes(suite("operations").arg("--short"));
 }
 
 /// A disk needs longer for this backlog than it may go without progress.
 #[test]
 fn a_backlog_moves_to_a_slow_disk_that_never_counts_as_failing() {
+    let _turn = Turn::take();
     let sizes = "--tasks=450 --task-bytes=120000 --values=300 --queues=30 --disk-rate=4";
     let phases = ["--limit=60", "--phases", "death", "backup"];
     passes(suite("full").args(sizes.split(' ')).args(phases));
@@ -54,11 +58,13 @@ fn a_backlog_moves_to_a_slow_disk_that_never_counts_as_failing() {
 
 #[test]
 fn alone_each_finding_appears_with_its_cause_and_ends_with_it() {
+    let _alone = crate::alone();
     passes(&mut suite("findings"));
 }
 
 #[test]
 fn edges_work_as_real_processes() {
+    let _turn = Turn::take();
     let mut pytest = module("pytest");
     pytest.env("TEST_ZMESH", options::program());
     passes(pytest.args(["--tb=short", "-p", "no:cacheprovider", "edges"]));
@@ -66,6 +72,7 @@ fn edges_work_as_real_processes() {
 
 #[test]
 fn plain_sockets_and_the_command_resume_from_cursors() {
+    let _turn = Turn::take();
     let mut pytest = module("pytest");
     pytest.env("TEST_ZMESH", options::program());
     passes(pytest.args(["--tb=short", "-p", "no:cacheprovider", "following"]));
@@ -102,6 +109,10 @@ fn each_recipe_prints_what_its_page_shows() {
 
 #[test]
 fn the_django_example_prints_what_its_page_shows() {
+    // Otherwise the first command of the page would compile Django, within its time limit.
+    let compile = "import compileall, django; compileall.compile_dir(django.__path__[0], quiet=1)";
+    passes(language::python_with_libraries().args(["-c", compile]));
+
     let sequel = "chaos-tests/clients/guides/django-connections.md";
     passes(suite("guides").arg("docs/django.md").arg(sequel));
 }

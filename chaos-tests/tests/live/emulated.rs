@@ -32,6 +32,7 @@ fn a_node_works_and_drains_under_qemu() {
 }
 
 #[test]
-fn a_node_works_and_drains_under_valgrind() {
+fn alone_a_node_works_and_drains_under_valgrind() {
+    let _alone = crate::alone();
     check(&["valgrind", "--quiet", "--tool=none"]);
 }

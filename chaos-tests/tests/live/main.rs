@@ -76,3 +76,12 @@ mod unread_log;
 mod web;
 mod work_queues;
 mod workers;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Tests named `alone_…` need the processors for themselves. `make test` runs them after the
+/// others, and this lock lets them run one at a time.
+fn alone() -> MutexGuard<'static, ()> {
+    static MACHINE: Mutex<()> = Mutex::new(());
+    MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
+}

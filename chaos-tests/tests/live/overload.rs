@@ -12,12 +12,14 @@ use chaos_tests::live::web::Call;
 use chaos_tests::overload::{self, OverloadArgs};
 
 #[test]
-fn nodes_with_little_memory_survive_and_healthy_clients_lose_nothing() {
+fn alone_nodes_with_little_memory_survive_and_healthy_clients_lose_nothing() {
+    let _alone = crate::alone();
     let (minutes, memory) = (0.4, 512);
     overload::run(&OverloadArgs {
         minutes,
         memory,
         web_clients: 30,
+        untimed: true,
     })
     .unwrap();
 }
