@@ -275,6 +275,7 @@ impl Sim {
                 lost_owner: true, ..
             } => " sim --lost-owner ",
             _ if self.followers => " sim --followers ",
+            _ if self.partial => " sim --partial ",
             _ => " sim ",
         };
         let found = search(what, |line| println!("{}", line.replacen(" sim ", verb, 1)));

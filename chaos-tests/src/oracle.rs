@@ -5,6 +5,8 @@
 //! has the guarantees of one pattern, each with the exceptions that the manual states.
 
 mod edges;
+mod endings;
+mod failover;
 mod faults;
 mod followers;
 mod groups;
@@ -21,6 +23,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 pub use self::edges::{Edges, HUB, MeshFaults};
+pub use self::endings::{Cancellations, Cancelled};
+pub use self::failover::{Connection, FailoverSubscriber, Receipt};
 pub use self::faults::{APART, Death, Effect, Fault, SHORT_CUT};
 pub use self::followers::{Follower, Page};
 pub use self::history::{
@@ -36,6 +40,8 @@ const MAX_REPORTS: u64 = 100;
 pub enum Kind {
     /// A subscriber missed a message.
     Lost,
+    /// A subscription of a library missed a message, although one of its nodes survived.
+    MissedInFailover,
     /// A subscriber got a message twice.
     Duplicated,
     /// A subscriber got a message after a later one of the same publisher.
@@ -54,6 +60,8 @@ pub enum Kind {
     TaskOrder,
     /// A task was delivered during its delay, or during a pause of its queue.
     EarlyTask,
+    /// The answer to a cancellation was false.
+    WrongCancellation,
     /// A complete get lacked an acked value or deletion.
     ValueLost,
     /// A subscriber got a value again, or went back to an earlier one.
@@ -116,7 +124,9 @@ impl History {
     /// The same as [`judge`], in addition to the violations that a harness has found.
     pub fn check(&self, verdict: &mut Verdict) {
         messages::check(self, verdict);
+        failover::check(self, verdict);
         tasks::check(self, verdict);
+        endings::check(self, verdict);
         values::check(self, verdict);
         followers::check(self, verdict);
         requests::check(self, verdict);

@@ -20,6 +20,7 @@ pub mod edges;
 pub mod faults;
 pub mod gossiper;
 pub mod keys;
+pub mod library;
 pub mod links;
 pub mod network;
 pub mod outside;

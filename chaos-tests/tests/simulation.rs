@@ -10,6 +10,8 @@ mod disks;
 mod edges;
 #[path = "simulation/half_broken.rs"]
 mod half_broken;
+#[path = "simulation/libraries.rs"]
+mod libraries;
 #[path = "simulation/min_copies.rs"]
 mod min_copies;
 #[path = "simulation/resends.rs"]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::{Death, Edges, Fault, Follower};
+use super::{Cancellations, Death, Edges, FailoverSubscriber, Fault, Follower};
 
 /// The time of the harness, from any beginning.
 pub type Time = std::time::Duration;
@@ -23,6 +23,8 @@ pub struct History {
     pub messages: Vec<Sent>,
     /// Their subscribers.
     pub subscribers: Vec<Subscriber>,
+    /// Those that outlive their connections.
+    pub failover_subscribers: Vec<FailoverSubscriber>,
     /// Values and deletions.
     pub writes: Vec<Write>,
     /// Their subscribers.
@@ -202,6 +204,10 @@ pub struct Task {
     pub finished: Option<Time>,
     /// The times of each `done`. Without this list, workers finish a returning task at once.
     pub dones: Option<Vec<Time>>,
+    /// The attempts to cancel it. One that succeeds also makes it `finished`.
+    pub cancellations: Cancellations,
+    /// When its first worker has rejected it, before any redelivery.
+    pub rejected: Option<Time>,
     /// Whether it is listed as a dead letter in the end.
     pub is_dead: bool,
 }
@@ -240,8 +246,10 @@ pub struct Pause {
 pub struct Request {
     /// Its only attempt.
     pub sent: Sent,
-    /// That of its service.
+    /// Its own, or else that of its service.
     pub deadline: Time,
+    /// Whether the requester reaches its node over the network.
+    pub is_remote: bool,
     /// Whether its service permits retries.
     pub is_idempotent: bool,
     /// Whether its service has a limit or a circuit breaker.
@@ -259,7 +267,7 @@ pub struct Request {
 pub enum Outcome {
     /// The reply of this worker.
     Reply(Client),
-    /// An error with this code.
+    /// An error with this code. The notice `closed` counts as one for the unanswered requests.
     Error(String),
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::Effect::{Clock, Crash, Drain, Join};
 use super::faults::APART;
-use super::{Client, History, Id, Kind, Sent, Subscriber, Subscription, Time, Verdict};
+use super::{Client, History, Id, Kind, Node, Sent, Subscriber, Subscription, Time, Verdict};
 
 /// Messages that keep their order: those of one connection, on one topic if that has an owner.
 type Stream<'a> = (Client, &'a str);
@@ -32,7 +32,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
     check_one_order(history, verdict);
 }
 
-fn stream(sent: &Sent) -> Stream<'_> {
+pub(super) fn stream(sent: &Sent) -> Stream<'_> {
     (sent.client, if sent.is_ordered { &sent.name } else { "" })
 }
 
@@ -136,17 +136,23 @@ fn may_miss(history: &History, hole: &Hole<'_>, subscription: &Subscription) -> 
     });
     let was_unsent = sent.acked.is_none() && next.is_none() && origin_had(&[Crash]);
 
-    // Neither an ack nor a drain waits for a node that is reported dead. And a new owner may not
-    // know that node.
-    let has_changed =
-        origin_had(&[Crash, Drain]) || sent.is_ordered && history.had(&[Join], sent.at, end);
-    let mut separations = history.faults_in(APART, sent.at, end);
-
     was_in_flight
         || was_unsent
-        || has_changed && separations.any(|it| it.is_between(sent, subscriber.node))
-        || history.may_skip(sent, (subscriber.node, ready), |_| true)
+        || may_not_reach(history, sent, subscriber.node, ready)
         || !history.is_quiet(sent.at) && history.with_edges(|it| it.may_miss(hole, ready))
+}
+
+/// Whether a message may never arrive at a node whose subscription was `ready` at that time.
+pub(super) fn may_not_reach(history: &History, sent: &Sent, node: Node, ready: Time) -> bool {
+    // Neither an ack nor a drain waits for a node that is reported dead. And a new owner may not
+    // know that node.
+    let end = history.arrival(sent.last_attempt());
+    let has_changed = history.has_hit(&sent.nodes, &[Crash, Drain], sent.at, end)
+        || sent.is_ordered && history.had(&[Join], sent.at, end);
+    let mut separations = history.faults_in(APART, sent.at, end);
+
+    has_changed && separations.any(|it| it.is_between(sent, node))
+        || history.may_skip(sent, (node, ready), |_| true)
 }
 
 /// Only the messages in flight when an owner fails can arrive in different orders.

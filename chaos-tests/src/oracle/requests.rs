@@ -1,7 +1,7 @@
 //! Request/reply: each request gets one reply or error within its deadline. At most one worker
 //! receives it, unless its service is idempotent.
 
-use super::Effect::Pause;
+use super::Effect::{Crash, Cut, Pause};
 use super::{History, Kind, Outcome, Request, Time, Verdict};
 
 /// Tolerance for timers and clients.
@@ -12,7 +12,9 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
         let (sent, text) = (&request.sent, || format!("request {id}: {request:?}"));
         let end = sent.answered.or(sent.abandoned);
         if end.is_none_or(|at| at > sent.at + request.deadline + ALLOWANCE) {
-            let is_allowed = end.is_some_and(|end| was_paused(history, request, end));
+            let is_allowed = end.is_some_and(|end| {
+                was_paused(history, request, end) || was_on_its_way(history, request, end)
+            });
             verdict.reject(Kind::Overdue, is_allowed, text);
         }
         if request.workers.len() > 1 && !request.is_idempotent {
@@ -42,10 +44,22 @@ fn was_paused(history: &History, request: &Request, end: Time) -> bool {
     had_pause(sent.at) && had_pause(end.saturating_sub(time))
 }
 
+/// Whether a requester on another host may have waited for the network until the `end`, or for a
+/// node whose host was lost.
+fn was_on_its_way(history: &History, request: &Request, end: Time) -> bool {
+    let sent = &request.sent;
+    let due = sent.at + request.deadline + history.transit;
+    let is_node_lost =
+        sent.answered.is_none() && history.has_hit(&sent.nodes, &[Crash], Time::ZERO, due);
+    let was_cut = history.had(&[Cut], sent.at, due) && end <= history.arrival(due);
+    request.is_remote && (end <= due || was_cut || is_node_lost)
+}
+
 /// Whether a request may end with this error. Before the quiet end of a run, workers can be late
 /// or absent. Those of a run with edges never are.
 fn may_fail(history: &History, request: &Request, code: &str) -> bool {
-    let denies_delivery = matches!(code, "no_worker" | "busy") && !request.is_idempotent;
+    let denies_delivery =
+        matches!(code, "no_worker" | "busy") && !request.is_idempotent || code == "closed";
     if denies_delivery && !request.workers.is_empty() {
         return false;
     }

@@ -5,13 +5,15 @@ use std::collections::HashMap;
 
 use super::Effect::{Churn, Clock, Crash, Cut, Delay, Drain, Outage, Pause};
 use super::faults::APART;
-use super::{Delivery, History, Id, Kind, Task, Time, Verdict, groups};
+use super::{Delivery, History, Id, Kind, Task, Time, Verdict, endings, groups};
 
 pub(super) fn check(history: &History, verdict: &mut Verdict) {
     for (id, task) in (0..).zip(&history.tasks) {
         let text = || format!("task {id}: {task:?}");
-        let is_promised =
-            !task.sent.has_failed() && !task.may_expire && !groups::has_ended(history, task);
+        let is_promised = !task.sent.has_failed()
+            && !task.may_expire
+            && !endings::may_be_removed(history, task)
+            && !groups::has_ended(history, task);
         if is_promised && task.finished.is_none() && !task.is_dead {
             verdict.reject(Kind::TaskLost, may_be_lost(history, id, task), text);
         }
@@ -104,7 +106,7 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
 }
 
 /// How many further tasks the resends may have created, at nodes that could not know their id.
-fn duplicates(history: &History, task: &Task) -> usize {
+pub(super) fn duplicates(history: &History, task: &Task) -> usize {
     let sent = &task.sent;
     let end = history.last_arrival(sent);
     let may_be_unknown = history.had(&[Pause, Outage, Cut, Clock], sent.at, end)

@@ -2,6 +2,8 @@
 //! the exceptions of one pattern, with histories just inside and just outside of them.
 
 mod edges;
+mod endings;
+mod failover;
 mod followers;
 mod groups;
 mod messages;

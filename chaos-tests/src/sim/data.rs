@@ -2,6 +2,7 @@
 //! like `node/data.rs`, `driver.rs` and `node.rs` of the node.
 
 mod outputs;
+mod sessions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use zmesh_node::auth::Guard;
 use zmesh_node::gossip::view::{Membership, View};
 
 use self::outputs::Dirty;
+use self::sessions::Sessions;
 use super::Time;
 use super::clients::{Publisher, Subscriber};
 use super::disk::Disk;
@@ -56,6 +58,8 @@ pub struct Data {
     pub links: Links,
     /// The connections between a hub and its edges.
     pub uplinks: Uplinks,
+    /// The connections of applications.
+    pub sessions: Sessions,
     /// The disk, if the node has one.
     pub disk: Option<Disk>,
     /// The wall clock at the start of the process.
@@ -108,6 +112,7 @@ impl Data {
             core,
             life: Life::new(false),
             uplinks: Uplinks::new(&plan.edges, host),
+            sessions: Sessions::default(),
             disk: None,
             started_at: wall,
             id: NodeId(me.id),
@@ -185,6 +190,7 @@ impl Data {
         }
         self.links.run(&mut self.core, now, outside);
         self.run_uplinks(now, outside);
+        self.read_sessions(now, outside);
         self.clients_due(now, outside);
         self.settle(now, gossiper, outside);
         if self.withdrawn {
@@ -282,11 +288,16 @@ impl Data {
                 has_publishers: is_stuck || !self.publishers.is_empty(),
                 are_flushed: core.router().stats().queued_bytes == 0
                     && self.programs.is_empty()
+                    && self.sessions.are_flushed(outside.now)
                     && self.uplinks.is_empty(),
                 ..Connections::default()
             };
             let forced = self.overdue.then_some(Event::Drain(Act::Leave));
-            match forced.or_else(|| self.life.poll(&mut self.core, connections, now)) {
+            let event = forced.or_else(|| self.life.poll(&mut self.core, connections, now));
+            if let Some(Event::Drain(act)) = event {
+                self.sessions.handle_drain(act);
+            }
+            match event {
                 Some(Event::Joined { .. }) => {}
                 Some(Event::Role { new, .. }) => gossiper.machine.set_role(new, now),
                 Some(Event::Rules) => gossiper.machine.set_rules(self.life.rules(), now),
@@ -348,6 +359,7 @@ impl Data {
             self.core.handle(Input::ClientClosed(client), now);
         }
         self.close_program(client, now, outside);
+        self.close_session(client, now, outside);
         self.close_uplink(client, now, outside);
     }
 }

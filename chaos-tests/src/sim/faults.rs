@@ -246,7 +246,8 @@ impl World {
                 Some(())
             }
             Fault::CutPair | Fault::CutOneWay => {
-                let (one, other) = (self.some_host()?, self.some_host()?);
+                let one = self.some_host()?;
+                let other = self.some_host().filter(|it| *it != one)?;
                 let both = fault == Fault::CutPair;
                 let ways = [(one, other), (other, one)];
                 self.cut(ways[..if both { 2 } else { 1 }].to_vec())

@@ -28,6 +28,11 @@ impl KeyPlan {
         Self::of([Security::default()])
     }
 
+    /// A mesh with a key that does not change.
+    pub fn constant() -> Self {
+        Self::with_keys(&[&[1]])
+    }
+
     /// The steps of docs/security.md for a running mesh without a key.
     pub fn securing() -> Self {
         let security = |plain_nodes| Security {

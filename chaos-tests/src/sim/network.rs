@@ -61,11 +61,15 @@ pub struct Network {
 type Hashed<K, V> = HashMap<K, V, FixedState>;
 
 impl Network {
-    /// A network of this many hosts with equal paths.
+    /// A network of this many hosts with equal paths between them.
     pub fn new(hosts: usize, path: &Path, window: usize) -> Self {
+        let path_at = |index| match index / hosts == index % hosts {
+            true => Path::local(),
+            false => path.clone(),
+        };
         Self {
             hosts,
-            paths: vec![path.clone(); hosts * hosts],
+            paths: (0..hosts * hosts).map(path_at).collect(),
             up: vec![true; hosts],
             interfaces: vec![Interface::default(); hosts],
             listeners: BTreeMap::new(),
@@ -201,6 +205,13 @@ impl Network {
         self.forget_if_over(end.conn);
     }
 
+    /// Discards the bytes that this end has written, and that have not arrived.
+    pub fn discard_unsent(&mut self, end: End) {
+        if self.conns.contains_key(&end.conn) {
+            self.end(end).in_flight.clear();
+        }
+    }
+
     /// Resets a connection at both ends.
     pub fn reset(&mut self, conn: u64, now: Time, agenda: &mut Agenda) {
         for side in [0, 1] {
@@ -324,7 +335,7 @@ impl Network {
             return;
         }
         let ([from, to], service) = (conn.hosts, conn.service);
-        let there = self.carries(conn, 0) && self.carries(conn, 1) && self.admits_new(to);
+        let there = self.carries(conn, 0) && self.carries(conn, 1) && self.admits_new(from, to);
         let is_open = self.filter(conn).is_none();
         let path = self.path(from, to);
         let lost = dice.chance(path.loss);

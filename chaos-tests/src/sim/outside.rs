@@ -77,7 +77,7 @@ pub fn address(host: HostId, service: Service) -> String {
 pub fn leased_address(host: HostId, lease: u8, service: Service) -> String {
     let [high, low] = host.0.to_be_bytes();
     let port = match service {
-        Service::Client => 5555,
+        Service::Client | Service::Library => 5555,
         Service::Gossip => 5556,
         Service::Link => 5557,
     };

@@ -3,6 +3,7 @@
 mod fault;
 mod promise;
 mod rates;
+mod users;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use super::dice::Dice;
 use super::disk::DiskPlan;
 use super::edges::EdgePlan;
 use super::keys::KeyPlan;
+use super::library::ApplicationPlan;
 use super::network::{HostId, Path};
 use super::patterns::acked::AckedPlan;
 use super::patterns::groups::GroupPlan;
@@ -110,6 +112,10 @@ pub struct Plan {
     pub values: ValuePlan,
     /// Parameters of acked values.
     pub writes: WritePlan,
+    /// The programs that use a library.
+    pub applications: Vec<ApplicationPlan>,
+    /// Whether queues and groups have the rules of `zmesh init` instead of their own.
+    pub has_init_rules: bool,
     /// How the hosts differ.
     pub site: Site,
     /// The disks of the hosts.
@@ -142,6 +148,14 @@ fn draw_nodes(dice: &mut Dice) -> usize {
     dice.between(least, most) as usize
 }
 
+/// In a large mesh, the total rate does not depend on the number of nodes.
+fn draw_publish_every(dice: &mut Dice, nodes: usize, is_large: bool) -> Time {
+    match is_large {
+        true => Time::from_millis(60) * nodes as u32,
+        false => dice.time(Time::from_millis(20), Time::from_millis(400)),
+    }
+}
+
 impl Plan {
     /// A random run. Without a given number, it has 2 to 16 nodes. Even seeds stay within the
     /// manual's promise.
@@ -154,10 +168,11 @@ impl Plan {
             plan.add_acked_data();
         }
         let plan = plan.with_disks().with_bad_nodes().with_shortages();
-        match is_even {
-            true => plan.with_promise().with_rates().with_absences(),
-            false => plan.without_promise().with_rates().with_absences(),
-        }
+        let plan = match is_even {
+            true => plan.with_promise(),
+            false => plan.without_promise(),
+        };
+        plan.with_rates().with_absences().with_users()
     }
 
     /// The same run without disks, bad nodes, shortages and a trial.
@@ -196,12 +211,7 @@ impl Plan {
                 true => 1,
                 false => dice.between(1, 3) as usize,
             },
-            publish_every: if large {
-                // The total rate does not depend on the number of nodes.
-                ms(60) * nodes as u32
-            } else {
-                dice.time(ms(20), ms(400))
-            },
+            publish_every: draw_publish_every(dice, nodes, large),
             burst: dice.between(1, 12) as usize,
             slow_subscribers: dice.pick(&[0.0, 0.1, 0.4]).unwrap_or(0.0),
             queue: QueueConfig {
@@ -218,6 +228,8 @@ impl Plan {
             acked: AckedPlan::none(),
             values: ValuePlan::none(),
             writes: WritePlan::none(),
+            applications: Vec::new(),
+            has_init_rules: false,
             site: Site::default(),
             disks: DiskPlan::default(),
             budgets: BudgetPlan::default(),
@@ -452,7 +464,7 @@ impl Plan {
             topics: &topics,
             kept_size: kept_size.unwrap_or((16 << 20) + 2 * self.backlog.bytes()),
             services: &self.requests.rules(),
-            queues: &Vec::from_iter(self.tasks.rules().into_iter().chain(self.groups.rule())),
+            queues: &self.work_queue_rules(),
         };
         core.handle(Input::Rules(rules), now);
     }

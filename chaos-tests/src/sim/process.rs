@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zmesh_core::life::Life;
 use zmesh_core::mesh::Coverage;
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::{Hello, PROTOCOL};
+use zmesh_core::wire::{Hello, OLDEST, PROTOCOL};
 use zmesh_gossip::{Config, Gossip, Me, NodeId};
 use zmesh_node::auth::Guard;
 
@@ -117,6 +117,8 @@ impl Process {
         let site = start.plan.as_ref().map(|plan| &plan.site);
         let wall = site.map_or(CORRECT, |site| site.wall(host));
         let zone = site.map(|site| site.zone_name(host));
+        let is_older = site.is_some_and(|site| site.older.contains(&host));
+        let version = if is_older { OLDEST } else { PROTOCOL };
         let me = Me {
             cluster: CLUSTER.into(),
             name: name.clone(),
@@ -127,7 +129,7 @@ impl Process {
             link: outside.net.address(host, Service::Link),
             zone: zone.unwrap_or_default(),
             weight: 1,
-            versions: (PROTOCOL, PROTOCOL),
+            versions: (OLDEST, version),
         };
         let now = Time::ZERO;
         let machine = Gossip::new(start.config, me, start.seeds, start.seed, now);
@@ -137,8 +139,10 @@ impl Process {
         let data = start.plan.map(|plan| {
             outside.net.listen(host, Service::Link, id);
             outside.net.listen(host, Service::Client, id);
+            outside.net.listen(host, Service::Library, id);
             let instance = Instance(start.nonce);
-            let hello = Hello::new(CLUSTER.into(), name.clone(), node.0, instance);
+            let mut hello = Hello::new(CLUSTER.into(), name.clone(), node.0, instance);
+            hello.protocol = version;
             let wall = wall + outside.now;
             let mut data = Data::new((id, host), hello, Arc::clone(&start.guard), &plan, wall);
             data.life = Life::new(plan.site.weightless.contains(&host));
@@ -219,6 +223,7 @@ impl Process {
                 (Service::Gossip, _) => self.gossiper.accepted(end),
                 (Service::Link, Some(data)) => data.links.accept(end, now),
                 (Service::Client, Some(data)) => data.accept_uplink(end, now, outside),
+                (Service::Library, Some(data)) => data.sessions.accept(end, outside.now),
                 (_, None) => outside.close(end),
             }
         }

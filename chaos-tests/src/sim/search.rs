@@ -139,6 +139,7 @@ impl std::fmt::Display for Found {
              {} values written, {} gets; {} requests, {} failed; {} false deaths; {} events; \
              longest recovery {:.1} s\n\
              {} operations judged beside a bad node or link: {:?}\n\
+             words of the libraries: {:?}\n\
              shortages: {:?}\nallowed by the manual: {:?}",
             self.seeds,
             self.broken.len(),
@@ -158,6 +159,7 @@ impl std::fmt::Display for Found {
             self.slowest.as_secs_f64(),
             it.judged.values().sum::<u64>(),
             it.judged,
+            it.words,
             it.strains,
             self.allowed,
         )

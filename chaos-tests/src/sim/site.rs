@@ -26,6 +26,8 @@ pub struct Site {
     pub rules: Vec<(HostId, Option<u32>)>,
     /// The hosts whose nodes have weight 0.
     pub weightless: Vec<HostId>,
+    /// The hosts whose nodes announce only the oldest link version, as before their upgrade.
+    pub older: Vec<HostId>,
 }
 
 impl Site {

@@ -106,6 +106,7 @@ impl World {
         }
         self.open_acked_publishers();
         self.open_writers();
+        self.open_applications();
         true
     }
 
@@ -143,6 +144,7 @@ impl World {
         self.squeeze();
         self.read_values();
         self.read_backlog();
+        self.finish_applications();
         self.watch.judge();
         Some(())
     }
@@ -169,6 +171,7 @@ impl World {
                     data.each_program(now, outside, |program, node| program.send_final_round(node));
                 });
             }
+            self.send_final_round_of_applications();
             self.run(Duration::from_millis(20));
         }
     }
@@ -203,7 +206,7 @@ impl World {
                 return Some(format!("{}: {why}{}", process.name, self.describe_tasks()));
             }
         }
-        None
+        self.applications.pending_work()
     }
 
     /// Returns how the nodes disagree about the members, or `None` if they agree.
@@ -275,7 +278,8 @@ impl World {
                 usize::MAX
             } else {
                 // The clients of a script are not listed, and hardly fill one queue together.
-                queue * (data.subscribers.len() + data.programs.len()).max(1)
+                queue
+                    * (data.subscribers.len() + data.programs.len() + data.sessions.count()).max(1)
             };
             let limits = [
                 ("undone bytes", stats.undone_bytes, budget),

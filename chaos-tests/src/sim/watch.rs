@@ -10,6 +10,7 @@ mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 pub use counts::{Counts, Planted, Strain};
 use invariants::Members;
 use messages::Groups;
@@ -19,7 +20,7 @@ use super::Time;
 use super::process::ProcessId;
 use super::tags::Tag;
 use super::targets::Target;
-use crate::oracle::{Client, Effect, Fault, History, Kind, Sent, Verdict};
+use crate::oracle::{Client, Effect, Fault, History, Id, Kind, Sent, Verdict};
 
 /// The time in which tasks find their way again after a worker has come or gone.
 const REROUTING: Time = Time::from_secs(5);
@@ -56,8 +57,10 @@ pub struct Watch {
     connections: BTreeMap<ClientAt, Connection>,
     /// All that each node has got from its clients.
     taken: BTreeMap<ProcessId, Vec<Tag>>,
-    /// The requests of each node, which it numbers in this order.
-    asked: BTreeMap<ProcessId, Vec<Tag>>,
+    /// The requests of each node, by the numbers in their ids.
+    asked: BTreeMap<(ProcessId, u64), Tag>,
+    /// The tasks that applications have got, by their ids.
+    task_ids: BTreeMap<Bytes, Id>,
     deliveries: u64,
     groups: Groups,
     members: Members,

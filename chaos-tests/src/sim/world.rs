@@ -19,6 +19,7 @@ use super::disk::Volume;
 use super::faults::Undo;
 use super::gossiper::{Quiet, name_of};
 use super::keys::Rotation;
+use super::library::Applications;
 use super::network::{HostId, Network, Service};
 use super::outside::{Outside, address};
 use super::patterns::Program;
@@ -51,6 +52,8 @@ pub struct World {
     pub agenda: Agenda,
     /// Running processes.
     pub processes: BTreeMap<ProcessId, Process>,
+    /// Running applications.
+    pub applications: Applications,
     /// The disks of the hosts without a process.
     pub disks: BTreeMap<HostId, Volume>,
     /// The record of the run.
@@ -95,6 +98,7 @@ impl World {
             net,
             agenda: Agenda::default(),
             processes: BTreeMap::new(),
+            applications: Applications::default(),
             disks: BTreeMap::new(),
             watch,
             tables,
@@ -163,6 +167,7 @@ impl World {
             while self.step(next_check) {}
             self.check_bounds();
             self.reconnect_programs();
+            self.tick_applications();
             self.rotate_keys();
         }
         done(self)
@@ -260,7 +265,7 @@ impl World {
 
     fn wake(&mut self, id: ProcessId) {
         let Some(process) = self.processes.get_mut(&id) else {
-            return;
+            return self.wake_application(id);
         };
         let may = process.may_run_at();
         if self.now < may {
@@ -325,7 +330,9 @@ impl World {
     /// Ends a process together with its host. Its connections stay open.
     pub fn lose_host(&mut self, id: ProcessId) {
         if let Some(process) = self.processes.get(&id) {
-            self.net.host_lost(process.host, id);
+            let host = process.host;
+            self.net.host_lost(host, id);
+            self.lose_applications(host);
             self.remove_process(id, Ended::Crashed);
             if let Some(death) = self.watch.history.deaths.last_mut() {
                 death.is_silent = true;

@@ -43,3 +43,31 @@ fn only_a_service_with_a_limit_may_be_busy_in_an_idle_mesh() {
         .unless("requests/0/outcomes/0/Error", "timeout")
         .unless("requests/0/workers", json!([1]));
 }
+
+#[test]
+fn no_worker_gets_a_request_that_is_open_at_the_notice_closed() {
+    let fields = json!({"workers": [], "is_idempotent": true, "outcomes": [{"Error": "closed"}]});
+
+    allows(Kind::Unanswered, request(fields)).unless("requests/0/workers", json!([1]));
+}
+
+#[test]
+fn only_a_requester_on_another_host_waits_for_the_network() {
+    let mut history = request(json!({"deadline": at(5), "is_remote": true}));
+    set(&mut history, "transit", at(2));
+    set(&mut history, "requests/0/sent/answered", at(17));
+    allows(Kind::Overdue, history.clone())
+        .unless("requests/0/is_remote", false)
+        .unless("requests/0/sent/answered", at(18));
+
+    set(&mut history, "requests/0/sent/answered", at(30));
+    allows(Kind::Overdue, with(history.clone(), fault("Cut", false)))
+        .unless("faults/0/from", at(18))
+        .unless("requests/0/sent/answered", at(31));
+
+    set(&mut history, "requests/0/sent/answered", Value::Null);
+    set(&mut history, "requests/0/sent/abandoned", at(30));
+    allows(Kind::Overdue, with(history, fault("Crash", false)))
+        .unless("faults/0/from", at(18))
+        .unless("faults/0/nodes", json!([2]));
+}

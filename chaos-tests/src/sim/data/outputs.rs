@@ -121,6 +121,7 @@ impl Data {
         if let Some(program) = self.programs.get_mut(&client) {
             program.wake(now);
         }
+        self.serve_session(client, now, outside);
         self.write_uplink(client, now, outside);
     }
 }

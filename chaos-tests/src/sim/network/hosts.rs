@@ -32,7 +32,7 @@ impl Network {
         let lease = &mut self.interfaces[usize::from(host.0)].lease;
         *lease = lease.wrapping_add(1);
         for conn in self.conns.values_mut() {
-            conn.is_misaddressed |= conn.hosts.contains(&host);
+            conn.is_misaddressed |= conn.hosts.contains(&host) && conn.hosts != [host; 2];
         }
     }
 
@@ -71,8 +71,8 @@ impl Network {
         self.interfaces[usize::from(host.0)].drops_new = drops_new;
     }
 
-    pub(super) fn admits_new(&self, host: HostId) -> bool {
-        !self.interfaces[usize::from(host.0)].drops_new
+    pub(super) fn admits_new(&self, from: HostId, to: HostId) -> bool {
+        from == to || !self.interfaces[usize::from(to.0)].drops_new
     }
 
     /// Opens the closed port of a host.

@@ -21,6 +21,8 @@ pub enum Service {
     Link,
     /// The client port. Only uplinks reach it over the network.
     Client,
+    /// The same port, as applications use it.
+    Library,
 }
 
 /// One end of a connection, like a file descriptor of a process.

@@ -43,6 +43,7 @@ impl Plan {
             has_followers: true,
             ..WritePlan::draw(&mut Dice::new(self.seed ^ 0xf011_0e25))
         };
+        self.applications.clear();
         (self.tasks, self.groups) = (TaskPlan::none(), GroupPlan::none());
         (self.acked, self.values) = (AckedPlan::none(), ValuePlan::none());
         (self.backlog, self.budgets, self.trial) = Default::default();

@@ -51,7 +51,7 @@ pub const SHARES: [Share; 5] = [
 pub const COUNTED: Share = Share::of("feed", "f", false);
 
 /// The credit of members after the last message was published.
-const FINAL_CREDIT: u32 = 1000;
+pub const FINAL_CREDIT: u32 = 1000;
 
 /// The parameters of the groups in a run.
 #[derive(Clone, Debug)]

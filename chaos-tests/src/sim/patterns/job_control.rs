@@ -37,6 +37,11 @@ impl TaskPlan {
         self.control = dice.pick(&all).filter(|_| dice.chance(0.6));
     }
 
+    /// Lets nothing happen to jobs that needs a rule of its own: a time limit, or short retries.
+    pub fn keep_default_rule(&mut self) {
+        self.control.take_if(|it| *it != Control::Pauses);
+    }
+
     pub(super) fn has(&self, control: Control) -> bool {
         self.has_jobs && self.control == Some(control)
     }

@@ -97,6 +97,17 @@ impl RequestPlan {
         }
     }
 
+    /// A request with the settings of this service.
+    pub fn request(&self, service: usize) -> Request {
+        let rule = &self.rules()[service];
+        Request {
+            deadline: rule.deadline,
+            is_idempotent: rule.idempotent,
+            may_be_busy: rule.breaker > 0 || rule.in_flight == MOST_REPORTS,
+            ..Request::default()
+        }
+    }
+
     /// The settings of each service.
     pub fn rules(&self) -> [ServiceRule; SERVICES.len()] {
         let rule = |name, times: u32| ServiceRule {
@@ -168,19 +179,14 @@ impl Requester {
             self.paused = true;
             return false;
         }
-        let rules = self.plan.rules();
         for &service in services {
             if self.protocol == Protocol::Req && std::mem::replace(&mut self.waits, true) {
                 return true;
             }
-            let rule = &rules[service];
-            let settings = Request {
-                deadline: rule.deadline,
-                is_idempotent: rule.idempotent,
-                may_be_busy: rule.breaker > 0 || rule.in_flight == MOST_REPORTS,
-                ..Request::default()
-            };
-            let tag = (node.outside.watch).asks(node.at(), SERVICES[service], settings);
+            let request = self.plan.request(service);
+            let tag = (node.outside.watch).asks(node.at(), SERVICES[service], request);
+            let number = node.core.services().next_request_number();
+            node.outside.watch.numbers(node.process, number, tag);
             let body = tag.body();
             let service = SERVICES[service].as_bytes();
             match self.protocol {

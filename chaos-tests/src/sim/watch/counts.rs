@@ -82,6 +82,8 @@ pub struct Counts {
     pub failed_requests: u64,
     /// Operations that had to succeed in their usual time beside a fault, by kind.
     pub judged: BTreeMap<Operation, u64>,
+    /// How often applications have sent or received each word of the protocol, without `$zmesh.`.
+    pub words: BTreeMap<String, u64>,
     /// Pieces of copies on links, and batches for disks with a part of a backlog.
     pub pieces: u64,
     /// Events of the simulation.
@@ -92,6 +94,16 @@ impl Counts {
     /// Counts an effect.
     pub fn note(&mut self, strain: Strain) {
         *self.strains.entry(strain).or_default() += 1;
+    }
+
+    /// Counts the word of the protocol in a message of an application, if it has one.
+    pub fn note_words(&mut self, frames: &[impl AsRef<[u8]>]) {
+        let mut first = frames.iter().take(2).map(AsRef::as_ref);
+        if let Some(word) = first.find_map(|it| it.strip_prefix(b"$zmesh.")) {
+            let word = word.split(|it| *it == b'.').next().unwrap_or(word);
+            let word = String::from_utf8_lossy(word).into_owned();
+            *self.words.entry(word).or_default() += 1;
+        }
     }
 
     pub(super) fn add_history(&mut self, history: &History) {
@@ -127,6 +139,9 @@ impl Counts {
         }
         for (operation, count) in &other.judged {
             *self.judged.entry(*operation).or_default() += count;
+        }
+        for (word, count) in &other.words {
+            *self.words.entry(word.clone()).or_default() += count;
         }
         self.key_changes += other.key_changes;
         self.tasks += other.tasks;

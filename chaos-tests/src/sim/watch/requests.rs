@@ -5,6 +5,7 @@ use zmesh_core::wire::services::RequestId;
 
 use super::{ClientAt, Watch, name_of, unsent};
 use crate::oracle::{Id, Kind, Outcome, Request};
+use crate::sim::process::ProcessId;
 use crate::sim::tags::Tag;
 
 impl Watch {
@@ -14,8 +15,12 @@ impl Watch {
         let sent = unsent(service, true);
         self.history.requests.push(Request { sent, ..settings });
         self.attempt(requester, tag);
-        self.asked.entry(requester.0).or_default().push(tag);
         tag
+    }
+
+    /// Records the number that a node gives a request. Its errors name only that.
+    pub fn numbers(&mut self, node: ProcessId, number: u64, tag: Tag) {
+        self.asked.insert((node, number), tag);
     }
 
     /// Records a request that a worker gets. Returns its reply, or `None` if it was changed.
@@ -37,15 +42,16 @@ impl Watch {
     /// Records an error. Its id is the one that the requester has given, or else that of the node.
     pub fn failed(&mut self, requester: ClientAt, id: &[u8], code: &[u8]) -> Option<()> {
         let tag = Tag::of(id).or_else(|| {
-            let index = (RequestId::parse(id)?.number.get() as usize).checked_sub(1)?;
-            self.asked.get(&requester.0)?.get(index).copied()
+            let number = RequestId::parse(id)?.number.get();
+            self.asked.get(&(requester.0, number)).copied()
         })?;
         let code = String::from_utf8(code.to_vec()).ok();
         let code = code.filter(|it| it != "bad_request")?;
         self.end_request(requester, tag, Outcome::Error(code))
     }
 
-    fn end_request(&mut self, requester: ClientAt, tag: Tag, outcome: Outcome) -> Option<()> {
+    /// Records the outcome of a request.
+    pub fn end_request(&mut self, requester: ClientAt, tag: Tag, outcome: Outcome) -> Option<()> {
         let request = self.request_mut(tag)?;
         if request.sent.client != name_of(requester) {
             let text = format!("{requester:?} got {outcome:?} for {request:?}");

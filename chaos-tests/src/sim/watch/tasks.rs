@@ -1,7 +1,9 @@
 //! Records what becomes of tasks.
 
+use bytes::Bytes;
+
 use super::{ClientAt, Watch, name_of, unsent};
-use crate::oracle::{Delivery, Id, Pause, Task};
+use crate::oracle::{Cancelled, Delivery, Id, Pause, Task};
 use crate::sim::Time;
 use crate::sim::patterns::groups::SHARES;
 use crate::sim::tags::Tag;
@@ -74,6 +76,55 @@ impl Watch {
         let task = &mut self.history.tasks[task as usize];
         task.finished.get_or_insert(self.now);
         task.dones.get_or_insert_default().push(self.now);
+    }
+
+    /// Notes the id under which an application will report on a task.
+    pub fn expects_report(&mut self, id: &Bytes, task: Id) {
+        self.task_ids.insert(id.clone(), task);
+    }
+
+    /// Records an application's `done` or `reject` when its node reads it. Until then, it can be
+    /// lost with its connection.
+    pub fn report_arrives(&mut self, frames: &[Bytes]) {
+        let Some(&id) = frames.get(1).and_then(|it| self.task_ids.get(it)) else {
+            return;
+        };
+        if frames[0] == "$zmesh.done" {
+            self.finished(id);
+        } else if frames[0] == "$zmesh.reject" {
+            self.trace(|| format!("Task({id}) is rejected"));
+            let task = &mut self.history.tasks[id as usize];
+            if task.deliveries.len() == 1 {
+                task.rejected.get_or_insert(self.now);
+            }
+        }
+    }
+
+    /// Records an attempt to cancel a task.
+    pub fn cancels(&mut self, task: Id) {
+        self.trace(|| format!("an application cancels Task({task})"));
+        let cancellations = &mut self.history.tasks[task as usize].cancellations;
+        cancellations.attempts.push(self.now);
+    }
+
+    /// Records the outcome of a cancellation. Returns `None` if there is no such outcome.
+    pub fn cancelled(&mut self, task: Id, word: &[u8]) -> Option<()> {
+        let outcome = match word {
+            b"cancelled" => Cancelled::InTime,
+            b"removed" => Cancelled::Removed,
+            b"running" | b"dead" => Cancelled::TooLate,
+            b"finished" => Cancelled::Finished,
+            b"unknown" => Cancelled::Unknown,
+            _ => return None,
+        };
+        self.trace(|| format!("the cancellation of Task({task}) is {outcome:?}"));
+        let cancellations = &mut self.history.tasks[task as usize].cancellations;
+        cancellations.answers.push((self.now, outcome));
+
+        if matches!(outcome, Cancelled::InTime | Cancelled::Removed) {
+            self.finished(task);
+        }
+        Some(())
     }
 
     /// Records that the progress reports of a task's first worker cover the time until `until`.
