@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::mesh::{Time, mix};
 use crate::settings::JobRule;
+use crate::text;
 use crate::wire::queues::{FailureKind, Outcome, TaskId};
 
 /// Why a delivery of a task has failed: the kind of failure, and the text that operators see.
@@ -19,6 +20,15 @@ impl Failure {
     pub(super) fn new(why: FailureKind, reason: &'static str) -> Self {
         let reason = Bytes::from_static(reason.as_bytes());
         Self { why, reason }
+    }
+
+    /// A copy whose reason has at most this many bytes.
+    pub(super) fn shortened(&self, bytes: usize) -> Self {
+        let end = text::boundary(&self.reason, bytes);
+        Self {
+            why: self.why,
+            reason: Bytes::copy_from_slice(&self.reason[..end]),
+        }
     }
 
     /// The failure in a worker's report, unless the worker reports success or progress.

@@ -142,6 +142,27 @@ fn a_task_failed_before_its_hand_off_arrives_is_redelivered() {
 }
 
 #[test]
+fn a_task_rejected_before_its_hand_off_arrives_becomes_a_dead_letter() {
+    let (mut node, queue, part) = expecting();
+    let rejection = Message::Failed {
+        queue: queue.clone(),
+        worker: (WORKERS, WORKER),
+        tasks: vec![task(1)],
+        why: FailureKind::Rejected,
+        reason: "invalid".into(),
+    };
+    node.handle_message(WORKERS, rejection, NOW);
+    node.handle_message(OLD, part, NOW);
+
+    assert_eq!(commit_all(&mut node, &queue), (0, 1, 0, 0));
+    assert_eq!(node.queue(&queue).unwrap().counts.dead, 1);
+    let letter = &node.dead_tasks(&queue, 1)[0];
+    assert_eq!(letter.id, task(1));
+    assert_eq!(letter.attempts, 1);
+    assert_eq!(letter.reason, "invalid");
+}
+
+#[test]
 fn a_worker_registered_before_the_hand_off_arrives_has_its_task() {
     let (mut node, queue, part) = expecting();
     let registration = Registration {

@@ -6,12 +6,13 @@ use std::collections::{BTreeSet, HashMap};
 use super::chores::Chores;
 use super::operations::is_waiting;
 use super::reclaims::reservation;
-use super::redelivery::Redelivery;
+use super::redelivery::{EarlyFailure, Redelivery};
 use super::replicated::{ReplicatedCopy, Source};
 use super::worker_pool::WorkerPool;
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task};
+use crate::queues::failure::Failure;
 use crate::queues::timers::DELAY_TOLERANCE;
 use crate::wire::queues::{
     Attempts, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
@@ -241,27 +242,19 @@ fn take_over(
     if is_resent && (context.is_new_owner(copy.name()) || context.incoming.precedes(copy.name())) {
         state = State::Uncommitted;
     }
+
     let failed = redelivery.take_early_failure(id);
     let has_failed = failed.is_some();
-    if state == State::Uncommitted
-        && let Some(failed) = failed
-    {
-        if failed.mark == copy.store().notes().of(id).progress {
-            copy.note_progress(context, id, None);
-        }
-        let delay = failed
-            .why
-            .delay(&context.rule(copy.name()).jobs, id, attempt.failures() + 1);
-        if delay.is_some() && theirs.standing == Standing::Given {
-            copy.note_delay(context, id, delay);
-        }
-    }
+    let failed = failed.filter(|_| state == State::Uncommitted);
+    let rejection = failed.and_then(|it| end_attempt(context, copy, theirs, it, holder));
+
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.awake_time());
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
         // Make the task a dead letter if it is one in the other copy, unless it is running here. If
         // an operator has retried it since, `follow_retries` has already reset `theirs`.
         (_, Standing::Dead) if !is_running => State::Dead,
+        _ if rejection.is_some() => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.awake_time()),
         (State::Uncommitted, Standing::Given) if !has_failed => {
             reserved.unwrap_or(State::Given(None, context.awake_time()))
@@ -274,7 +267,10 @@ fn take_over(
     };
     let is_continued = state == State::Uncommitted && next != State::Ready;
     let is_again = theirs.standing == Standing::Given && !is_continued;
-    let merged = attempt.merge(theirs.attempt).flagged_if(is_again);
+    let mut merged = attempt.merge(theirs.attempt).flagged_if(is_again);
+    if rejection.is_some() {
+        merged = merged.with_failures((merged.failures() + 1).min(Attempts::MAX_FAILURES));
+    }
     if merged.failures() != attempt.failures() || next == State::Dead && state != State::Dead {
         let (attempt, dead) = (merged, next == State::Dead);
         copy.change(context, Change::Attempt { id, attempt, dead });
@@ -288,6 +284,38 @@ fn take_over(
         // count its past retry delays as time spent waiting for a worker.
         copy.states().note_due(id, context.now);
     }
+    if let Some(rejection) = rejection {
+        redelivery.note_early_rejection(context, copy, id, &rejection);
+    }
+}
+
+/// Applies a failure that has overtaken its task. Returns the failure if it is a rejection that
+/// makes the task a dead letter, because no other worker has the task.
+fn end_attempt(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    theirs: &Carried,
+    failed: EarlyFailure,
+    holder: Option<WorkerId>,
+) -> Option<Failure> {
+    let id = theirs.id;
+    if failed.mark == copy.store().notes().of(id).progress {
+        copy.note_progress(context, id, None);
+    }
+    if theirs.standing != Standing::Given {
+        return None;
+    }
+
+    let why = failed.failure.why;
+    if why == FailureKind::Rejected && holder.is_none() {
+        return Some(failed.failure);
+    }
+    let failures = copy.store().get(id)?.attempt.failures() + 1;
+    let delay = why.delay(&context.rule(copy.name()).jobs, id, failures);
+    if delay.is_some() {
+        copy.note_delay(context, id, delay);
+    }
+    None
 }
 
 /// Keeps only one task for each of these idempotency keys. If any task with a key is done, all

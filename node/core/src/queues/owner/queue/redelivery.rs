@@ -57,13 +57,13 @@ pub(super) struct Redelivery {
 type Attempt = (TaskId, Option<WorkerId>);
 
 /// A failure that a worker has reported before the task itself has arrived from the former owner.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct EarlyFailure {
     /// The redelivery mark (the attempt number) in the worker's earlier reports of progress, which
     /// shows which attempt has failed. It is only set if the worker itself has reported the
     /// failure.
     pub(super) mark: Option<u8>,
-    pub(super) why: FailureKind,
+    pub(super) failure: Failure,
 }
 
 /// A node's message to the owner that a worker has failed some tasks, or has not received them.
@@ -136,6 +136,19 @@ impl Redelivery {
         self.failed_early.remove(&id)
     }
 
+    /// Counts a task that has become a dead letter on its arrival, and stores the worker's reason.
+    pub(super) fn note_early_rejection(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        id: TaskId,
+        rejection: &Failure,
+    ) {
+        self.dead += 1;
+        copy.note_progress(context, id, None);
+        self.note_failure(context, copy, id, rejection);
+    }
+
     /// Handles a report that a worker has failed some tasks, or has not received them. Frees the
     /// worker's credit, and retries the tasks or makes them dead letters.
     pub(super) fn handle_failed(
@@ -173,11 +186,10 @@ impl Redelivery {
             let is_behind = |it| it == State::Uncommitted || mark.is_some() && is_waiting(it);
             let is_early = report.is_passed_on || state.is_none_or(is_behind);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
-                let why = failure.why;
-                let known = self
-                    .failed_early
-                    .entry(id)
-                    .or_insert(EarlyFailure { mark, why });
+                let known = self.failed_early.entry(id).or_insert_with(|| EarlyFailure {
+                    mark,
+                    failure: failure.shortened(RETRY_REASON_BYTES),
+                });
                 known.mark = mark.max(known.mark);
             }
             // Mark a task from a former owner as redelivered even if this worker never saw it,
