@@ -25,6 +25,9 @@ mod router;
 mod script;
 mod topics;
 
+use std::fs;
+use std::path::Path;
+
 /// A fuzz target.
 #[derive(Clone, Copy)]
 pub struct Target {
@@ -65,3 +68,28 @@ pub const TARGETS: [Target; 16] = targets![
     requests,
     settings_file,
 ];
+
+/// Saves the examples of a target in the folder that `FUZZ_EXAMPLES` names, if it is set. The
+/// fuzzer calls this before it reads its corpus, so its first inputs fit the current protocols.
+pub fn save_examples(examples: fn() -> Vec<Vec<u8>>) {
+    let Some(folder) = std::env::var_os("FUZZ_EXAMPLES") else {
+        return;
+    };
+    for (number, example) in examples().iter().enumerate() {
+        let file = Path::new(&folder).join(format!("example-{number}"));
+        fs::write(file, example).expect("the folder of the examples is writable");
+    }
+}
+
+/// Reads the files with this extension in a folder of the workspace, in the order of their names.
+fn texts(folder: &str, extension: &str) -> Vec<String> {
+    let entries = fs::read_dir(crate::root().join(folder)).expect("the folder exists");
+    let mut files: Vec<_> = entries
+        .map(|entry| entry.expect("the folder is readable").path())
+        .filter(|file| file.extension().is_some_and(|found| found == extension))
+        .collect();
+    files.sort();
+
+    let read = |file| fs::read_to_string(file).expect("the file contains text");
+    files.into_iter().map(read).collect()
+}

@@ -4,4 +4,7 @@
 
 use chaos_tests::fuzz;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::link_message::run(bytes));
+libfuzzer_sys::fuzz_target!(
+    init: fuzz::save_examples(fuzz::link_message::examples),
+    |bytes: &[u8]| fuzz::link_message::run(bytes)
+);

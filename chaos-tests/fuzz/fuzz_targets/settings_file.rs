@@ -4,4 +4,7 @@
 
 use chaos_tests::fuzz;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::settings_file::run(bytes));
+libfuzzer_sys::fuzz_target!(
+    init: fuzz::save_examples(fuzz::settings_file::examples),
+    |bytes: &[u8]| fuzz::settings_file::run(bytes)
+);

@@ -4,4 +4,7 @@
 
 use chaos_tests::fuzz;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::zmtp_frames::run(bytes));
+libfuzzer_sys::fuzz_target!(
+    init: fuzz::save_examples(fuzz::zmtp_frames::examples),
+    |bytes: &[u8]| fuzz::zmtp_frames::run(bytes)
+);

@@ -27,8 +27,16 @@ fn check_parts(rows: Rows) {
     assert_eq!(left, 0);
 }
 
-/// The backup of the first format.
+/// The backups of the first format, and a row of zeros for each kind of row.
 pub fn examples() -> Vec<Vec<u8>> {
-    let path = crate::root().join("chaos-tests/tests/formats/1/backup.zmesh");
-    vec![DataFile::load(&path).expect("it is a backup").to_bytes()]
+    let folder = crate::root().join("chaos-tests/tests/formats/1");
+    let mut examples = Vec::new();
+    for name in ["backup.zmesh", "earlier.zmesh"] {
+        let rows = DataFile::load(&folder.join(name)).expect("it is a backup");
+        examples.push(rows.to_bytes());
+    }
+    for kind in 1..=8 {
+        examples.push([&[33, kind][..], &[0; 128]].concat());
+    }
+    examples
 }

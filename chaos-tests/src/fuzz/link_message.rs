@@ -5,6 +5,7 @@ use zmesh_core::wire::{Carried, Head, decode, decode_head, encode_carried, encod
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at, put_header};
 
 use super::script::Script;
+use super::zmtp_frames::frames;
 
 const LIMITS: FrameLimits = FrameLimits {
     message_bytes: 1 << 20,
@@ -63,18 +64,18 @@ fn read(chunk: &Bytes, span: &Span) {
         );
     }
     if let Ok(carried) = decode(chunk, span) {
-        again(&carried, chunk, span);
+        again(&carried);
     }
 }
 
-fn again(read: &Carried, chunk: &Bytes, span: &Span) {
+/// The bytes can differ from the received ones: a set can arrive in any order, and an empty list at
+/// the end can be written or left out.
+fn again(read: &Carried) {
     let mut written = Vec::new();
     encode_carried(read, |part| written.extend_from_slice(&part));
     let written = Bytes::from(written);
     let second = message(&written).expect("a whole message");
     assert_eq!(second.range().len(), written.len());
-    // Numbers have a fixed width, so each head has one encoding. Bytes after it are ignored.
-    assert!(span.topic(chunk).starts_with(second.topic(&written)));
     let second = decode(&written, &second).expect("it was just written");
     assert_eq!(&second, read);
 }
@@ -94,5 +95,40 @@ pub fn examples() -> Vec<Vec<u8>> {
             },
             false,
         )])
+        .chain(recorded())
         .collect()
+}
+
+/// The recorded bytes of every type of message. They are the lines in hexadecimal notation.
+fn recorded() -> Vec<Vec<u8>> {
+    let texts = super::texts("node/core/tests/simulated/recorded", "txt");
+    let lines = texts.iter().flat_map(|text| text.lines());
+    let messages: Vec<_> = lines.filter_map(from_hex).collect();
+    assert!(!messages.is_empty(), "the recordings have another format");
+    messages
+}
+
+fn from_hex(line: &str) -> Option<Vec<u8>> {
+    let byte = |at| u8::from_str_radix(line.get(at..at + 2)?, 16).ok();
+    (0..line.len()).step_by(2).map(byte).collect()
+}
+
+/// The recorded messages that `is_wanted` selects and that fit into a step of a script. Each has
+/// its length, followed by the input of [`framed`].
+pub(super) fn recorded_steps(is_wanted: fn(&Carried) -> bool) -> Vec<Vec<u8>> {
+    let step = |bytes: Vec<u8>| {
+        let chunk = Bytes::from(bytes);
+        decode(&chunk, &message(&chunk)?).ok().filter(is_wanted)?;
+
+        // An odd length announces a body. The decoder ignores the byte that pads the head.
+        let frames = frames(&chunk);
+        let mut head = frames[0].to_vec();
+        if head.len() % 2 != frames.len() - 1 {
+            head.push(0);
+        }
+        let body = frames[1..].concat();
+        let length = u8::try_from(1 + head.len() + body.len()).ok()?;
+        Some([vec![length, head.len() as u8], head, body].concat())
+    };
+    recorded().into_iter().filter_map(step).collect()
 }

@@ -1,12 +1,11 @@
 //! Request/reply at one node with arbitrary input of its clients and of other nodes. All its output
 //! must be valid, and no request may remain after its deadline.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_core::mesh::{ClientId, Instance, Mesh, Peer, Ring, Time, Topology};
+use zmesh_core::mesh::{ClientId, Instance, Mesh, Peer, Time, Topology};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::services::{Limits, Services};
 use zmesh_core::settings::{ServiceRule, TopicRule};
@@ -14,9 +13,9 @@ use zmesh_core::wire::services::{Message, Registration};
 use zmesh_core::wire::values::{Fetch, Page};
 use zmesh_core::wire::{Batch, Carried, Head, PartitionSet, decode, encode_head};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, item_at, put_header};
-use zmesh_partition::{Member, Table};
 
-use super::link_message::{framed, message};
+use super::link_message::{framed, message, recorded_steps};
+use super::router::ring;
 use super::script::Script;
 
 const ME: Instance = Instance(1);
@@ -30,7 +29,7 @@ const FRAMES: FrameLimits = FrameLimits {
 };
 
 /// Frames that clients often send.
-const COMMON_FRAMES: [&[u8]; 25] = [
+const COMMON_FRAMES: [&[u8]; 27] = [
     b"",
     b"$zmesh.serve",
     b"$zmesh.unserve",
@@ -56,6 +55,8 @@ const COMMON_FRAMES: [&[u8]; 25] = [
     b"$zmesh.request-within",
     b"$zmesh.read",
     b"now",
+    b"$zmesh.request-all",
+    b"$zmesh.fail-request",
 ];
 
 struct Trial<'a> {
@@ -138,22 +139,9 @@ impl Trial<'_> {
     }
 
     fn send_topology(&mut self) {
-        let id = |node: Instance| {
-            let mut id = [0; 16];
-            id[..8].copy_from_slice(&node.0.to_le_bytes());
-            id
-        };
         let mut nodes: Vec<Instance> = self.here.iter().copied().chain([ME]).collect();
         nodes.sort_unstable();
-        let members: Vec<Member> = nodes
-            .iter()
-            .map(|node| Member {
-                id: id(*node),
-                weight: 1,
-            })
-            .collect();
-        let ids: HashMap<_, _> = nodes.iter().map(|node| (id(*node), *node)).collect();
-        let ring = Arc::new(Ring::new(Table::new(&members), ids));
+        let ring = ring(nodes.iter().map(|node| 1usize << (node.0 - 1)).sum());
         let others = nodes.into_iter().filter(|it| *it != ME);
         let peers = others.map(|instance| Peer {
             instance,
@@ -175,9 +163,12 @@ impl Trial<'_> {
         let frames = 1 + self.script.below(6);
         let mut bytes = Vec::new();
         for index in 0..frames {
-            let frame = match self.script.below(24) {
-                own @ 22..=23 => self.script.bytes((own - 8) * 20),
-                choice => COMMON_FRAMES[choice % COMMON_FRAMES.len()],
+            let frame = match COMMON_FRAMES.get(self.script.below(COMMON_FRAMES.len() + 2)) {
+                Some(frame) => *frame,
+                None => {
+                    let length = self.script.number() % 300;
+                    self.script.bytes(length as usize)
+                }
             };
             put_header(&mut bytes, index + 1 < frames, frame.len());
             bytes.extend_from_slice(frame);
@@ -253,7 +244,8 @@ impl Trial<'_> {
     }
 
     fn end(&mut self) {
-        self.pass(Duration::from_secs(5));
+        // A read from a cursor has the longest deadline.
+        self.pass(Duration::from_secs(9));
         self.drain();
         let stats = self.services.stats();
         assert_eq!(stats.in_flight, 0, "its time is up");
@@ -307,6 +299,14 @@ pub fn examples() -> Vec<Vec<u8>> {
     mesh.extend([3, 0, registration.len() as u8]);
     mesh.extend(registration);
     mesh.extend(ask);
-    mesh.extend([5, 0, 7, 247]);
-    vec![served, lost, mesh]
+
+    let mut examples = vec![served, lost, [&mesh[..], &[5, 0, 7, 247]].concat()];
+    for step in recorded_steps(|message| matches!(message, Carried::Request(_))) {
+        examples.push([&mesh[..], &[3, 0], &step].concat());
+    }
+    // A request with a deadline, a read from a cursor, a request to all, and a failure.
+    for frames in [[22, 8, 5, 9], [23, 8, 6, 24], [25, 8, 5, 6], [26, 10, 6, 6]] {
+        examples.push([&mesh[..], &[0, 0, 3], &frames].concat());
+    }
+    examples
 }

@@ -31,7 +31,7 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// The default settings, and short files with valid and invalid values.
+/// The default settings, those of the manual, and short files with valid and invalid values.
 pub fn examples() -> Vec<Vec<u8>> {
     let all = zmesh::settings_of("", "host").expect("the defaults make sense");
     let texts = [
@@ -48,5 +48,9 @@ pub fn examples() -> Vec<Vec<u8>> {
         "zone = \"\"\"a\nb\"\"\"\n",
         "name = \"\\u0007\"\n",
     ];
-    texts.iter().map(|text| text.as_bytes().to_vec()).collect()
+
+    let pages = super::texts("docs", "md");
+    let blocks = pages.iter().flat_map(|page| page.split("```"));
+    let of_manual = blocks.filter_map(|block| block.strip_prefix("toml\n"));
+    texts.into_iter().chain(of_manual).map(Vec::from).collect()
 }

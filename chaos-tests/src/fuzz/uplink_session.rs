@@ -1,5 +1,8 @@
 //! A hub and an edge, whose line breaks and changes packets in both directions. Neither may panic
 //! or loop. While no packet was changed, each task of the edge must enter the hub's queue once.
+//! At both sides, clients send valid and invalid commands of every kind.
+
+mod commands;
 
 use bytes::Bytes;
 use zmesh_core::core::{ClientKind, ClientMessages, Core, EdgeSettings, Input, Limits, Rules};
@@ -19,6 +22,8 @@ const MOST_OUTPUTS: usize = 10_000;
 const DEALER: ClientId = ClientId(1);
 const SUBSCRIBER: ClientId = ClientId(2);
 const PULLER: ClientId = ClientId(3);
+/// This DEALER socket sends any command.
+const ERRATIC: ClientId = ClientId(4);
 
 /// The first one pushes the tasks that are counted.
 const COMMANDS: [&str; 10] = [
@@ -39,6 +44,8 @@ struct Side {
     now: Time,
     uplink: ClientId,
     must_close: bool,
+    /// The id of the last task or request for the erratic client.
+    job: Vec<u8>,
 }
 
 /// Runs a script.
@@ -51,7 +58,7 @@ pub fn run(bytes: &[u8]) {
         if script.is_over() {
             break;
         }
-        let (what, at) = (script.below(COMMANDS.len() + 4), script.below(2));
+        let (what, at) = (script.below(COMMANDS.len() + 7), script.below(2));
         match what.checked_sub(COMMANDS.len()) {
             None => {
                 let command = format!("$zmesh.{}", COMMANDS[what].replace("ID", &id.to_string()));
@@ -64,7 +71,18 @@ pub fn run(bytes: &[u8]) {
             Some(0) => exchange(&mut sides),
             Some(1) => sides.iter_mut().for_each(Side::connect),
             Some(2) => _ = carry(&mut sides, at, &mut Script::new(&[])),
-            Some(_) => is_damaged |= carry(&mut sides, at, &mut script),
+            Some(3) => is_damaged |= carry(&mut sides, at, &mut script),
+            Some(4) => {
+                let frames = commands::command(&mut script, id, &sides[at].job);
+                is_damaged |= frames.iter().any(|frame| frame == b"counted");
+                sides[at].send(ERRATIC, &Vec::from_iter(frames.iter().map(Vec::as_slice)));
+                sides[at].read_jobs();
+            }
+            Some(5) => sides[at].subscribe(&commands::prefix(&mut script)),
+            Some(_) => {
+                let prefix = commands::prefix(&mut script);
+                sides[at].handle(Input::Unsubscribe(SUBSCRIBER, &prefix));
+            }
         }
     }
     (0..16).for_each(|_| exchange(&mut sides));
@@ -95,7 +113,27 @@ pub fn examples() -> Vec<Vec<u8>> {
         vec![0, 1, count + 2, 1, count + 1, 0, 0, 1],
     ]
     .concat();
-    (0..2 * count).map(script).chain([resent]).collect()
+    let scripts = (0..2 * count).map(script).chain([resent]);
+    scripts.chain(erratic_examples()).collect()
+}
+
+/// Each command and each subscription at each side, while the erratic client holds a task.
+fn erratic_examples() -> Vec<Vec<u8>> {
+    let count = COMMANDS.len() as u8;
+    let wait = [count, 0].repeat(6);
+    let mut examples = Vec::new();
+    for at in 0..2 {
+        let send = |template: usize| [count + 4, at, template as u8, 0, 0];
+        let work = send(16);
+        let start = [&wait[..], &work, &[1, 1 - at], &wait].concat();
+        for template in 0..commands::TEMPLATES.len() {
+            examples.push([&start[..], &send(template)].concat());
+        }
+        for prefix in 0..commands::PREFIXES.len() {
+            examples.push([&start[..], &[count + 5, at, prefix as u8, 0]].concat());
+        }
+    }
+    examples
 }
 
 fn exchange(sides: &mut [Side; 2]) {
@@ -105,6 +143,7 @@ fn exchange(sides: &mut [Side; 2]) {
         for client in [DEALER, SUBSCRIBER] {
             sides[from].read(client);
         }
+        sides[from].read_jobs();
         carry(sides, from, &mut Script::new(&[]));
     }
     if sides.iter().any(|it| it.must_close) {
@@ -162,6 +201,7 @@ impl Side {
             now: START,
             uplink: ClientId(10),
             must_close: false,
+            job: Vec::new(),
         };
         let topics = &[TopicRule {
             keep: 2,
@@ -185,6 +225,7 @@ impl Side {
         }));
         side.handle(Input::Joined);
         side.handle(Input::ClientOpened(DEALER, ClientKind::Dealer));
+        side.handle(Input::ClientOpened(ERRATIC, ClientKind::Dealer));
         side.handle(Input::ClientOpened(SUBSCRIBER, ClientKind::Subscriber));
         side.core.subscribe(SUBSCRIBER, b"t", START).unwrap();
         side.handle(Input::ClientOpened(side.uplink, ClientKind::Uplink));
@@ -212,11 +253,29 @@ impl Side {
     fn send(&mut self, client: ClientId, frames: &[&[u8]]) {
         let chunk = &Bytes::from(message(frames));
         let messages = ClientMessages {
-            identity: b"client",
+            identity: &client.0.to_le_bytes(),
             chunk,
             spans: &[span(chunk)],
         };
         self.handle(Input::ClientSent(client, messages));
+    }
+
+    fn subscribe(&mut self, prefix: &[u8]) {
+        // A script can exceed the limit of subscriptions.
+        _ = self.core.subscribe(SUBSCRIBER, prefix, self.now);
+        self.drain();
+    }
+
+    fn read_jobs(&mut self) {
+        let bytes = self.read(ERRATIC).concat();
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            let span = span(rest);
+            if !span.topic(rest).starts_with(b"$zmesh.") {
+                self.job = span.topic(rest).to_vec();
+            }
+            rest = &rest[span.end as usize..];
+        }
     }
 
     fn read(&mut self, client: ClientId) -> Vec<Bytes> {

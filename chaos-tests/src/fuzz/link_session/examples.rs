@@ -1,5 +1,9 @@
 //! Example scripts, from which the fuzzer starts.
 
+use zmesh_core::wire::Carried;
+
+use crate::fuzz::link_message::recorded_steps;
+
 /// Scripts in which peers connect, exchange subscriptions and records, and lose their links.
 pub fn examples() -> Vec<Vec<u8>> {
     let subscribe = |client| [160, 0, client, 0, 160, 0, client, 1];
@@ -19,7 +23,7 @@ pub fn examples() -> Vec<Vec<u8>> {
     let wrong: &[u8] = &[90, 0, 3, 0, 0, 209, 9, 150, 0, 1, 6, 4, 0, 0, 0, 0, 7];
     let policy = |policy: u8, parts: &[&[u8]]| [&[policy], &parts.concat()[..]].concat();
     let whole = [members, interest, &subscribe(0), &publish(1), records, sent];
-    vec![
+    let mut examples = vec![
         policy(0, &[&subscribe(0), &publish(1), &[234, 0, 0, 234, 0, 255]]),
         policy(0, &whole),
         policy(1, &[&whole.concat(), reset, &publish(1), sent]),
@@ -34,5 +38,13 @@ pub fn examples() -> Vec<Vec<u8>> {
             ],
         ),
         policy(3, &[&whole.concat(), wrong, members, records]),
-    ]
+    ];
+
+    for step in recorded_steps(|message| matches!(message, Carried::Mesh(_) | Carried::PubSub(_))) {
+        examples.push(policy(
+            0,
+            &[members, &subscribe(0), &[150, 0, 1], &step, sent],
+        ));
+    }
+    examples
 }
