@@ -454,7 +454,7 @@ mod tests {
             later.more.fields.insert(1, vec![1]);
             later.is_understood()
         };
-        assert!(hello.is_understood() && spoken(14, 13) && !spoken(13, 8) && !spoken(9, 8));
+        assert!(hello.is_understood() && spoken(15, 14) && !spoken(14, 13) && !spoken(9, 8));
         assert!(spoken(PROTOCOL + 1, PROTOCOL) && !spoken(PROTOCOL + 2, PROTOCOL + 1));
     }
 
