@@ -16,6 +16,9 @@ const STALLS: &[Effect] = &[Pause, Outage, Cut, Delay];
 /// In this time, a node takes over from a failed one, and delivers what it has kept.
 const TAKEOVER: Time = Time::from_secs(5);
 
+/// A new connection waits this long for the subscriber's other nodes, before it delivers.
+const ANSWER_TIMEOUT: Time = Time::from_secs(3);
+
 /// A subscriber that reconnects. If it has several nodes at a time, it has a name.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -169,7 +172,7 @@ fn check_holes(
 }
 
 /// Whether a connection that began too late for a message has delivered a later one of its origin,
-/// while the older connections were out of reach. Their nodes then skip the message.
+/// after it has waited in vain for the older connections. Their nodes then skip the message.
 fn is_passed_over(history: &History, subscriber: &FailoverSubscriber, sent: &Sent) -> bool {
     let mut receipts = subscriber.received.iter();
     let next = receipts.find(|it| {
@@ -178,7 +181,9 @@ fn is_passed_over(history: &History, subscriber: &FailoverSubscriber, sent: &Sen
     });
     next.is_some_and(|it| {
         let opened = subscriber.connections[it.connection].from;
-        sent.at < opened + history.transit && history.had(APART, opened, opened)
+        sent.at < opened + history.transit
+            && it.at >= opened + ANSWER_TIMEOUT
+            && history.had(APART, opened, opened)
     })
 }
 

@@ -59,8 +59,10 @@ fn a_new_connection_counts_once_the_other_nodes_can_know_it() {
 fn only_a_connection_that_begins_in_a_cut_passes_over_the_messages_of_an_older_one() {
     let mut history = with(subscriber(&[(1, 1)]), fault("Cut", false));
     set(&mut history, &path("connections/1/from"), at(11));
+    set(&mut history, &path("received/0/at"), at(14));
 
     allows(Kind::MissedInFailover, history)
+        .unless(&path("received/0/at"), at(13))
         .unless(&path("connections/1/from"), at(10))
         .unless(&path("received/0/connection"), 0)
         .unless("faults/0/from", at(12))

@@ -312,6 +312,9 @@ impl NamedClient {
     /// Whether this node takes over a client to which no node delivers. The node with the client's
     /// oldest connection goes first.
     fn may_take_over(&mut self, context: &Context, is_known: bool) -> bool {
+        if self.awaits_first_answers(context) {
+            return false;
+        }
         let (me, now) = (context.me, context.now);
         let since = *self.vacant_since.get_or_insert(now);
         let waited = now.saturating_sub(since);
@@ -329,6 +332,16 @@ impl NamedClient {
         });
         let may = is_known && is_first && !self.is_silent || waited >= TAKEOVER_ANSWER_TIMEOUT;
         may && !self.is_leaving && !context.has_stood_still()
+    }
+
+    /// A new connection lacks the earlier messages, and the client's other nodes would skip these
+    /// once it delivers later ones. So it also waits for silent nodes: after a cut, the client can
+    /// return before the links do.
+    fn awaits_first_answers(&self, context: &Context) -> bool {
+        let may_run = |node| (context.peers.by_instance(node)).is_some_and(|it| !is_out(it));
+        let mut others = self.others.iter();
+        context.now.saturating_sub(self.since) < TAKEOVER_ANSWER_TIMEOUT
+            && others.any(|(node, other)| !other.has_answered && may_run(*node))
     }
 
     /// Starts asking the client's other nodes who has the tenure, if one may have taken over while

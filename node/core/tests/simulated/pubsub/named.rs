@@ -204,6 +204,29 @@ fn a_node_that_was_cut_off_does_not_deliver_again() {
 }
 
 #[test]
+fn a_client_that_returns_from_a_cut_before_the_links_misses_nothing() {
+    let mut world = World::new(&Plan::direct());
+    let mut program = Program::connect(&mut world, &[A, B]);
+    let victim = program.delivering(&world)[0];
+    let others: Vec<u64> = [A, B, C].into_iter().filter(|it| *it != victim).collect();
+    let until = world.mesh.now + Duration::from_secs(8);
+    world.mesh.cut_off(victim, &others, until);
+    program.connections.get_mut(&victim).unwrap().is_up = false;
+    let mut count = publish(&mut world);
+    program.run(&mut world, Duration::from_secs(6));
+
+    let before = program.connections[&victim].client;
+    program.connect_to(&mut world, victim);
+    world.mesh.input(victim, Input::ClientClosed(before));
+    for _ in 0..60 {
+        count += publish(&mut world);
+        program.run(&mut world, Duration::from_millis(100));
+    }
+    program.run(&mut world, Duration::from_secs(1));
+    assert_eq!(program.counts(), (count, 0));
+}
+
+#[test]
 fn an_earlier_silence_does_not_delay_a_takeover() {
     let mut world = World::new(&Plan::direct());
     let mut program = Program::connect(&mut world, &[A, B]);
