@@ -147,12 +147,16 @@ pub(super) fn is_piece(message: &Carried) -> bool {
     use wire::queues::{Change, Message};
     match message {
         Carried::Queue(
-            Message::Handoff { .. }
+            Message::Handoff { piece, .. }
             | Message::Replicate {
-                change: Change::Backlog(_),
+                change: Change::Backlog(piece),
                 ..
             },
-        ) => true,
+        ) => {
+            // The new messages of an absent group member keep moving to one with a wider prefix.
+            let mut ages = piece.ages.iter().map(|it| Time::from_millis(it.1));
+            piece.ages.is_empty() || ages.any(|age| age >= REST)
+        }
         Carried::Values(_) => {
             let mut bytes = 0;
             wire::encode_carried(message, |part| bytes += part.len());

@@ -208,13 +208,6 @@ impl Subscriber {
         }
         Some(())
     }
-
-    /// Describes messages that wait for it.
-    pub fn pending_work(&self, core: &Core) -> Option<String> {
-        let stats = core.router().client_stats(self.client)?;
-        let waiting = stats.queue_messages;
-        (waiting > 0).then(|| format!("{waiting} messages wait for {:?}", self.client))
-    }
 }
 
 /// The positions of the messages in a buffer.

@@ -250,9 +250,10 @@ impl Data {
         if !self.links.is_idle() {
             return Some("a link is down or has something to write".into());
         }
-        let mut subscribers = self.subscribers.values();
-        let pending_work = subscribers.find_map(|subscriber| subscriber.pending_work(&self.core));
-        pending_work.or_else(|| self.publishers.values().find_map(Publisher::pending_work))
+        if stats.queued_messages > 0 {
+            return Some(format!("{} messages are queued", stats.queued_messages));
+        }
+        self.publishers.values().find_map(Publisher::pending_work)
     }
 
     fn follow(&mut self, membership: Arc<Membership>, now: Time, outside: &mut Outside<'_>) {
