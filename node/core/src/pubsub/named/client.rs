@@ -312,9 +312,6 @@ impl NamedClient {
     /// Whether this node takes over a client to which no node delivers. The node with the client's
     /// oldest connection goes first.
     fn may_take_over(&mut self, context: &Context, is_known: bool) -> bool {
-        if self.awaits_first_answers(context) {
-            return false;
-        }
         let (me, now) = (context.me, context.now);
         let since = *self.vacant_since.get_or_insert(now);
         let waited = now.saturating_sub(since);
@@ -331,7 +328,7 @@ impl NamedClient {
             other.has_answered && (is_before || waited >= TAKEOVER_PRECEDENCE)
         });
         let may = is_known && is_first && !self.is_silent || waited >= TAKEOVER_ANSWER_TIMEOUT;
-        may && !self.is_leaving && !context.has_stood_still()
+        may && !self.is_leaving && !context.has_stood_still() && !self.awaits_first_answers(context)
     }
 
     /// A new connection lacks the earlier messages, and the client's other nodes would skip these
@@ -430,7 +427,10 @@ impl NamedClient {
                 progress.set_alone_until(0);
             }
             other.since = since;
-            other.has_answered |= state.answers;
+            if state.answers && !std::mem::replace(&mut other.has_answered, true) {
+                // The sender learns of a vacancy only now, so its time to go first begins anew.
+                self.vacant_since = None;
+            }
             other.answers |= state.asks;
             other.is_due |= state.asks || is_behind;
             if state.asks {
