@@ -157,9 +157,11 @@ fn check_holes(
         let is_unsent = sent.acked.is_none()
             && history.has_hit(&sent.nodes, &[Crash], sent.at, history.arrival(sent.at))
             && !received.keys().any(is_later);
-        let is_excused = is_unsent || is_passed_over(history, subscriber, sent);
-        let broken =
-            survivors.find(|it| !is_excused && !may_not_reach(history, sent, it.node, it.from));
+        let broken = survivors.find(|cover| {
+            !is_unsent
+                && !may_not_reach(history, sent, cover.node, cover.from)
+                && !is_passed_over(history, subscriber, sent, cover.node)
+        });
 
         let is_reported = broken.is_some() && reported > 0;
         reported -= u64::from(is_reported);
@@ -172,18 +174,26 @@ fn check_holes(
 }
 
 /// Whether a connection that began too late for a message has delivered a later one of its origin,
-/// after it has waited in vain for the older connections. Their nodes then skip the message.
-fn is_passed_over(history: &History, subscriber: &FailoverSubscriber, sent: &Sent) -> bool {
+/// after it has waited in vain for this `node`, which then skips the message.
+fn is_passed_over(
+    history: &History,
+    subscriber: &FailoverSubscriber,
+    sent: &Sent,
+    node: Node,
+) -> bool {
     let mut receipts = subscriber.received.iter();
     let next = receipts.find(|it| {
         let other = &history.messages[it.message as usize];
         other.at > sent.at && other.nodes.iter().any(|node| sent.nodes.contains(node))
     });
-    next.is_some_and(|it| {
-        let opened = subscriber.connections[it.connection].from;
-        sent.at < opened + history.transit
-            && it.at >= opened + ANSWER_TIMEOUT
-            && history.had(APART, opened, opened)
+    next.is_some_and(|receipt| {
+        let connection = &subscriber.connections[receipt.connection];
+        let given_up = connection.from + ANSWER_TIMEOUT;
+        let mut faults = history.faults_in(APART, given_up, given_up);
+        let asked = connection.from + history.transit;
+        sent.at < asked
+            && receipt.at >= given_up
+            && faults.any(|it| it.from <= asked && it.separates(connection.node, node))
     })
 }
 

@@ -80,7 +80,7 @@ impl Fault {
         sent.is_ordered || sent.nodes.iter().any(|it| self.separates(*it, node))
     }
 
-    fn separates(&self, one: Node, other: Node) -> bool {
+    pub(super) fn separates(&self, one: Node, other: Node) -> bool {
         let is_across = self.nodes.contains(&one) != self.nodes.contains(&other);
         one != other && (self.nodes.is_empty() || is_across)
     }

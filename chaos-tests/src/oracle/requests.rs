@@ -51,8 +51,8 @@ fn was_on_its_way(history: &History, request: &Request, end: Time) -> bool {
     let due = sent.at + request.deadline + history.transit;
     let is_node_lost =
         sent.answered.is_none() && history.has_hit(&sent.nodes, &[Crash], Time::ZERO, due);
-    let was_cut = history.had(&[Cut], sent.at, due) && end <= history.arrival(due);
-    request.is_remote && (end <= due || was_cut || is_node_lost)
+    let was_cut = history.had(&[Cut], sent.at, due);
+    request.is_remote && (end <= due || (was_cut || is_node_lost) && end <= history.arrival(due))
 }
 
 /// Whether a request may end with this error. Before the quiet end of a run, workers can be late

@@ -76,7 +76,7 @@ fn sources(subscriber: &FailoverSubscriber) -> usize {
 }
 
 #[test]
-fn a_rolling_restart_repeats_and_loses_no_message_of_an_application() {
+fn a_rolling_restart_reorders_and_loses_no_message_of_an_application() {
     let world = restart_all(|world, host| {
         world.leave(world.process_at(host).unwrap()).unwrap();
     });

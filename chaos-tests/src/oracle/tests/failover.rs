@@ -63,6 +63,8 @@ fn only_a_connection_that_begins_in_a_cut_passes_over_the_messages_of_an_older_o
 
     allows(Kind::MissedInFailover, history)
         .unless(&path("received/0/at"), at(13))
+        .unless("faults/0/until", at(13))
+        .unless("faults/0/nodes", json!([4]))
         .unless(&path("connections/1/from"), at(10))
         .unless(&path("received/0/connection"), 0)
         .unless("faults/0/from", at(12))

@@ -69,5 +69,6 @@ fn only_a_requester_on_another_host_waits_for_the_network() {
     set(&mut history, "requests/0/sent/abandoned", at(30));
     allows(Kind::Overdue, with(history, fault("Crash", false)))
         .unless("faults/0/from", at(18))
+        .unless("requests/0/sent/abandoned", at(31))
         .unless("faults/0/nodes", json!([2]));
 }
