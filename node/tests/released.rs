@@ -5,6 +5,7 @@
 #[allow(dead_code, clippy::type_complexity, reason = "it only has to compile")]
 mod released {
     mod config;
+    mod following;
     mod gossip;
     mod keys;
     mod new_types;

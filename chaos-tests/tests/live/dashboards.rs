@@ -349,12 +349,19 @@ fn every_hand_written_alert_fires_in_a_scenario() {
 
 /// Routes and silences of users name these alerts.
 const RELEASED: &str = "\
-    AllRestarted ConfigDrift DiskFails DiskFillingUp DrainStuck Drops EdgeAway EndpointDown \
-    FileSetAside GossipStarved GroupDrops JoinsRefused LatencyHigh LinkBacklog LinkDown \
-    LinkRelayed MemberDead MembersMissing MessagesUnexplained NoDescriptors NoNodes NodeDown \
-    NodeLost NodeRestarts NotReady OwnershipFlapping QueueFillingUp QueueOutage QueueWithoutCopy \
-    RequestsFail SlowConsumer Standby SuspicionStorm TasksDead TasksUnattended ValuesEvicted \
-    ValuesFillingUp ViewsDisagree WrongServerKey";
+    AcksWait AllRestarted CertificateExpired CertificateExpiring ClientsDenied ClientsRefused \
+    ConfigDrift DataAtRisk DataMissing DeadLetters DeadLettersDropped DiskFails DiskFillingUp \
+    DiskSlow DrainStuck Drops EdgeAway EdgeDuplicate EndpointDown FileSetAside FindingsAlternate \
+    FindingsMissing GossipStarved GroupDrops GroupExpired JoinsRefused LatencyHigh LinkBacklog \
+    LinkDown LinkLossy LinkRelayed MaxConnections MemberDead MemberSuspect MembersMissing \
+    MessagesUnexplained MoveStuck NoDataDir NoDescriptors NoNodes NoRoomAfterLoss NodeAlone \
+    NodeDown NodeLost NodeRestarts NotReady OutboxFull OwnershipFlapping PublishersThrottled \
+    QueueBehind QueueFailing QueueFillingUp QueueOutage QueuePaused QueueWithoutCopy \
+    ReloadRefused RequestsFail RuleEnding RuleRemoved RuleWithoutKey ScrapePassword SeedsGone \
+    ServiceDown ServiceUnknown SingleCopy SlowConsumer Standby StrayQueues SubscriberDuplicate \
+    SuspicionStorm TasksDead TasksOverBudget TasksTooOld TasksUnattended UplinkBehind \
+    UplinkOffline UplinkRefused ValuesEvicted ValuesFillingUp ValuesLackMemory ViewsDisagree \
+    WorkerBroken WrongServerKey";
 
 #[test]
 fn released_alerts_keep_their_names() {

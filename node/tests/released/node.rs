@@ -17,6 +17,7 @@ fn node() {
     let _: fn(&Node) -> StopHandle = Node::stop_handle;
     let _: fn(&Node) -> ReloadHandle = Node::reload_handle;
     let _: fn(Node) -> Result<(), Fatal> = Node::wait;
+    let _: fn(&Node, fn(&str)) = Node::follow_drain;
 }
 
 fn reload() {
