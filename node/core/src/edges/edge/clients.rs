@@ -299,7 +299,7 @@ impl Edge {
             let both = [message(&frames[..3]), message(&frames)].concat();
             proxy.register(&mut self.sessions, name.to_vec().into(), both.into(), None);
         } else {
-            let command = message(&[b"$zmesh.unsubscribe", prefix, group]);
+            let command = message(&[&b"$zmesh.unsubscribe"[..], prefix, group]);
             proxy.unregister(&mut self.sessions, name, command.into());
         }
         self.wake();
