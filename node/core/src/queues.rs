@@ -133,10 +133,10 @@ impl Queues {
     }
 
     /// Handles a message that this node has sent to the peer `to`, which has gone without acking
-    /// it. If the message reports tasks as done, the report is saved for the queue's next owner.
+    /// it. If the message reports the outcomes of tasks, it is saved for the queue's next owner.
     /// The caller must call [`Queues::handle_mesh`] afterwards.
     pub(crate) fn note_lost(&mut self, to: Instance, message: &Message) {
-        self.workers.note_lost(&self.context, to, message);
+        self.workers.note_lost(&mut self.context, to, message);
     }
 
     /// Does the work that is due at [`Queues::next_deadline`].

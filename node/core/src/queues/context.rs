@@ -7,6 +7,7 @@ mod incoming;
 mod line;
 mod outbox;
 mod steps;
+mod stranded;
 mod windows;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,6 +23,7 @@ pub(super) use self::line::Line;
 use self::outbox::Outbox;
 pub(super) use self::outbox::{Acks, PeerQueue};
 use self::steps::Steps;
+use self::stranded::Stranded;
 use self::windows::Windows;
 pub(super) use self::windows::{Permit, Route};
 use super::copy::{Deduplication, QueueCopy, Store};
@@ -63,6 +65,7 @@ pub(super) struct Context {
     pub(super) windows: Windows,
     pub(super) steps: Steps,
     pub(super) outbox: Outbox,
+    pub(super) stranded: Stranded,
     pub(super) outputs: VecDeque<Output>,
     /// The time of the next tick, which checks the timers of all work queues. `None` while nothing
     /// needs checking.
@@ -101,6 +104,7 @@ impl Context {
             windows: Windows::new(limits.window_bytes),
             steps: Steps::new(limits.step_tasks()),
             outbox: Outbox::default(),
+            stranded: Stranded::default(),
             outputs: VecDeque::new(),
             next_tick: None,
             seq: 0,
@@ -270,12 +274,14 @@ impl Context {
         self.next_tick.get_or_insert(self.now + TICK);
     }
 
-    /// Queues a message for the node `to`, or drops the message if that node has gone. Dropping is
-    /// safe, because the node that takes over its queues is sent the whole current state anyway.
+    /// Queues a message for the node `to`, unless that node has gone. The node that takes over its
+    /// queues is then sent the whole current state, and the failures that workers have reported.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if self.mesh.is_live(to) {
             self.wake_link(to);
             self.outbox.push(to, message);
+        } else {
+            self.stranded.keep(&message);
         }
     }
 

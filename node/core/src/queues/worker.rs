@@ -152,15 +152,19 @@ impl Workers {
     }
 
     /// Handles a message that peer `to` had not acked when it went away. If the message reports
-    /// tasks as done, keeps that report for the queue's next owner.
-    pub(super) fn note_lost(&mut self, context: &Context, to: Instance, message: &Message) {
+    /// tasks as done or failed, keeps that report for the queue's next owner.
+    pub(super) fn note_lost(&mut self, context: &mut Context, to: Instance, message: &Message) {
         self.reports.take_back(context, to, message);
+        context.stranded.keep(message);
     }
 
     /// Drops the unsent reports for nodes that have gone, or redirects them to the new owners.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
         self.relay.keep_nodes(context.mesh.live());
         self.reports.handle_nodes(context);
+        for (queue, report) in context.stranded.take() {
+            context.send(context.owner_of(&queue), report);
+        }
     }
 
     /// Sends `peer` the recently relayed `done` reports again, because a new session to it begins.

@@ -12,6 +12,7 @@ mod failing;
 mod full_queues;
 mod isolation;
 mod leaving;
+mod lost_owners;
 mod notices;
 mod operations;
 mod outages;

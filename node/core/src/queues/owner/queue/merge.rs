@@ -302,18 +302,18 @@ fn end_attempt(
     if failed.mark == copy.store().notes().of(id).progress {
         copy.note_progress(context, id, None);
     }
-    if theirs.standing != Standing::Given {
-        return None;
-    }
 
+    // A replica lists the running tasks as ready, and marks them when it is promoted.
+    let is_running = theirs.standing == Standing::Given;
+    let may_be_running = theirs.standing == Standing::Ready && theirs.attempt.is_any();
     let why = failed.failure.why;
-    if why == FailureKind::Rejected && holder.is_none() {
+    if why == FailureKind::Rejected && holder.is_none() && (is_running || may_be_running) {
         return Some(failed.failure);
     }
-    let failures = copy.store().get(id)?.attempt.failures() + 1;
-    let delay = why.delay(&context.rule(copy.name()).jobs, id, failures);
-    if delay.is_some() {
-        copy.note_delay(context, id, delay);
+
+    let due_at = copy.store().notes().of(id).due_at;
+    if is_running || may_be_running && due_at.is_none_or(|at| at <= context.now) {
+        copy.note_retry_delay(context, id, why);
     }
     None
 }

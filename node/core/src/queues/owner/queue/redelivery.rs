@@ -376,6 +376,11 @@ impl Redelivery {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
             State::Ready | State::Later(_) if why == Rejected => {}
             State::Delayed(_) if why == Rejected && attempt.is_any() => {}
+            // A replica does not know which tasks were running when their owner was lost. That
+            // owner may have counted this failure already, so only its delay applies.
+            State::Ready if is_reported && attempt.is_any() && task.tried_by().is_empty() => {
+                return self.postpone(context, copy, id, failure);
+            }
             _ => return,
         }
         let reserved = reservation(copy.store(), id, why, context.awake_time());
@@ -424,6 +429,21 @@ impl Redelivery {
             copy.note(context, id, Note::Suspect);
         }
         self.note_failure(context, copy, id, failure);
+    }
+
+    /// Delays the retry of a ready task, if its worker or the queue's rule asks for that.
+    fn postpone(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        id: TaskId,
+        failure: &Failure,
+    ) {
+        if copy.note_retry_delay(context, id, failure.why) {
+            copy.states().set(id, State::Uncommitted);
+            copy.states().set(id, State::Ready);
+            self.note_failure(context, copy, id, failure);
+        }
     }
 
     /// Stores the error text of a failed task for operators, and counts the failure towards the

@@ -11,7 +11,9 @@ use crate::queues::context::Context;
 use crate::queues::copy::{Held, Ids, QueueCopy, Reader, Store};
 use crate::queues::owner::releases::Releases;
 use crate::queues::sequences::ChangeSeq;
-use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, Note, Piece, TaskId, batches};
+use crate::wire::queues::{
+    BATCH_IDS, Change, FailureKind, FinishedIds, Note, Piece, TaskId, batches,
+};
 
 /// The owner's copy of a queue.
 ///
@@ -230,6 +232,22 @@ impl ReplicatedCopy {
             let millis = delay.unwrap_or_default().as_millis() as u64;
             self.note(context, id, Note::Delay(millis));
         }
+    }
+
+    /// Notes the delay that follows a task's next failure, and returns whether there is one.
+    pub(super) fn note_retry_delay(
+        &mut self,
+        context: &mut Context,
+        id: TaskId,
+        why: FailureKind,
+    ) -> bool {
+        let rule = context.rule(&self.name).jobs;
+        let task = self.copy.store.get(id);
+        let delay = task.and_then(|it| why.delay(&rule, id, it.attempt.failures() + 1));
+        if delay.is_some() {
+            self.note_delay(context, id, delay);
+        }
+        delay.is_some()
     }
 
     /// Removes these tasks and records their ids as finished. Does the same for their duplicates:
