@@ -224,7 +224,7 @@ pub struct Delivery {
     pub worker: Client,
     /// Whether it has a redelivery mark, or `None` for a socket that gets no ids.
     pub is_marked: Option<bool>,
-    /// With edges: whether the task has had another id before, apart from the mark.
+    /// In simulations: whether the task has had another id before, apart from the mark.
     pub has_new_id: bool,
 }
 

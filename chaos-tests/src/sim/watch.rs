@@ -61,6 +61,8 @@ pub struct Watch {
     asked: BTreeMap<(ProcessId, u64), Tag>,
     /// The tasks that applications have got, by their ids.
     task_ids: BTreeMap<Bytes, Id>,
+    /// The first id of each message whose group has several queues, without its mark.
+    first_ids: BTreeMap<Id, Vec<u8>>,
     deliveries: u64,
     groups: Groups,
     members: Members,

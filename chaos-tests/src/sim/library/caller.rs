@@ -218,7 +218,7 @@ impl Part for Caller {
 
     fn pending_work(&self) -> Option<String> {
         let open = self.open.values().next()?;
-        Some(format!("no answer for {open:?}"))
+        (!self.link.is_silent()).then(|| format!("no answer for {open:?}"))
     }
 
     fn crash(&mut self, context: &mut Context<'_, '_>) {

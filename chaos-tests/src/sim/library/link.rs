@@ -35,6 +35,7 @@ pub(super) struct Link {
     current: Option<Connection>,
     retired: Vec<Connection>,
     dial_at: Time,
+    polled_at: Time,
 }
 
 impl Link {
@@ -46,12 +47,19 @@ impl Link {
             current: None,
             retired: Vec::new(),
             dial_at: Time::ZERO,
+            polled_at: Time::ZERO,
         }
     }
 
     /// The connection for new work.
     pub(super) fn current(&self) -> Option<ClientAt> {
         self.current.as_ref()?.client
+    }
+
+    /// Whether the node is silent. A library stays with it until another node answers, so it can
+    /// wait for a lost host for ever.
+    pub(super) fn is_silent(&self) -> bool {
+        (self.current.as_ref()).is_some_and(|it| it.is_silent(self.polled_at))
     }
 
     /// The connection with this name, unless it has ended.
@@ -78,6 +86,7 @@ impl Link {
             lose(ended, &mut events, context);
         }
         let now = context.outside.now;
+        self.polled_at = now;
         for ended in (self.retired).extract_if(.., |it| it.has_ended || it.is_silent(now)) {
             lose(ended, &mut events, context);
         }

@@ -270,7 +270,7 @@ impl Part for Sender {
     fn pending_work(&self) -> Option<String> {
         self.link.current()?;
         let operation = self.open.values().next()?;
-        Some(format!("no answer for {operation:?}"))
+        (!self.link.is_silent()).then(|| format!("no answer for {operation:?}"))
     }
 
     fn crash(&mut self, context: &mut Context<'_, '_>) {

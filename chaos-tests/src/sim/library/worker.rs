@@ -325,7 +325,7 @@ impl Part for Worker {
     fn pending_work(&self) -> Option<String> {
         let mut standings = self.standings.iter();
         let (client, _) = standings.find(|it| *it.1 == Standing::Syncing)?;
-        Some(format!("{client:?} has no answer to its sync"))
+        (!self.link.is_silent()).then(|| format!("{client:?} has no answer to its sync"))
     }
 
     fn crash(&mut self, context: &mut Context<'_, '_>) {

@@ -51,13 +51,17 @@ impl Watch {
             format!("{worker:?} gets Task({task}) as {id:?}")
         });
         self.deliveries += 1;
-        let deliveries = &mut self.history.tasks.get_mut(task as usize)?.deliveries;
-        deliveries.push(Delivery {
+        let known = self.history.tasks.get_mut(task as usize)?;
+        let unmarked = id.and_then(|id| id.split(|byte| *byte == b'.').next());
+        let has_new_id = known.has_several_queues
+            && unmarked.is_some_and(|id| self.first_ids.entry(task).or_insert(id.into()) != id);
+
+        known.deliveries.push(Delivery {
             at: self.now,
             number: self.deliveries,
             worker: name_of(worker),
             is_marked: id.map(|it| it.contains(&b'.')),
-            has_new_id: false,
+            has_new_id,
         });
         if id.is_none() {
             self.finished(task);
