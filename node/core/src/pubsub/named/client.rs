@@ -1,8 +1,11 @@
 //! Decides whether this node or another one delivers to a named client, based on the reports that
 //! the client's nodes exchange.
 
+mod vacancy;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::vacancy::{Age, Vacancy};
 use crate::invariants::invariant;
 use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Output;
@@ -11,8 +14,7 @@ use crate::pubsub::context::Context;
 use crate::pubsub::remote::Remote;
 use crate::pubsub::subscribers::client::Client;
 use crate::pubsub::timers::{
-    FORMER_CONNECTION_LASTS, RECHECK_TENURE_AFTER, SAME_CONNECT_TIME, TAKE_OVER_AFTER,
-    TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE,
+    FORMER_CONNECTION_LASTS, RECHECK_TENURE_AFTER, TAKE_OVER_AFTER, TAKEOVER_ANSWER_TIMEOUT,
 };
 use crate::wire::pubsub::{ClientState, Tenure};
 use crate::wire::{SessionEpoch, StreamId};
@@ -32,8 +34,7 @@ pub(super) struct NamedClient {
     pub(super) client: ClientId,
     since: Time,
     tenure: Tenure,
-    /// Since when no node has been delivering to the client, as far as this node knows.
-    vacant_since: Option<Time>,
+    vacancy: Option<Vacancy>,
     /// Since when this node has been asking the client's other nodes whether one of them has taken
     /// over delivery. Meanwhile, this node suspends its own deliveries.
     recheck_since: Option<Time>,
@@ -67,6 +68,7 @@ struct Other {
     reported: u64,
     /// Since when the client is connected to the other node.
     since: Time,
+    age: Age,
     is_due: bool,
     asks: bool,
     answers: bool,
@@ -83,7 +85,7 @@ impl NamedClient {
             client,
             since: now,
             tenure: Tenure::default(),
-            vacant_since: None,
+            vacancy: None,
             recheck_since: None,
             is_silent: false,
             is_leaving: false,
@@ -199,6 +201,7 @@ impl NamedClient {
                 epoch,
                 reported: 0,
                 since: context.now,
+                age: Age::Same,
                 is_due: true,
                 asks: true,
                 answers: false,
@@ -241,7 +244,7 @@ impl NamedClient {
             self.take_over(context);
         }
         if takes_over || !is_vacant {
-            self.vacant_since = None;
+            self.vacancy = None;
         }
         let is_mine = self.tenure.node == Some(me);
         if is_mine {
@@ -309,38 +312,6 @@ impl NamedClient {
         stays && (is_new || is_reachable(context, node))
     }
 
-    /// Whether this node takes over a client to which no node delivers. The node with the client's
-    /// oldest connection goes first.
-    fn may_take_over(&mut self, context: &Context, is_known: bool) -> bool {
-        let (me, now) = (context.me, context.now);
-        let since = *self.vacant_since.get_or_insert(now);
-        let waited = now.saturating_sub(since);
-        // Wait, for a limited time, until all nodes know of this connection. Until then, another
-        // node may deliver in the belief that it is the client's only node.
-        let is_known = is_known || now.saturating_sub(self.since) >= SAME_CONNECT_TIME;
-        let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
-        let mut others = self.others.iter().filter(reachable);
-        let is_first = others.all(|(node, other)| {
-            let is_before = match self.since.abs_diff(other.since) < SAME_CONNECT_TIME {
-                true => me < *node,
-                false => self.since < other.since,
-            };
-            other.has_answered && (is_before || waited >= TAKEOVER_PRECEDENCE)
-        });
-        let may = is_known && is_first && !self.is_silent || waited >= TAKEOVER_ANSWER_TIMEOUT;
-        may && !self.is_leaving && !context.has_stood_still() && !self.awaits_first_answers(context)
-    }
-
-    /// A new connection lacks the earlier messages, and the client's other nodes would skip these
-    /// once it delivers later ones. So it also waits for silent nodes: after a cut, the client can
-    /// return before the links do.
-    fn awaits_first_answers(&self, context: &Context) -> bool {
-        let may_run = |node| (context.peers.by_instance(node)).is_some_and(|it| !is_out(it));
-        let mut others = self.others.iter();
-        context.now.saturating_sub(self.since) < TAKEOVER_ANSWER_TIMEOUT
-            && others.any(|(node, other)| !other.has_answered && may_run(*node))
-    }
-
     /// Starts asking the client's other nodes who has the tenure, if one may have taken over while
     /// out of contact. Ends that check when all have answered or gone, or after a timeout.
     fn update_recheck(&mut self, context: &Context) {
@@ -387,10 +358,11 @@ impl NamedClient {
     ) {
         let connected = Time::from_millis(state.connected_ms);
         let since = context.now.saturating_sub(connected);
+        let age = Age::of(connected, context.now.saturating_sub(self.since));
         // Find out whether the sender's connection to the client may date from before a restart of
         // the client's program. If so, the sender's claim that the client has its last values is
         // ignored below, because the restarted program needs them again.
-        let is_older = since + SAME_CONNECT_TIME < self.since;
+        let is_older = age == Age::Older;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
         let (was_mine, mut crossed) = (self.tenure.node == Some(context.me), Vec::new());
@@ -427,10 +399,8 @@ impl NamedClient {
                 progress.set_alone_until(0);
             }
             other.since = since;
-            if state.answers && !std::mem::replace(&mut other.has_answered, true) {
-                // The sender learns of a vacancy only now, so its time to go first begins anew.
-                self.vacant_since = None;
-            }
+            other.age = age;
+            other.has_answered |= state.answers;
             other.answers |= state.asks;
             other.is_due |= state.asks || is_behind;
             if state.asks {
@@ -462,7 +432,8 @@ impl NamedClient {
             name: name.to_vec(),
             tenure: self.tenure,
             connected_ms: context.now.saturating_sub(self.since).as_millis() as u64,
-            asks: std::mem::take(&mut other.asks),
+            // Repeat an open question, because it is lost if the other node's connection ends.
+            asks: std::mem::take(&mut other.asks) || !other.has_answered,
             answers: std::mem::take(&mut other.answers),
             received,
         })

@@ -1,6 +1,7 @@
 //! A client that is connected to several nodes under one name: one of them delivers, and another
 //! takes over without a loss.
 
+mod reconnects;
 mod terms;
 mod three_nodes;
 
@@ -17,6 +18,7 @@ use super::world::{A, B, C, World};
 use crate::support::{is_fetch, nothing};
 
 /// A program whose SUB socket is connected to several nodes.
+#[derive(Default)]
 struct Program {
     connections: BTreeMap<u64, Connection>,
     /// How often it received each message.
@@ -37,12 +39,7 @@ struct Connection {
 impl Program {
     /// Connects to these nodes, and waits until one of them delivers.
     fn connect(world: &mut World, nodes: &[u64]) -> Self {
-        let mut program = Self {
-            connections: BTreeMap::new(),
-            received: BTreeMap::new(),
-            confirmations: 0,
-            marks: Vec::new(),
-        };
+        let mut program = Self::default();
         for node in nodes {
             program.connect_to(world, *node);
         }
@@ -201,29 +198,6 @@ fn a_node_that_was_cut_off_does_not_deliver_again() {
     }
     assert_eq!(program.counts(), (count, 0));
     assert_eq!(program.delivering(&world).len(), 1);
-}
-
-#[test]
-fn a_client_that_returns_from_a_cut_before_the_links_misses_nothing() {
-    let mut world = World::new(&Plan::direct());
-    let mut program = Program::connect(&mut world, &[A, B]);
-    let victim = program.delivering(&world)[0];
-    let others: Vec<u64> = [A, B, C].into_iter().filter(|it| *it != victim).collect();
-    let until = world.mesh.now + Duration::from_secs(8);
-    world.mesh.cut_off(victim, &others, until);
-    program.connections.get_mut(&victim).unwrap().is_up = false;
-    let mut count = publish(&mut world);
-    program.run(&mut world, Duration::from_secs(6));
-
-    let before = program.connections[&victim].client;
-    program.connect_to(&mut world, victim);
-    world.mesh.input(victim, Input::ClientClosed(before));
-    for _ in 0..60 {
-        count += publish(&mut world);
-        program.run(&mut world, Duration::from_millis(100));
-    }
-    program.run(&mut world, Duration::from_secs(1));
-    assert_eq!(program.counts(), (count, 0));
 }
 
 #[test]

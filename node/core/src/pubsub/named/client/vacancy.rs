@@ -1,0 +1,86 @@
+//! Decides which node takes over a named client to which none delivers.
+//!
+//! The oldest connection goes first. A younger one lacks earlier messages, and the other nodes
+//! would skip these as soon as it reports later ones.
+
+use super::{NamedClient, Other, is_out, is_reachable};
+use crate::mesh::{Instance, Time};
+use crate::pubsub::context::Context;
+use crate::pubsub::timers::{SAME_CONNECT_TIME, TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE};
+
+/// A period in which no node delivers to the client, as far as this node knows.
+#[derive(Debug)]
+pub(super) struct Vacancy {
+    since: Time,
+    /// Since when this node has had all answers. Before that, the others were waiting, too.
+    informed_since: Option<Time>,
+}
+
+/// How the client's connection to another node compares with the one to this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Age {
+    Older,
+    Same,
+    Younger,
+}
+
+impl Age {
+    /// Compares durations, because the other connection can be older than this node's clock.
+    pub(super) fn of(other: Time, own: Time) -> Self {
+        if other.abs_diff(own) < SAME_CONNECT_TIME {
+            Self::Same
+        } else if other > own {
+            Self::Older
+        } else {
+            Self::Younger
+        }
+    }
+}
+
+impl NamedClient {
+    /// Whether this node takes over now. `is_known` says whether all members know that the client
+    /// is connected here.
+    pub(super) fn may_take_over(&mut self, context: &Context, is_known: bool) -> bool {
+        let now = context.now;
+        // Wait, for a limited time, until all nodes know of this connection. Until then, another
+        // node may deliver in the belief that it is the client's only node.
+        let is_known = is_known || now.saturating_sub(self.since) >= SAME_CONNECT_TIME;
+        let is_informed = is_known && self.rivals(context).all(|(_, other)| other.has_answered);
+        let is_first = self.rivals(context).all(|(node, other)| match other.age {
+            Age::Older => false,
+            Age::Same => context.me < *node,
+            Age::Younger => true,
+        });
+
+        let vacancy = self.vacancy.get_or_insert(Vacancy {
+            since: now,
+            informed_since: None,
+        });
+        vacancy.informed_since = is_informed.then(|| vacancy.informed_since.unwrap_or(now));
+        let has_turn = vacancy
+            .informed_since
+            .is_some_and(|since| is_first || now >= since + TAKEOVER_PRECEDENCE);
+        let is_overdue = now >= vacancy.since + TAKEOVER_ANSWER_TIMEOUT;
+
+        (has_turn && !self.is_silent || is_overdue)
+            && !self.is_leaving
+            && !self.is_too_new(context)
+            && !context.has_stood_still()
+    }
+
+    fn rivals(&self, context: &Context) -> impl Iterator<Item = (&Instance, &Other)> {
+        let others = self.others.iter();
+        others.filter(|(node, _)| is_reachable(context, **node))
+    }
+
+    /// A new connection waits for each one that may be older, also at a silent node: after a cut,
+    /// the client can return before the links do.
+    fn is_too_new(&self, context: &Context) -> bool {
+        context.now < self.since + TAKEOVER_ANSWER_TIMEOUT
+            && self.others.iter().any(|(node, other)| {
+                let may_be_older = !other.has_answered || other.age == Age::Older;
+                let peer = context.peers.by_instance(*node);
+                may_be_older && peer.is_some_and(|it| !is_out(it))
+            })
+    }
+}
