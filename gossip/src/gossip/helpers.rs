@@ -79,9 +79,12 @@ impl Helpers {
         result.map(|result| *result = Some(outcome)).is_some()
     }
 
-    /// Whether one of the first helpers has not answered.
+    /// Whether one of the first helpers has not answered. None was asked if the target's record
+    /// was removed during the probe.
     pub(super) fn lacks_answer(&self) -> bool {
-        self.first.iter().any(|id| self.results[id].is_none())
+        self.first
+            .iter()
+            .any(|id| self.results.get(id) == Some(&None))
     }
 
     /// The helpers whose result confirms a suspicion.
