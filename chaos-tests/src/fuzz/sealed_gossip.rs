@@ -10,18 +10,17 @@ use super::script::Script;
 /// Runs a script. Its first byte selects whether the rest is a packet, or the changes to a valid
 /// one.
 pub fn run(bytes: &[u8]) {
-    let guard = Guard::new(Security {
-        keys: vec![KeyPair::of_secret([7; 32]), KeyPair::of_secret([8; 32])],
-        ..Security::default()
-    });
     let mut script = Script::new(bytes);
     if script.flag() {
+        // The fuzzer copies valid packets from the comparisons below, so these keys are others.
         assert!(
-            guard.open(script.rest()).is_err(),
+            guard_with([5, 6]).open(script.rest()).is_err(),
             "it was not encrypted with this key"
         );
         return;
     }
+
+    let guard = guard_with([7, 8]);
     let length = script.below(64);
     let packet = script.bytes(length).to_vec();
     let mut sealed = Sealing::default().seal(&guard, "", packet.clone());
@@ -31,6 +30,13 @@ pub fn run(bytes: &[u8]) {
     if let Ok(opened) = opened {
         assert_eq!(opened, (packet.into(), true));
     }
+}
+
+fn guard_with(secrets: [u8; 2]) -> Guard {
+    Guard::new(Security {
+        keys: secrets.map(|byte| KeyPair::of_secret([byte; 32])).into(),
+        ..Security::default()
+    })
 }
 
 /// Initial inputs, including packets that are too short or changed.
