@@ -195,7 +195,10 @@ impl Redelivery {
             // Mark a task from a former owner as redelivered even if this worker never saw it,
             // because other workers may have.
             let is_inherited = matches!(state, Some(State::Given(None, _)));
-            if !is_unseen || is_inherited {
+            if state == Some(State::Ready) && is_given_back && failure.why != FailureKind::Rejected
+            {
+                self.postpone(context, copy, id, failure);
+            } else if !is_unseen || is_inherited {
                 let workers = consumers.pool_mut();
                 self.redeliver(context, copy, workers, (id, Some(worker_id)), failure);
             } else if matches!(state, Some(State::Given(Some(by), _)) if by == worker_id) {
@@ -376,11 +379,6 @@ impl Redelivery {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
             State::Ready | State::Later(_) if why == Rejected => {}
             State::Delayed(_) if why == Rejected && attempt.is_any() => {}
-            // A replica does not know which tasks were running when their owner was lost. That
-            // owner may have counted this failure already, so only its delay applies.
-            State::Ready if is_reported && attempt.is_any() && task.tried_by().is_empty() => {
-                return self.postpone(context, copy, id, failure);
-            }
             _ => return,
         }
         let reserved = reservation(copy.store(), id, why, context.awake_time());
@@ -431,7 +429,8 @@ impl Redelivery {
         self.note_failure(context, copy, id, failure);
     }
 
-    /// Delays the retry of a ready task, if its worker or the queue's rule asks for that.
+    /// Applies a failure to a task that is ready because its owner was lost while it ran. That
+    /// owner may have counted the failure already, so only the delay of the retry applies.
     fn postpone(
         &mut self,
         context: &mut Context,
@@ -439,7 +438,9 @@ impl Redelivery {
         id: TaskId,
         failure: &Failure,
     ) {
-        if copy.note_retry_delay(context, id, failure.why) {
+        let task = copy.store().get(id);
+        let is_inherited = task.is_some_and(|it| it.attempt.is_any() && it.tried_by().is_empty());
+        if is_inherited && copy.note_retry_delay(context, id, failure.why) {
             copy.states().set(id, State::Uncommitted);
             copy.states().set(id, State::Ready);
             self.note_failure(context, copy, id, failure);
