@@ -55,6 +55,7 @@ pub struct Watch {
     pub deaths: Option<Vec<(Time, ProcessId, Instance)>>,
     now: Time,
     connections: BTreeMap<ClientAt, Connection>,
+    ended: BTreeSet<ProcessId>,
     /// All that each node has got from its clients.
     taken: BTreeMap<ProcessId, Vec<Tag>>,
     /// The requests of each node, by the numbers in their ids.
@@ -172,6 +173,7 @@ impl Watch {
     /// Records an attempt to send something.
     pub fn attempt(&mut self, client: ClientAt, tag: Tag) {
         let now = self.now;
+        let has_ended = self.ended.contains(&client.0);
         let Some(sent) = self.sent_mut(tag) else {
             return;
         };
@@ -184,6 +186,8 @@ impl Watch {
             sent.nodes.push(client.0.0);
         }
         if sent.wants_answer {
+            // A client can go on sending to a lost host, because nothing closes its connection.
+            sent.abandoned = has_ended.then_some(now);
             self.connection(client).unanswered.insert(tag);
             self.trace(|| format!("{client:?} sends {tag:?}"));
         }
@@ -228,6 +232,7 @@ impl Watch {
             self.closed(client);
         }
         self.members.end(process);
+        self.ended.insert(process);
         let mut taken = self.taken.remove(&process).unwrap_or_default();
         taken.retain(|tag| self.sent_mut(*tag).is_some_and(|it| it.acked.is_none()));
         taken
