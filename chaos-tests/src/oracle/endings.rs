@@ -33,16 +33,15 @@ pub enum Cancelled {
     Unknown,
 }
 
-/// Whether a cancellation may have removed a task without saying so. Its answer can be lost. And if
-/// the owner fails just before it answers, the next one says that the task was finished.
+/// Whether a cancellation may have removed a task without saying so. Its answer can be lost. And an
+/// owner that was apart from the former one can learn only that the task is finished.
 pub(super) fn may_be_removed(history: &History, task: &Task) -> bool {
     let Cancellations { attempts, answers } = &task.cancellations;
     let Some(&first) = attempts.first() else {
         return false;
     };
     let mut finished = answers.iter().filter(|it| it.1 == Cancelled::Finished);
-    attempts.len() > answers.len()
-        || finished.any(|(at, _)| history.had(&[Crash, Pause, Outage, Cut], first, *at))
+    attempts.len() > answers.len() || finished.any(|(at, _)| history.had(APART, first, *at))
 }
 
 pub(super) fn check(history: &History, verdict: &mut Verdict) {

@@ -52,11 +52,11 @@ fn an_acked_task_is_unknown_only_in_a_cut_or_after_its_loss() {
 }
 
 #[test]
-fn a_waiting_task_counts_as_finished_only_if_its_owner_failed_during_the_cancellation() {
-    let history = with(cancelled(waiting(), "Finished"), fault("Crash", false));
+fn a_waiting_task_counts_as_finished_only_if_nodes_were_apart_during_the_cancellation() {
+    let history = with(cancelled(waiting(), "Finished"), fault("Cut", false));
 
     allows(Kind::WrongCancellation, history)
-        .unless("faults/0/effect", "Drain")
+        .unless("faults/0/effect", "Crash")
         .unless("faults/0/until", at(14))
         .unless("faults/0/from", at(17));
 }

@@ -137,6 +137,26 @@ fn an_owner_whose_replica_has_taken_over_does_not_answer_in_time() {
 }
 
 #[test]
+fn a_cancelled_task_is_not_finished_at_an_owner_that_takes_over_before_the_answer() {
+    for dies in [false, true] {
+        let mut jobs = Jobs::new();
+        let id = jobs.track(jobs.third, "a", HOUR);
+        jobs.mesh.separated.insert((jobs.replica, jobs.owner));
+        let client = jobs.begin_cancel(jobs.third, &id);
+        match dies {
+            true => jobs.kill(jobs.owner),
+            false => jobs.begin_handoff(),
+        }
+        jobs.pass(1);
+        jobs.mesh.separated.clear();
+
+        for outcome in [jobs.outcome(client), jobs.cancel(jobs.third, &id)] {
+            assert!(matches!(&*outcome, "removed" | "cancelled"), "{outcome}");
+        }
+    }
+}
+
+#[test]
 fn a_task_in_a_slow_handoff_is_not_unknown() {
     let mut jobs = Jobs::new();
     let id = jobs.track(jobs.third, "a", HOUR);

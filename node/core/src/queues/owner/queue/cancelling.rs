@@ -70,6 +70,9 @@ impl OwnedQueue {
                     _ => Verdict::Removed,
                 };
                 self.counts.cancelled += 1;
+                // The queue can move before the answer is final, and its next owner must not take
+                // the task for done.
+                self.remember(context, id, Verdict::Later);
                 self.copy.finish(context, vec![found]);
                 verdict
             }
@@ -99,21 +102,30 @@ impl OwnedQueue {
         // promise that the task never ran. The former replica may have missed the cancellation,
         // taken over the queue, and delivered the task.
         let is_same_replica = cancellation.replica == self.feeds().first_change();
+        let unanswered = key_of(cancellation.task, Verdict::Later);
         let verdict = match cancellation.verdict {
+            Verdict::Finished if self.copy().deduplication.is_recent(unanswered) => {
+                Verdict::Removed
+            }
             Verdict::Cancelled if !is_same_replica => Verdict::Removed,
             verdict => verdict,
         };
         if remembered(self.copy(), cancellation.task) == Verdict::Finished
             && verdict != Verdict::Finished
         {
-            let id = MessageId {
-                tasks: Vec::new(),
-                ..MessageId::new(key_of(cancellation.task, verdict), cancellation.task)
-            };
-            let piece = Piece::of_message_ids(vec![id]);
-            self.copy.change(context, Change::Merge(piece));
+            self.remember(context, cancellation.task, verdict);
         }
         Some(verdict)
+    }
+
+    /// Stores the answer to a cancellation. `Later` stands for one that is not final yet.
+    fn remember(&mut self, context: &mut Context, task: TaskId, verdict: Verdict) {
+        let id = MessageId {
+            tasks: Vec::new(),
+            ..MessageId::new(key_of(task, verdict), task)
+        };
+        let piece = Piece::of_message_ids(vec![id]);
+        self.copy.change(context, Change::Merge(piece));
     }
 
     /// Finds the task id of a committed push. That is `own`, the id that the pusher's node has
@@ -160,6 +172,7 @@ fn remembered(copy: &QueueCopy, id: TaskId) -> Verdict {
 fn key_of(id: TaskId, verdict: Verdict) -> u128 {
     let purpose = match verdict {
         Verdict::Cancelled => "zmesh v1 cancelled task",
+        Verdict::Later => "zmesh v1 cancelling task",
         _ => "zmesh v1 removed task",
     };
     let hash = blake3::derive_key(purpose, &id.as_key().to_be_bytes());
