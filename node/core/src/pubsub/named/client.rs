@@ -380,7 +380,10 @@ impl NamedClient {
                 }
             }
         }
-        if state.tenure > self.tenure {
+        if was_mine && self.wins_tie(state.tenure, from, age) {
+            self.tenure = state.tenure.next(Some(context.me));
+            self.report_to_all();
+        } else if state.tenure > self.tenure {
             // Adopt the sender's newer tenure, but give it up at once if it names this node. It was
             // then meant for an earlier connection of the client, whose queue is gone.
             self.give_up(state.tenure, context.me);

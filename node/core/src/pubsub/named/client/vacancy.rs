@@ -7,6 +7,7 @@ use super::{NamedClient, Other, is_out, is_reachable};
 use crate::mesh::{Instance, Time};
 use crate::pubsub::context::Context;
 use crate::pubsub::timers::{SAME_CONNECT_TIME, TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE};
+use crate::wire::pubsub::Tenure;
 
 /// A period in which no node delivers to the client, as far as this node knows.
 #[derive(Debug)]
@@ -66,6 +67,18 @@ impl NamedClient {
             && !self.is_leaving
             && !self.is_too_new(context)
             && !context.has_stood_still()
+    }
+
+    /// Whether this node keeps delivering, although `from`, whose connection has this `age`,
+    /// reports a higher `claim` to the same term. A node that starts alone makes such a claim,
+    /// before the other nodes send it the client's messages.
+    pub(super) fn wins_tie(&self, claim: Tenure, from: Instance, age: Age) -> bool {
+        let is_younger = claim.node.is_some_and(|node| match node == from {
+            true => age == Age::Younger,
+            false => (self.others.get(&node)).is_some_and(|it| it.age == Age::Younger),
+        });
+        let is_tie = claim > self.tenure && claim.term == self.tenure.term;
+        is_tie && is_younger && !self.is_leaving && !self.is_silent
     }
 
     fn rivals(&self, context: &Context) -> impl Iterator<Item = (&Instance, &Other)> {

@@ -121,3 +121,21 @@ fn a_node_repeats_a_question_that_was_lost() {
     program.run(&mut world, Duration::from_millis(1500));
     assert_eq!(program.delivering(&world), [A]);
 }
+
+#[test]
+fn the_older_connection_keeps_delivering_when_it_meets_one_that_began_alone() {
+    for (older, younger) in [(A, B), (B, A)] {
+        let mut world = World::new(&Plan::direct());
+        let mut program = Program::connect(&mut world, &[older]);
+        let until = world.mesh.now + Duration::from_secs(8);
+        world.mesh.cut_off(younger, &[older, C], until);
+        program.run(&mut world, Duration::from_secs(2));
+
+        program.connect_to(&mut world, younger);
+        program.run(&mut world, Duration::from_secs(5));
+        assert_eq!(program.delivering(&world), [A, B]);
+
+        program.run(&mut world, Duration::from_secs(6));
+        assert_eq!(program.delivering(&world), [older]);
+    }
+}
