@@ -283,8 +283,13 @@ impl Lane {
         if !push.reports_drops {
             return;
         }
-        match self.entries.back_mut().map(|entry| &mut entry.what) {
-            Some(Waiting::Gap(gap)) => *gap += messages,
+        match self.entries.back_mut() {
+            // A report stands at its last message, because a named subscriber's standby discards it
+            // when another node has delivered the message at that position.
+            Some(Entry {
+                at,
+                what: Waiting::Gap(gap),
+            }) => (*at, *gap) = (push.at, *gap + messages),
             _ => self.add(push.at, Waiting::Gap(messages), false),
         }
     }

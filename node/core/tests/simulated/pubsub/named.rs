@@ -1,6 +1,7 @@
 //! A client that is connected to several nodes under one name: one of them delivers, and another
 //! takes over without a loss.
 
+mod overflows;
 mod reconnects;
 mod terms;
 mod three_nodes;

@@ -1,0 +1,55 @@
+//! A standby drops messages that the delivering node still has room for.
+
+use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::mesh::{ClientId, Time};
+
+use crate::mesh::{Mesh, START};
+use crate::support::{plain_rules, wide_limits};
+
+const CLIENT: ClientId = ClientId(1);
+const DELIVERING: u64 = 1;
+const STANDBY: u64 = 2;
+const PUBLISHING: u64 = 3;
+
+/// The standby has room for 3 of 20 messages. Returns the drops that it reports, if the delivering
+/// node ends after it has delivered this many.
+fn reported_after(delivered: u64) -> Vec<Vec<u8>> {
+    let mut mesh = Mesh::of_seed(0, 3, |me| Core::new(me, wide_limits(), START));
+    mesh.accept_links();
+    (1..=3).for_each(|node| mesh.input(node, Input::Joined));
+    let mut rules = plain_rules(&wide_limits());
+    rules.queue.bytes = 3000;
+    mesh.input(STANDBY, Input::Rules(rules));
+    for node in [DELIVERING, STANDBY] {
+        mesh.open(node, CLIENT, ClientKind::Subscriber);
+        for prefix in ["$zmesh.client.desk", "$zmesh.dropped", "news"] {
+            mesh.subscribe(node, CLIENT, prefix.as_bytes());
+        }
+        mesh.pass(Time::from_secs(10));
+    }
+
+    mesh.open(PUBLISHING, CLIENT, ClientKind::Publisher);
+    for _ in 0..20 {
+        mesh.send_frames(PUBLISHING, CLIENT, &[b"news", &[0; 1000]]);
+        mesh.pass(Time::from_millis(10));
+    }
+    for number in 1..=delivered {
+        mesh.at(DELIVERING, |it, now| it.take_segment(CLIENT, now))
+            .unwrap();
+        mesh.input(DELIVERING, Input::ClientAcked(CLIENT, number));
+    }
+    mesh.pass(Time::from_millis(500));
+    mesh.end(DELIVERING);
+    mesh.update_views();
+    mesh.pass(Time::from_secs(10));
+
+    let reports = mesh.read(STANDBY, CLIENT).into_iter();
+    reports.map(|it| it[..2].join(&b' ')).collect()
+}
+
+#[test]
+fn a_standby_reports_its_drops_unless_another_node_has_delivered_them_all() {
+    assert_eq!(reported_after(4), [b"$zmesh.dropped 17"]);
+    assert_eq!(reported_after(19), [b"$zmesh.dropped 17"]);
+    assert!(reported_after(20).is_empty());
+}
