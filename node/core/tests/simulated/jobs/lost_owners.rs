@@ -3,6 +3,7 @@
 use zmesh_core::mesh::Time;
 
 use super::{At, Jobs, NONE, QUEUE};
+use crate::support::wide_limits;
 
 /// Returns the mesh and the worker of each case: at either node, with and without reports of
 /// progress, and whichever node first learns of the loss.
@@ -39,6 +40,27 @@ fn a_rejection_reaches_the_next_owner() {
         assert_eq!(jobs.ids(worker), NONE, "{case}");
         assert_eq!(jobs.counts(), [0, 0, 0, 1], "{case}");
     }
+}
+
+#[test]
+fn rejections_wait_for_a_replica_that_is_promoted_in_steps() {
+    let mut limits = wide_limits();
+    limits.queues.window_bytes = 4 << 10;
+    let mut jobs = Jobs::with_limits(limits);
+    let worker = jobs.worker(jobs.replica, "50");
+    jobs.push(QUEUE, &["job"; 50]);
+    jobs.pass(1);
+
+    jobs.mesh
+        .separated
+        .extend([(jobs.replica, jobs.owner), (jobs.owner, jobs.replica)]);
+    for id in jobs.ids(worker) {
+        jobs.send(worker, &["$zmesh.reject", &id, "invalid"]);
+    }
+    jobs.kill(jobs.owner);
+    jobs.pass(60);
+    assert_eq!(jobs.ids(worker), NONE);
+    assert_eq!(jobs.counts(), [0, 0, 0, 50]);
 }
 
 #[test]
