@@ -67,12 +67,13 @@ pub(super) fn may_change_prefix(history: &History, task: &Task) -> bool {
     task.has_several_queues && history.had(&[Churn], from, history.last_arrival(&task.sent))
 }
 
-/// Whether an unfinished message may have moved to another prefix of its group, under a new id,
-/// while a copy at an absent node has kept the old id.
+/// Whether one side of a long cut may have moved an unfinished message to another prefix of its
+/// group, under a new id, while the other side has kept it.
 pub(super) fn may_have_forked(history: &History, task: &Task, finished: Time) -> bool {
     let may_differ = |it: &Delivery| it.has_new_id || it.is_marked.is_none();
-    let end = finished + history.transit;
+    let unfinished = task.sent.at..=finished + history.transit;
+    let mut cuts = history.minorities.iter();
     task.has_several_queues
         && task.deliveries.iter().any(may_differ)
-        && (history.had(APART, task.sent.at, end) || history.had(&[Crash], task.sent.at, end))
+        && cuts.any(|(from, _)| unfinished.contains(from))
 }

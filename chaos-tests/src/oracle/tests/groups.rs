@@ -101,19 +101,16 @@ fn a_resend_may_reach_another_prefix_only_if_members_change() {
 }
 
 #[test]
-fn an_absent_node_may_fork_only_an_unfinished_message_and_only_once() {
-    for effect in ["Cut", "Crash"] {
-        let returned = tasks(&[task(&[(11, false), (200, true)])]);
-        let mut history = with(returned, fault(effect, true));
-        set(&mut history, "faults/0/until", at(12));
-        set(&mut history, "tasks/0/has_several_queues", json!(true));
-        set(&mut history, "tasks/0/deliveries/1/has_new_id", json!(true));
+fn a_long_cut_may_fork_only_an_unfinished_message_and_only_once() {
+    let mut history = tasks(&[task(&[(11, false), (200, true)])]);
+    set(&mut history, "tasks/0/has_several_queues", json!(true));
+    set(&mut history, "minorities", json!([[at(20), [2]]]));
+    set(&mut history, "tasks/0/deliveries/1/has_new_id", json!(true));
 
-        allows(Kind::TaskReturned, history)
-            .unless("faults/0/until", at(9))
-            .unless("faults/0/effect", "Churn")
-            .unless("tasks/0/has_several_queues", false)
-            .unless("tasks/0/deliveries/1/has_new_id", false)
-            .unless("tasks/0/deliveries/2", redelivery(201));
-    }
+    allows(Kind::TaskReturned, history)
+        .unless("tasks/0/deliveries/1/has_new_id", false)
+        .unless("minorities/0/0", at(21))
+        .unless("minorities/0/0", at(9))
+        .unless("tasks/0/has_several_queues", false)
+        .unless("tasks/0/deliveries/2", redelivery(201));
 }

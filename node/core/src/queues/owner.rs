@@ -12,6 +12,7 @@ mod copies;
 mod groups;
 mod inquiries;
 mod jobs;
+mod moves;
 mod operations;
 mod outboxes;
 mod queue;
@@ -28,6 +29,7 @@ pub(crate) use self::backup::Cursor;
 use self::groups::Groups;
 pub(super) use self::inquiries::Asker;
 use self::inquiries::Unconfirmed;
+use self::moves::Moves;
 use self::queue::{OwnedQueue, Source};
 use self::registry::Registry;
 use super::Limits;
@@ -50,6 +52,7 @@ pub(super) struct QueueOwner {
     queues: Registry,
     admission: Admission,
     groups: Groups,
+    moves: Moves,
     unconfirmed: Unconfirmed,
     /// The queue for which this node last asked a former owner to send more pieces of a hand-off.
     /// The next request is for a queue after this one, so that the queues take turns.
@@ -62,6 +65,7 @@ impl QueueOwner {
             queues: Registry::default(),
             admission: Admission::new(limits),
             groups: Groups::default(),
+            moves: Moves::default(),
             unconfirmed: Unconfirmed::default(),
             asked: Bytes::new(),
         }
@@ -236,6 +240,7 @@ impl QueueOwner {
     /// which can reduce the room for new tasks.
     pub(super) fn check(&mut self, context: &mut Context, replica_bytes: usize) {
         self.groups.observe(context);
+        self.moves.check(context, &mut self.queues);
         let mut due = self.queues.begin_check(context, self.admission.refused());
         self.admission.limit_dead_letters(context, &mut self.queues);
         self.admission
@@ -293,6 +298,8 @@ impl QueueOwner {
             if let Some(fallback) = fallback {
                 let copy = self.queues.all()[queue].copy();
                 let pieces = self.groups.renumber(context, copy, &tasks);
+                self.moves
+                    .note((queue, &fallback), &copy.store, &tasks, &pieces);
                 for piece in pieces {
                     self.merge(context, &fallback, |context, it| {
                         it.merge(context, piece, Source::Paced)

@@ -17,7 +17,7 @@ use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
-use crate::wire::queues::Message;
+use crate::wire::queues::{FinishedIds, Message};
 
 /// How many idle queues each tick visits in round-robin order, for work that is not urgent, such as
 /// dropping tasks older than `max-age`. The second number applies while the node is at its limit of
@@ -163,6 +163,20 @@ impl Registry {
             self.dormant += 1;
         }
         self.queues.get_mut(queue).expect("it was just opened")
+    }
+
+    /// Adds finished ids to a queue. That does not count as a use, so a hidden queue stays hidden.
+    pub(super) fn add_finished(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        ids: Vec<FinishedIds>,
+    ) {
+        if let Some(owned) = self.get_mut(queue) {
+            return owned.add_finished(context, ids);
+        }
+        self.open(context, queue).add_finished(context, ids);
+        self.retire(context, queue);
     }
 
     /// A node acks the changes of a queue up to `seq`. Returns whether the ack is from the current

@@ -117,6 +117,35 @@ fn an_unsubscribed_prefix_still_yields_after_a_restart() {
 }
 
 #[test]
+fn a_returning_disk_does_not_repeat_a_message_that_has_moved_to_another_prefix() {
+    for prefixes in [&["abc", "ab"][..], &["abc", "ab", "abc"]] {
+        let mut stored = Stored::new(2);
+        stored.send(1, &["$zmesh.subscribe", "abc", "billing", "9"]);
+        stored.send(1, &["$zmesh.publish", "1", "abc", "x"]);
+        let outdated = stored.kill(2);
+
+        let mut delivered = Vec::new();
+        for prefix in &prefixes[1..] {
+            stored.mesh.input(1, Input::ClientClosed(CLIENT));
+            stored.mesh.open(1, CLIENT, ClientKind::Dealer);
+            stored.send(1, &["$zmesh.subscribe", prefix, "billing", "9"]);
+            stored.pass(35);
+            delivered = stored.read(1);
+            assert_eq!(delivered.len(), 1, "{prefixes:?}");
+        }
+        let id = delivered[0].strip_suffix(" abc x").unwrap();
+        stored.send(1, &["$zmesh.done", id]);
+
+        // The idempotency key expires, which would hide the repetition.
+        stored.forget_predecessor(1);
+        stored.pass(300);
+        stored.start(outdated);
+        stored.pass(60);
+        assert_eq!(stored.read(1), [""; 0], "{prefixes:?}");
+    }
+}
+
+#[test]
 fn a_disk_brings_its_groups_to_a_node_that_has_started_empty() {
     let mut stored = Stored::with_groups(1);
     let table = stored.kill(1);

@@ -122,7 +122,7 @@ pub(super) fn append(context: &mut Context, copy: &mut ReplicatedCopy, piece: Pi
     }
 }
 
-fn merge_finished(
+pub(super) fn merge_finished(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     chores: &mut Chores,

@@ -1,7 +1,7 @@
 //! The methods of an owned queue that move its tasks between nodes: merging arriving pieces,
 //! filling the replica, and handing the queue off to its next owner.
 
-use super::merge::merge_piece;
+use super::merge::{merge_finished, merge_piece};
 use super::{OwnedQueue, Source};
 use crate::copies::{Amount, Moving};
 use crate::mesh::Instance;
@@ -10,7 +10,7 @@ use crate::queues::copy::Held;
 use crate::queues::owner::releases::Releases;
 use crate::queues::replica::NO_REPLICA;
 use crate::queues::sequences::{ChangeSeq, PieceSeq};
-use crate::wire::queues::{Change, Piece, TaskId};
+use crate::wire::queues::{Change, FinishedIds, Piece, TaskId};
 
 impl OwnedQueue {
     /// Whether the queue has background work left: marking tasks as redelivered, removing tasks
@@ -69,6 +69,15 @@ impl OwnedQueue {
         // Restart the timer after which a group without subscribers drops its messages. The group
         // has just moved here, so its subscribers may not have registered with this owner yet.
         self.activity.attend(context.awake_time());
+    }
+
+    /// Records these ids as finished, and removes their tasks.
+    pub(in crate::queues::owner) fn add_finished(
+        &mut self,
+        context: &mut Context,
+        ids: Vec<FinishedIds>,
+    ) {
+        merge_finished(context, &mut self.copy, &mut self.chores, ids);
     }
 
     /// If node `from`, which has sent `piece`, also has the queue's replica, notes that it has the
