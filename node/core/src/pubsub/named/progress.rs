@@ -41,6 +41,8 @@ pub(crate) struct Progress {
     latest: Option<(OriginStream, Position)>,
     /// For each segment in the client's queue: its queue position, its stream, and its end there.
     waiting: VecDeque<(u64, OriginStream, Position)>,
+    /// For each report of refused messages, by its queue position: the last of these messages.
+    gap_ends: BTreeMap<u64, (OriginStream, Position)>,
     /// The segments that were written to the client's socket and have no TCP ack yet.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
@@ -176,12 +178,19 @@ impl Progress {
         self.waiting.extend(latest);
     }
 
+    /// Notes that the report at position `gap` of the client's queue now includes the messages last
+    /// passed to [`Self::admit`]. The client needs that report until it has received them.
+    pub(crate) fn refused(&mut self, gap: u64) {
+        self.gap_ends.extend(self.latest.map(|end| (gap, end)));
+    }
+
     /// Stops tracking the messages that the client's queue has refused or dropped, once there are
     /// many. `len` is the number of entries in that queue, and `holds` tells whether it still has
     /// the entry at a position.
     pub(crate) fn compact(&mut self, len: usize, holds: impl Fn(u64) -> bool) {
         if self.waiting.len() > 2 * len {
             self.waiting.retain(|(at, ..)| holds(*at));
+            self.gap_ends.retain(|at, _| holds(*at));
         }
     }
 
@@ -232,7 +241,9 @@ impl Progress {
         let is_reported = next.is_some_and(|(at, stream, position)| {
             (*at == first || !self.is_active) && self.received.get(*stream) >= *position
         });
-        is_reported && !self.is_only_here(Some(first))
+        let end = self.gap_ends.get(&first);
+        let is_whole = end.is_none_or(|(stream, position)| self.received.get(*stream) >= *position);
+        is_reported && is_whole && !self.is_only_here(Some(first))
     }
 
     /// Whether the entry at position `at` of the client's queue will not be written, because the
@@ -296,6 +307,7 @@ impl Progress {
         let passed = self.passed;
         let missed = self.waiting.iter_mut().take_while(|(at, ..)| *at < passed);
         missed.for_each(|(.., position)| *position = Position::default());
+        self.gap_ends = self.gap_ends.split_off(&passed);
         let mut latest = self.waiting.iter().rev();
         let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
         self.passed = received.map_or(0, |(at, ..)| *at);
@@ -304,6 +316,9 @@ impl Progress {
     fn forget_before(&mut self, first: u64) {
         while self.waiting.front().is_some_and(|(at, ..)| *at < first) {
             self.waiting.pop_front();
+        }
+        while let Some(gap) = self.gap_ends.first_entry().filter(|it| *it.key() < first) {
+            gap.remove();
         }
     }
 

@@ -205,6 +205,12 @@ impl Client {
         if let Some(progress) = &mut self.progress {
             progress.queued(queue.last(), queue.first());
             progress.compact(queue.len(), |at| queue.holds(at));
+            if pushed == Pushed::Refused
+                && let Some(full) = queue.lanes().iter().find(|it| it.id() == lane)
+                && let Some(gap) = full.last_gap()
+            {
+                progress.refused(gap);
+            }
         }
         let asked = if was_empty && !queue.is_empty() {
             if self.writing.is_none() {

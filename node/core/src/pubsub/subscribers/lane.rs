@@ -158,6 +158,12 @@ impl Lane {
         self.entries.front().map(|entry| entry.at)
     }
 
+    /// The position of the lane's newest entry, if that is a report of dropped messages.
+    pub(crate) fn last_gap(&self) -> Option<u64> {
+        let last = self.entries.back()?;
+        matches!(last.what, Waiting::Gap(_)).then_some(last.at)
+    }
+
     /// Whether the entry at position `at` of the subscriber's queue is waiting in this lane.
     pub(crate) fn holds(&self, at: u64) -> bool {
         self.entries.binary_search_by_key(&at, |it| it.at).is_ok()
@@ -283,13 +289,8 @@ impl Lane {
         if !push.reports_drops {
             return;
         }
-        match self.entries.back_mut() {
-            // A report stands at its last message, because a named subscriber's standby discards it
-            // when another node has delivered the message at that position.
-            Some(Entry {
-                at,
-                what: Waiting::Gap(gap),
-            }) => (*at, *gap) = (push.at, *gap + messages),
+        match self.entries.back_mut().map(|entry| &mut entry.what) {
+            Some(Waiting::Gap(gap)) => *gap += messages,
             _ => self.add(push.at, Waiting::Gap(messages), false),
         }
     }
