@@ -210,7 +210,8 @@ test-dist: ## Check the checksums in target/dist, and run meshes from the wheel 
 test-go-module: build setup ## Install the Go library as users do; needs a module proxy, a current Go and pkg-config
 	packaging/test-go-module $(GO_NODE)
 
-test-go-windows: build setup ## Run the Go worker as a Windows service under Wine; needs wine64
+test-go-windows: build setup ## Run the Go worker as a Windows service under Wine (installs Wine and MinGW)
+	packaging/windows/need wine64 gcc-mingw-w64-x86-64-posix
 	$(GO_TEST) -tags=wine -run=Windows -v ../../examples/go
 
 # With a key, JeroMQ needs jnacl. So the other jars in the folder of JEROMQ are used, too.

@@ -21,6 +21,10 @@ from typing import Any, TypeVar
 
 import diagnosis
 
+# A script's background job ignores SIGINT, and the programs under test would inherit that.
+if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+
 ROOT = Path(__file__).resolve().parents[2]
 # The longest wait for anything. It is above the default of `drain-timeout`.
 TIMEOUT = 45
