@@ -30,7 +30,8 @@ func startWine(t *testing.T) (drive string, run func(...string)) {
 	run("wineboot", "--init")
 	check(t, exec.Command(server, "-w").Run())
 	// Newer versions of Go take their random numbers from a library that Wine 8 lacks.
-	check(t, exec.Command("x86_64-w64-mingw32-gcc-posix", "-shared", "../../packaging/windows/random.c",
+	check(t, exec.Command("x86_64-w64-mingw32-gcc-posix", "-shared",
+		"../../packaging/windows/random.c",
 		"-o", folder+"/drive_c/windows/system32/bcryptprimitives.dll", "-ladvapi32").Run())
 	// Without a program of a user, Wine shuts down.
 	shell := exec.Command(wine, "cmd")

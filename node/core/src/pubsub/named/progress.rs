@@ -238,12 +238,12 @@ impl Progress {
     pub(crate) fn is_received(&mut self, first: u64) -> bool {
         self.forget_before(first);
         let next = self.waiting.front();
-        let is_reported = next.is_some_and(|(at, stream, position)| {
-            (*at == first || !self.is_active) && self.received.get(*stream) >= *position
-        });
-        let end = self.gap_ends.get(&first);
-        let is_whole = end.is_none_or(|(stream, position)| self.received.get(*stream) >= *position);
-        is_reported && is_whole && !self.is_only_here(Some(first))
+        let next = next.filter(|(at, ..)| *at == first || !self.is_active);
+        let gap_end = self.gap_ends.get(&first).copied();
+        let end = gap_end.or(next.map(|(_, stream, position)| (*stream, *position)));
+        let is_reported =
+            end.is_some_and(|(stream, position)| self.received.get(stream) >= position);
+        is_reported && !self.is_only_here(Some(first))
     }
 
     /// Whether the entry at position `at` of the client's queue will not be written, because the

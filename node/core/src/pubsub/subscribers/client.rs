@@ -203,14 +203,12 @@ impl Client {
         let was_empty = queue.is_empty();
         let pushed = queue.push(held, lane, config, PushOptions { reports_drops, now });
         if let Some(progress) = &mut self.progress {
-            progress.queued(queue.last(), queue.first());
-            progress.compact(queue.len(), |at| queue.holds(at));
-            if pushed == Pushed::Refused
-                && let Some(full) = queue.lanes().iter().find(|it| it.id() == lane)
-                && let Some(gap) = full.last_gap()
-            {
-                progress.refused(gap);
+            let own = queue.lanes().iter().find(|it| it.id() == lane);
+            match own.and_then(|it| it.last_gap()) {
+                Some(gap) if pushed == Pushed::Refused => progress.refused(gap),
+                _ => progress.queued(queue.last(), queue.first()),
             }
+            progress.compact(queue.len(), |at| queue.holds(at));
         }
         let asked = if was_empty && !queue.is_empty() {
             if self.writing.is_none() {
