@@ -79,6 +79,8 @@ class Proxy:
         self.sent, self.held = b"", b""
         self.flows = threading.Event()
         self.flows.set()
+        # The bytes that may pass while nothing flows, and those that have passed.
+        self.allowed, self._passed = 0, 0
         self._listener = socket.create_server((host, PORT))
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -102,8 +104,9 @@ class Proxy:
 
     def _hold(self, node: socket.socket, data: bytes) -> bytes:
         """Reads only a little, so that the node soon finds its client slow."""
-        while not self.flows.wait(0.02):
+        while self._passed >= self.allowed and not self.flows.wait(0.02):
             with suppress(BlockingIOError):
                 data += node.recv(1 << 16, socket.MSG_DONTWAIT) if len(data) < 1 << 16 else b""
             self.held = data
+        self._passed += len(data)
         return data

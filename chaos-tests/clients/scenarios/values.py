@@ -65,6 +65,8 @@ def a_slow_subscriber_learns_how_many_messages_it_has_missed(stage: Stage) -> No
     proxy.flows.clear()
     for body in numbers(80):
         peer.publish(topic, body.ljust(100_000))
+        # On a busy machine, a silence as long as this loop would make the client reconnect.
+        proxy.allowed += 12_500
     proxy.flows.set()
     until("the last message", lambda: "79" in subscription.texts("message"))
     missed = 80 - len(subscription.texts("message"))
