@@ -41,8 +41,9 @@ pub(crate) struct Progress {
     latest: Option<(OriginStream, Position)>,
     /// For each segment in the client's queue: its queue position, its stream, and its end there.
     waiting: VecDeque<(u64, OriginStream, Position)>,
-    /// For each report of refused messages, by its queue position: the last of these messages.
-    gap_ends: BTreeMap<u64, (OriginStream, Position)>,
+    /// For each report of refused messages, by its queue position: the last of these messages, like
+    /// an entry of `waiting`.
+    gap_ends: BTreeMap<u64, (u64, OriginStream, Position)>,
     /// The segments that were written to the client's socket and have no TCP ack yet.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
@@ -179,9 +180,21 @@ impl Progress {
     }
 
     /// Notes that the report at position `gap` of the client's queue now includes the messages last
-    /// passed to [`Self::admit`]. The client needs that report until it has received them.
-    pub(crate) fn refused(&mut self, gap: u64) {
-        self.gap_ends.extend(self.latest.map(|end| (gap, end)));
+    /// passed to [`Self::admit`], which would have been at position `at`.
+    pub(crate) fn refused(&mut self, gap: u64, at: u64) {
+        if let Some((stream, position)) = self.latest {
+            self.gap_ends.insert(gap, (at, stream, position));
+        }
+    }
+
+    /// How far the client has received a stream once it has the report at position `gap`, so that
+    /// no other node repeats that report. `None` if other lanes have entries within the gap, which
+    /// would count as received, too.
+    fn take_gap_end(&mut self, gap: u64) -> Option<(OriginStream, Position)> {
+        let (end, stream, position) = self.gap_ends.remove(&gap)?;
+        let has_messages = self.waiting.front().is_some_and(|(at, ..)| *at < end);
+        let has_gaps = self.gap_ends.range(..end).next().is_some();
+        (!has_messages && !has_gaps).then_some((stream, position))
     }
 
     /// Stops tracking the messages that the client's queue has refused or dropped, once there are
@@ -239,10 +252,9 @@ impl Progress {
         self.forget_before(first);
         let next = self.waiting.front();
         let next = next.filter(|(at, ..)| *at == first || !self.is_active);
-        let gap_end = self.gap_ends.get(&first).copied();
-        let end = gap_end.or(next.map(|(_, stream, position)| (*stream, *position)));
+        let end = self.gap_ends.get(&first).or(next);
         let is_reported =
-            end.is_some_and(|(stream, position)| self.received.get(stream) >= position);
+            end.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position);
         is_reported && !self.is_only_here(Some(first))
     }
 
@@ -277,6 +289,7 @@ impl Progress {
         if self.sent.is_empty() {
             self.acked_at = now;
         }
+        let position = position.or_else(|| self.take_gap_end(at));
         let bytes = segment.bytes.len();
         self.sent_bytes += bytes;
         self.sent.push_back(Sent {

@@ -205,7 +205,7 @@ impl Client {
         if let Some(progress) = &mut self.progress {
             let own = queue.lanes().iter().find(|it| it.id() == lane);
             match own.and_then(|it| it.last_gap()) {
-                Some(gap) if pushed == Pushed::Refused => progress.refused(gap),
+                Some(gap) if pushed == Pushed::Refused => progress.refused(gap, queue.last()),
                 _ => progress.queued(queue.last(), queue.first()),
             }
             progress.compact(queue.len(), |at| queue.holds(at));

@@ -147,3 +147,21 @@ fn the_positions_of_messages_that_a_full_queue_refused_are_forgotten() {
     let progress = clients.progress(id);
     assert!(progress.is_some_and(|it| it.waiting.len() <= 2));
 }
+
+#[test]
+fn a_report_of_drops_does_not_confirm_the_entries_of_other_lanes() {
+    for is_report in [false, true] {
+        let mut progress = Progress::new(b"$client.a");
+        for at in 0..3 {
+            progress.admit(Some((STREAM, MessageSeq::new(at + 1))), 1);
+            match at {
+                1 if is_report => progress.refused(at, at),
+                1 => progress.queued(at, Some(0)),
+                _ => progress.refused(0, at),
+            }
+        }
+        progress.send(0, 1, segment(1), NOW);
+        progress.handle_acked(1, NOW);
+        assert!(!progress.is_received(1), "{is_report}");
+    }
+}

@@ -1,4 +1,4 @@
-//! A standby drops messages that the delivering node still has room for.
+//! The queue of a standby overflows before it takes over.
 
 use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Time};
@@ -12,15 +12,15 @@ const STANDBY: u64 = 2;
 const PUBLISHING: u64 = 3;
 
 /// The standby has room for 3 of 20 messages. Returns the drops that it reports, if the delivering
-/// node ends after it has delivered this many.
-fn reported_after(delivered: u64) -> Vec<Vec<u8>> {
+/// node has `room` for so many, and ends after it has `delivered` so many messages and reports.
+fn reported_after(room: usize, delivered: u64) -> Vec<Vec<u8>> {
     let mut mesh = Mesh::of_seed(0, 3, |me| Core::new(me, wide_limits(), START));
     mesh.accept_links();
     (1..=3).for_each(|node| mesh.input(node, Input::Joined));
-    let mut rules = plain_rules(&wide_limits());
-    rules.queue.bytes = 3000;
-    mesh.input(STANDBY, Input::Rules(rules));
-    for node in [DELIVERING, STANDBY] {
+    for (node, room) in [(DELIVERING, room), (STANDBY, 3)] {
+        let mut rules = plain_rules(&wide_limits());
+        rules.queue.bytes = room * 1000;
+        mesh.input(node, Input::Rules(rules));
         mesh.open(node, CLIENT, ClientKind::Subscriber);
         for prefix in ["$zmesh.client.desk", "$zmesh.dropped", "news"] {
             mesh.subscribe(node, CLIENT, prefix.as_bytes());
@@ -49,7 +49,13 @@ fn reported_after(delivered: u64) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_standby_reports_its_drops_unless_another_node_has_delivered_them_all() {
-    assert_eq!(reported_after(4), [b"$zmesh.dropped 17"]);
-    assert_eq!(reported_after(19), [b"$zmesh.dropped 17"]);
-    assert!(reported_after(20).is_empty());
+    assert_eq!(reported_after(50, 4), [b"$zmesh.dropped 17"]);
+    assert_eq!(reported_after(50, 19), [b"$zmesh.dropped 17"]);
+    assert!(reported_after(50, 20).is_empty());
+}
+
+#[test]
+fn a_standby_does_not_repeat_a_report_that_the_subscriber_has() {
+    assert_eq!(reported_after(5, 5), [b"$zmesh.dropped 17"]);
+    assert!(reported_after(5, 6).is_empty());
 }
