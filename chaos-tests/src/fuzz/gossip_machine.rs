@@ -134,11 +134,11 @@ impl Run {
         match script.byte() {
             0..=119 => {
                 let packet = encode(&self.packet(script));
-                self.machine.handle_packet(&packet, now);
+                self.receive(&packet);
             }
             120..=139 => {
                 let length = usize::from(script.byte());
-                self.machine.handle_packet(script.bytes(length), now);
+                self.receive(script.bytes(length));
             }
             140..=169 => self.call(),
             170..=189 => {
@@ -175,6 +175,21 @@ impl Run {
                 self.machine.leave(now);
             }
             253..=255 => self.now += Duration::from_millis(script.byte().into()),
+        }
+    }
+
+    /// Passes a packet. One of its records can declare a member dead, and another can then take
+    /// that member's place in a full table. `check` would never see the tombstone.
+    fn receive(&mut self, packet: &[u8]) {
+        self.machine.handle_packet(packet, self.now);
+        if self.machine.members().count() < MAX_MEMBERS {
+            return;
+        }
+        let records = decode(packet).map(|it| it.records).unwrap_or_default();
+        for tombstone in records.iter().filter(|record| !record.is_live()) {
+            if let Some(known) = self.claims.get_mut(&tombstone.id) {
+                *known = claim(tombstone).max(*known);
+            }
         }
     }
 
