@@ -265,7 +265,12 @@ class Lab:
         if keeps_logs:
             print(f"The logs are in {self.folder / 'logs'}")
         else:
-            shutil.rmtree(self.folder)
+            until(f"the removal of {self.folder}", self._remove_folder)
+
+    def _remove_folder(self) -> bool:
+        """Children of a killed program, like the nodes of `zmesh dev`, write while they stop."""
+        shutil.rmtree(self.folder, ignore_errors=True)
+        return not self.folder.exists()
 
 
 class Node:
