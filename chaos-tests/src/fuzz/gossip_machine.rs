@@ -182,10 +182,11 @@ impl Run {
     /// that member's place in a full table. `check` would never see the tombstone.
     fn receive(&mut self, packet: &[u8]) {
         self.machine.handle_packet(packet, self.now);
-        if self.machine.members().count() < MAX_MEMBERS {
+        let records = decode(packet).map(|it| it.records).unwrap_or_default();
+        let has_newcomer = records.iter().any(|it| !self.claims.contains_key(&it.id));
+        if !has_newcomer || self.machine.members().count() < MAX_MEMBERS {
             return;
         }
-        let records = decode(packet).map(|it| it.records).unwrap_or_default();
         for tombstone in records.iter().filter(|record| !record.is_live()) {
             if let Some(known) = self.claims.get_mut(&tombstone.id) {
                 *known = claim(tombstone).max(*known);
