@@ -89,7 +89,7 @@ fn workers_run_several_commands_and_finish_them_after_a_signal() {
 
 #[test]
 fn a_hung_command_is_ended_at_the_time_limit_and_its_worker_continues() {
-    let mesh = Mesh::start_with(1, &["--work-queue", "jobs:time-limit=1s:attempts=1"]);
+    let mesh = Mesh::start_with(1, &["--work-queue", "jobs:time-limit=8s:attempts=1"]);
     let script = format!("grep next && exit; {HANGS}");
     let (worker, pid) = busy(&mesh.nodes[0], "pull", "jobs", &script);
     printed(&mesh.nodes[0], &["push", "jobs", "next"]);

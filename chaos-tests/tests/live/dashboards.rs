@@ -64,8 +64,7 @@ fn a_killed_node_pages_once_until_it_is_back_and_every_panel_has_data() {
     eventually("no alert before the fault", || {
         alertmanager.alerts() == Some(BTreeSet::new())
     });
-    mesh.nodes[2].signal("STOP");
-    fill_an_outbox(&mesh.nodes[0]);
+    fill_an_outbox(&mesh.nodes[0], &mesh.nodes[2]);
     mesh.nodes[2].kill();
     eventually("the alert of a dead member, and no other page", || {
         let held = alertmanager.alerts().unwrap_or_default();
@@ -137,10 +136,11 @@ fn expect_its_section(prometheus: &Prometheus, name: &str) {
     );
 }
 
-/// Publishes on topics with one order until some of them wait for a paused owner. Only streams with
+/// Pauses `owner`, and publishes on topics with one order until some wait for it. Only streams with
 /// such messages are counted when they move to another owner.
-fn fill_an_outbox(node: &Node) {
+fn fill_an_outbox(node: &Node, owner: &Node) {
     let sender = publisher(&zmq::Context::new(), node.endpoint());
+    owner.signal("STOP");
     let mut topics = (0..).map(|number| format!("STOCK.{number}"));
     wait::until_true("messages that wait for their owner", || {
         for topic in topics.by_ref().take(100) {

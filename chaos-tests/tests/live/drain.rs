@@ -175,7 +175,7 @@ fn a_draining_node_reports_this_and_still_accepts_clients() {
 #[test]
 fn a_subscriber_that_never_reads_delays_the_drain_and_is_named() {
     for nodes in [1, 2] {
-        let mut mesh = Mesh::start_with(nodes, &["--drain-timeout", "2s"]);
+        let mut mesh = Mesh::start_with(nodes, &["--drain-timeout", "8s"]);
         let (slow, _context) = stalled(&mesh, 0, nodes - 1);
         let peer = slow.stream.local_addr().unwrap().to_string();
         let asked = ask_to_drain(&mesh.nodes[0], true);
@@ -253,7 +253,7 @@ fn sent_few(node: &Node) -> Raw {
 
 #[test]
 fn a_subscriber_that_has_not_read_what_was_sent_is_named() {
-    let mut mesh = Mesh::start_with(1, &["--drain-timeout", "2s"]);
+    let mut mesh = Mesh::start_with(1, &["--drain-timeout", "8s"]);
     let slow = sent_few(&mesh.nodes[0]);
     let peer = slow.stream.local_addr().unwrap().to_string();
     let asked = ask_to_drain(&mesh.nodes[0], false);

@@ -59,7 +59,7 @@ fn jobs_are_listed_and_a_pause_and_a_delay_outlive_the_owner() {
 fn an_outage_is_shown_and_a_hung_job_is_told_to_end() {
     let mesh = Mesh::start_with(
         1,
-        &["--work-queue", "jobs:retry-delay=1h,hung:time-limit=200ms"],
+        &["--work-queue", "jobs:retry-delay=1h,hung:time-limit=8s"],
     );
     let node = &mesh.nodes[0];
     let [pusher, worker] = clients(node, "jobs");

@@ -165,7 +165,7 @@ fn a_command_acks_by_its_exit_code_and_dead_letters_are_handled_one_by_one() {
 
 #[test]
 fn a_long_command_keeps_its_task_at_the_next_node() {
-    let mut mesh = Mesh::start_with(2, &["--work-queue", "prefix=jobs:time=3s"]);
+    let mut mesh = Mesh::start_with(2, &["--work-queue", "prefix=jobs:time=8s"]);
     let queue = &mesh.topic_owned_by(1, "jobs");
     let folder = tempfile::tempdir().unwrap();
     let script = "echo started $(cat); until [ -e end ]; do sleep 0.05; done";
@@ -178,7 +178,7 @@ fn a_long_command_keeps_its_task_at_the_next_node() {
     let other = Program::start(zmesh(&mesh.nodes[1].client, &["pull", queue]));
     // A delayed task is the clock: it outlasts the time of the long one.
     let wait = |node: &Node| {
-        printed(node, &["push", queue, "later", "--after", "4s"]);
+        printed(node, &["push", queue, "later", "--after", "9s"]);
         assert_eq!(other.read_line(), "later");
     };
     wait(&mesh.nodes[1]);

@@ -239,7 +239,8 @@ fn check_fails_for_no_node_a_foreign_server_and_wrong_arguments() {
 
 #[test]
 fn check_warns_of_a_slow_subscriber_and_of_a_drain_that_hangs() {
-    let flags = ["--queue-size", "64KiB", "--drain-timeout", "8s"];
+    // The warning lasts only for the second half of the timeout.
+    let flags = ["--queue-size", "64KiB", "--drain-timeout", "45s"];
     let mesh = Mesh::start_with(2, &flags);
     let _slow = Raw::stuck(&mesh.nodes[1], "T");
     let asked = &mesh.nodes[0].client;

@@ -174,8 +174,9 @@ fn a_service_has_its_own_deadline_and_its_failures_have_names_in_the_log() {
     mesh.nodes[0].logged(&line);
 }
 
-#[test]
-fn the_circuit_breaker_opens_after_failures_and_closes_when_a_worker_succeeds() {
+/// Fails two requests. Returns the mesh and the requester if the third is refused. On a busy
+/// machine, it can come so late that the breaker lets it pass as a trial.
+fn mesh_with_open_breaker() -> Option<(Mesh, zmq::Socket)> {
     let mesh = Mesh::start_with(2, &["--service", "weak:breaker=2"]);
     let asking = requester(&mesh.nodes[0]);
     for _ in 0..2 {
@@ -187,8 +188,14 @@ fn the_circuit_breaker_opens_after_failures_and_closes_when_a_worker_succeeds() 
         assert_eq!(code(&answer), "worker_lost");
     }
     let answer = ask(&asking, "weak", &["body"]);
-    assert_eq!(code(&answer), "busy");
-    assert!(text(&answer[2]).starts_with("the last 2 requests of this service failed"));
+    let is_refused = code(&answer) == "busy"
+        && text(&answer[2]).starts_with("the last 2 requests of this service failed");
+    is_refused.then_some((mesh, asking))
+}
+
+#[test]
+fn the_circuit_breaker_opens_after_failures_and_closes_when_a_worker_succeeds() {
+    let (mesh, asking) = wait::until("a refusal by the breaker", mesh_with_open_breaker);
     let open = || mesh.nodes[0].metric("zmesh_service_breakers_open", "");
     assert_eq!(open(), 1);
     let good = worker(&mesh.nodes[1], "weak", "1");

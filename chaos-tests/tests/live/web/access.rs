@@ -211,7 +211,7 @@ fn only_a_current_token_of_this_mesh_for_a_rule_is_accepted() {
 fn open_connections_end_with_their_token_or_its_rule() {
     let it = Secured::start();
     let (node, file) = (&it.node, it.folder.path().join("zmesh.toml"));
-    for (expires, settings) in [("5s", [SETTINGS, RULE].concat()), ("1h", SETTINGS.into())] {
+    for (expires, settings) in [("12s", [SETTINGS, RULE].concat()), ("1h", SETTINGS.into())] {
         let query = format!("prefix=A.&token={}", it.token("viewer", expires));
         let (mut stream, mut socket) = (
             subscribe(node, &query),

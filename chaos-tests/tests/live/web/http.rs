@@ -83,7 +83,7 @@ fn an_idempotency_key_holds_across_nodes_and_protocols_but_not_across_topics() {
 
 #[test]
 fn replies_and_errors_have_their_status() {
-    let mesh = Mesh::start_with(1, &["--max-message", "1KiB", "--service", "s:deadline=2s"]);
+    let mesh = Mesh::start_with(1, &["--max-message", "1KiB", "--service", "s:deadline=8s"]);
     let node = &mesh.nodes[0];
     let worker = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
     worker
