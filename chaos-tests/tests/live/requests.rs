@@ -179,18 +179,24 @@ fn a_service_has_its_own_deadline_and_its_failures_have_names_in_the_log() {
 fn mesh_with_open_breaker() -> Option<(Mesh, zmq::Socket)> {
     let mesh = Mesh::start_with(2, &["--service", "weak:breaker=2"]);
     let asking = requester(&mesh.nodes[0]);
+    let mut failed_at = std::time::Instant::now();
     for _ in 0..2 {
         let worker = worker(&mesh.nodes[1], "weak", "1");
         asking.send_multipart(["weak", "body"], 0).unwrap();
         receive(&worker, TIMEOUT).expect("a request comes");
+        failed_at = std::time::Instant::now();
         drop(worker);
         let answer = receive(&asking, TIMEOUT).expect("it ends in time");
         assert_eq!(code(&answer), "worker_lost");
     }
     let answer = ask(&asking, "weak", &["body"]);
-    let is_refused = code(&answer) == "busy"
-        && text(&answer[2]).starts_with("the last 2 requests of this service failed");
-    is_refused.then_some((mesh, asking))
+    // The breaker first waits for a second.
+    if code(&answer) != "busy" && failed_at.elapsed().as_secs() >= 1 {
+        return None;
+    }
+    assert_eq!(code(&answer), "busy");
+    assert!(text(&answer[2]).starts_with("the last 2 requests of this service failed"));
+    Some((mesh, asking))
 }
 
 #[test]
