@@ -25,8 +25,8 @@ use crate::queues::Limits;
 use crate::queues::context::Context;
 use crate::queues::sequences::{ArrivalSeq, DeliverySeq};
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
-use crate::queues::worker::reports::WorkerKey;
-use crate::wire::queues::{Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId};
+use crate::queues::worker::reports::{WorkerKey, send_holding};
+use crate::wire::queues::{Carried, FailureKind, Registration, ReportedTask, TaskId};
 use crate::workers::Siblings;
 
 /// One connection of a worker.
@@ -415,12 +415,7 @@ impl Worker {
         let mut tasks = Vec::from_iter(ids.into_iter().filter_map(reported));
         tasks.sort_unstable_by_key(|it| it.id);
         if !tasks.is_empty() {
-            let holding = Job::Holding {
-                queue: queue.clone(),
-                worker: (context.me, key.client),
-                tasks,
-            };
-            context.send(key.owner, Message::Job(holding));
+            send_holding(context, key, tasks);
         }
     }
 

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::Workers;
-use super::reports::{WorkerKey, send_failed};
+use super::reports::{WorkerKey, send_failed, send_holding};
 use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::names::groups::GROUP;
 use crate::output::{Inner, Output};
@@ -115,6 +115,9 @@ impl Workers {
                 continue;
             };
             if let Some(failure) = Failure::of(&outcome) {
+                // A registration that has crossed the owner's answer does not list the task, so
+                // the owner has taken the task from the worker again. The mark reclaims it.
+                send_holding(context, &key, vec![task]);
                 send_failed(context, key.clone(), vec![id], failure);
             } else if outcome == Outcome::Working
                 && let Some(worker) = self.clients.get_mut(&client)

@@ -9,7 +9,7 @@ use super::client::Worker;
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
-use crate::wire::queues::{Message, Registration, TaskId};
+use crate::wire::queues::{Job, Message, Registration, ReportedTask, TaskId};
 
 /// An owner, one of its queues, and a worker of that queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -163,6 +163,16 @@ impl Reports {
             tasks,
         })
     }
+}
+
+/// Tells the owner which deliveries of these tasks the worker has, by their redelivery marks.
+pub(super) fn send_holding(context: &mut Context, key: &WorkerKey, tasks: Vec<ReportedTask>) {
+    let holding = Job::Holding {
+        queue: key.queue.clone(),
+        worker: (context.me, key.client),
+        tasks,
+    };
+    context.send(key.owner, Message::Job(holding));
 }
 
 /// Reports failed tasks to their owner at once. Unlike done tasks, they are not collected into

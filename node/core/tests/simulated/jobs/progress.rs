@@ -103,6 +103,31 @@ fn a_task_waits_15_seconds_for_a_lost_worker_only_if_that_has_reported_progress(
 }
 
 #[test]
+fn a_failure_counts_if_its_worker_reports_it_while_it_registers_again() {
+    let cases = [
+        ("$zmesh.reject", &["no"][..], [0, 0, 0, 1]),
+        ("$zmesh.retry", &["600000", "later"], [0, 1, 0, 0]),
+    ];
+    for (verb, arguments, counts) in cases {
+        for (node, is_report_first) in (1..=3).flat_map(|it| [(it, true), (it, false)]) {
+            let mut jobs = Jobs::new();
+            let (worker, id) = jobs.start_job(jobs.third);
+            jobs.work_for(worker, &id, 5);
+            jobs.close(worker);
+
+            let worker = jobs.dealer(node);
+            let report = [&[verb, &id], arguments].concat();
+            let mut commands = [vec!["$zmesh.work", QUEUE, "1"], report];
+            commands.rotate_left(is_report_first.into());
+            jobs.write(worker, &commands[0]);
+            jobs.send(worker, &commands[1]);
+            jobs.pass(20);
+            assert_eq!(jobs.counts(), counts, "{verb} {node} {is_report_first}");
+        }
+    }
+}
+
+#[test]
 fn a_reclaim_takes_no_task_from_another_worker() {
     let mut jobs = Jobs::new();
     let (first, id) = jobs.start_job(jobs.third);
