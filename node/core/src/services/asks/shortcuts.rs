@@ -65,8 +65,8 @@ enum Phase {
     Opening(Wait),
     Open,
     /// The shortcut is closing. New requests wait until a marker, the fence, has followed the
-    /// earlier requests over the shortcut and returned to this node. Until then, the worker's node
-    /// may still send back earlier requests that no worker can take.
+    /// earlier requests over the shortcut and returned over both its routes. Until then, the
+    /// worker's node may still send back earlier requests that no worker can take.
     Closing(Wait),
     Closed,
 }
@@ -74,6 +74,8 @@ enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Wait {
     fence: u64,
+    /// The number of routes over which the fence has yet to return.
+    routes: usize,
     until: Time,
 }
 
@@ -137,8 +139,8 @@ impl Shortcuts {
             (Phase::Closed, _) => Way::Owner,
             (Phase::Opening(_) | Phase::Closing(_), _) => Way::Wait,
             (Phase::Granted, Some((host, _))) if follows() => {
-                let wait =
-                    self.send_fence(context, service, [owner, host], SHORTCUT_OPENING_TIMEOUT);
+                let routes = [(owner, Some(host))];
+                let wait = self.send_fence(context, service, &routes, SHORTCUT_OPENING_TIMEOUT);
                 self.set_phase(service, Phase::Opening(wait));
                 Way::Wait
             }
@@ -165,13 +167,18 @@ impl Shortcuts {
         }
     }
 
-    /// Finishes opening or closing a shortcut, because `fence` has come back. This node sent that
-    /// marker behind its requests on the former path, so they have all arrived.
+    /// Finishes opening or closing a shortcut, once `fence` has come back over all its routes. This
+    /// node sent that marker behind its requests on the former path, so they have all arrived.
     pub(super) fn handle_fence(&mut self, fence: &Fence) {
         if let Some(paths) = self.services.get_mut(&fence.service) {
-            match paths.phase {
+            match &mut paths.phase {
                 Phase::Opening(wait) if wait.fence == fence.number => paths.phase = Phase::Open,
-                Phase::Closing(wait) if wait.fence == fence.number => self.end(&fence.service),
+                Phase::Closing(wait) if wait.fence == fence.number => {
+                    wait.routes -= 1;
+                    if wait.routes == 0 {
+                        self.end(&fence.service);
+                    }
+                }
                 _ => {}
             }
         }
@@ -236,10 +243,10 @@ impl Shortcuts {
             && context.mesh.is_live(host)
         {
             // Send a marker behind the requests on the shortcut, to learn when they have arrived.
-            // Let it return through the service's owner, so that the owner learns the workers' load
-            // before it gets new requests.
-            let path = [host, context.owner_of(service)];
-            let wait = self.send_fence(context, service, path, SHORTCUT_CLOSING_TIMEOUT);
+            // One copy returns directly, behind the requests that the host has declined. The other
+            // passes the owner, which so learns the workers' load before it gets new requests.
+            let routes = [(host, None), (host, Some(context.owner_of(service)))];
+            let wait = self.send_fence(context, service, &routes, SHORTCUT_CLOSING_TIMEOUT);
             self.set_phase(service, Phase::Closing(wait));
             return true;
         }
@@ -247,27 +254,30 @@ impl Shortcuts {
         false
     }
 
-    /// Sends a marker, the fence, through `first` and `next` back to this node. Its return shows
-    /// that all earlier requests on that path have arrived.
+    /// Sends a marker, the fence, over each route of one or two nodes back to this node. Its return
+    /// shows that all earlier messages on that route have arrived.
     fn send_fence(
         &mut self,
         context: &mut Context,
         service: &Bytes,
-        [first, next]: [Instance; 2],
+        routes: &[(Instance, Option<Instance>)],
         timeout: Time,
     ) -> Wait {
         self.last += 1;
         let (number, until) = (self.last, context.now + timeout);
-        let fence = Fence {
-            requester: context.me,
-            next: Some(next),
-            service: service.clone(),
-            number,
-        };
-        context.send(first, Message::Fence(fence));
+        for &(first, next) in routes {
+            let fence = Fence {
+                requester: context.me,
+                next,
+                service: service.clone(),
+                number,
+            };
+            context.send(first, Message::Fence(fence));
+        }
         self.check_at(until);
         Wait {
             fence: number,
+            routes: routes.len(),
             until,
         }
     }

@@ -96,6 +96,19 @@ fn a_direct_request_does_not_overtake_a_declined_one() {
 }
 
 #[test]
+fn a_request_through_the_owner_does_not_overtake_a_declined_one() {
+    let mut world = World::new();
+    let worker = world.worker(world.there, "1");
+    let requester = world.known_requester(&[worker]);
+    let other = world.dealer(world.there);
+    world.ask(other, &["other"]);
+    world.mesh.separated.insert((world.there, world.here));
+    world.ask(requester, &["1", "2"]);
+    world.mesh.separated.clear();
+    assert_eq!(world.echo_all(worker), ["other", "1", "2"]);
+}
+
+#[test]
 fn a_direct_request_does_not_overtake_one_that_passes_the_owner() {
     let mut world = World::new();
     let (worker, requester) = (world.worker(world.there, "9"), world.dealer(world.here));
