@@ -1,5 +1,7 @@
 //! Statistics of queues, for the console and for metrics.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::copy::QueueCopy;
@@ -66,7 +68,7 @@ pub struct Stats {
     pub open_bytes: usize,
     /// The node's budget for tasks, in bytes.
     pub limit_bytes: usize,
-    /// Queues that this node owns.
+    /// Queues that this node owns, or is taking over from its replicas.
     pub queues: usize,
     /// The number of queues that were probably created by mistake: they have never had a worker,
     /// and their tasks have only one frame, the queue's name.
@@ -154,14 +156,16 @@ pub struct DeadTask {
 impl Queues {
     /// The queues that this node owns, sorted by name, `max` at most.
     pub fn list(&self, max: usize) -> Vec<QueueStats> {
-        self.owner.list(&self.context, max)
+        let queues = self.owner.list(&self.context, max).into_iter();
+        queues.map(|it| self.with_merges(it)).collect()
     }
 
     /// The statistics of the `max` queues that most need attention. First come those that are
     /// paused or fail all tasks, then those that lack workers or a replica, then those with the
     /// most tasks.
     pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
-        self.owner.busiest(&self.context, max)
+        let queues = self.owner.busiest(&self.context, max).into_iter();
+        queues.map(|it| self.with_merges(it)).collect()
     }
 
     /// The names of the `max` fullest queues, each with the used fraction of its capacity, from 0
@@ -189,7 +193,16 @@ impl Queues {
 
     /// The statistics of the queue with this name, if this node has it.
     pub fn queue(&self, name: &[u8]) -> Option<QueueStats> {
-        self.owner.queue(&self.context, name)
+        Some(self.with_merges(self.owner.queue(&self.context, name)?))
+    }
+
+    /// A promoted replica may be the only copy of its tasks. The owned queue does not know of them
+    /// until their merge begins, and so can take its own replica for complete.
+    fn with_merges(&self, mut stats: QueueStats) -> QueueStats {
+        if let Some((_, is_complete)) = &mut stats.replica {
+            *is_complete &= !self.replicas.spares().is_merging(&stats.name);
+        }
+        stats
     }
 
     /// How many tasks and group messages a worker's connection has been sent, and how many still
@@ -229,9 +242,12 @@ impl Queues {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
         let merging = self.replicas.spares().merging();
-        stats.unreplicated += merging
-            .filter(|it| self.owner.copy_of(it.0).is_none())
-            .count();
+        for queue in BTreeSet::from_iter(merging.map(|it| it.0)) {
+            let owned = self.owner.queue(&self.context, queue);
+            stats.queues += usize::from(owned.is_none());
+            let is_counted = owned.is_some_and(|it| !matches!(it.replica, Some((_, true))));
+            stats.unreplicated += usize::from(!is_counted);
+        }
         stats.limit_bytes = self.context.limits.all_bytes;
         stats.counts.add(self.context.drops.counts());
         self.pushes.add_to(&mut stats);

@@ -180,7 +180,7 @@ pub enum Job {
         /// The tasks for which the sending node has dealt with the worker's reports.
         tasks: Vec<TaskId>,
     },
-    /// Worker's node → owner: lists the tasks on which a worker has reported progress. Their
+    /// Worker's node → owner: lists tasks that a worker has reported as running or failed. Their
     /// redelivery marks tell the owner which delivery of each task the worker has.
     ///
     /// This message follows the worker's registration and precedes a report of failure, because

@@ -384,3 +384,35 @@ fn a_former_owner_counts_down_and_misses_no_workers() {
     assert!((2..TASKS).contains(&former.tasks_left()));
     assert!(former.busiest(1).is_empty() && former.stats().unattended == 0);
 }
+
+#[test]
+fn a_queue_counts_as_unreplicated_while_the_tasks_of_its_dead_owner_wait_for_their_merge() {
+    let limits = Limits {
+        window_bytes: 4 << 10,
+        ..Limits::default()
+    };
+    let mut net = Net::new(3, limits);
+    let names = (0..).map(|it| format!("q{it}"));
+    let queues = Vec::from_iter(
+        names
+            .filter(|it| owners(it, &nodes(3)) == [1, 2, 3])
+            .take(8),
+    );
+    for queue in &queues {
+        (0..50).for_each(|_| net.push(3, PUSHER, queue, &[b'x'; BODY]));
+    }
+    net.carry_all();
+    net.kill(1);
+
+    // No time passes, so the merges get no further turn. A new task has a replica at once.
+    for queue in &queues {
+        net.push(3, PUSHER, queue, b"new");
+        net.carry_all();
+        let stats = net.nodes[&2].stats();
+        assert_eq!((stats.queues, stats.unreplicated), (8, 8));
+        let replica = net.nodes[&2].queue(queue.as_bytes()).unwrap().replica;
+        assert_eq!(replica, Some((Instance(3), false)));
+    }
+    net.pass(Time::from_secs(60));
+    assert_eq!(net.nodes[&2].stats().unreplicated, 0);
+}
