@@ -116,7 +116,10 @@ impl Defect {
         self.begin(run);
         let (mut detected, mut state) = (None, "healthy".to_string());
         let mut is_away = true;
-        while fault.elapsed() < detected.map_or(TIMEOUT, |it| it + OBSERVED) {
+        // The last absence of a flapping node must end on time, too, and not only after the check.
+        while fault.elapsed() < detected.map_or(TIMEOUT, |it| it + OBSERVED)
+            || is_away && self.rhythm().is_some()
+        {
             run.site.hold(POLL);
             if let Some((away, period)) = self.rhythm()
                 && is_away != (fault.elapsed().as_secs() % period < away)
