@@ -24,7 +24,7 @@ a group. They use no encryption, and never retry. Every node owns names of each 
 
 A cut drops all packets, also those of gossip. The sixth node has one subscriber of all topics,
 which is not checked. Its fault continues for 25 s after the detection, and is repaired after the
-check. Two faults have a seventh node.
+check. A flapping node ends its last absence before the check. Two faults have a seventh node.
 
 - **Relays** carry the broken links, according to `/api/v1/links`. The first one is then killed with
   SIGKILL, and only the survivors continue.
