@@ -56,7 +56,7 @@ const LAYERS: [(&str, &str); 3] = [
         "invariants text memory mesh stats names settings wire disk output command workers \
          peers copies \
          pubsub values queues services rules patterns clients endpoints tunnels storage base edges \
-         core life dialing lib",
+         core life dialing connection lib",
     ),
     (
         "node/data/src/",

@@ -17,11 +17,13 @@
 //!    `clients`, `endpoints`, `tunnels` and `storage` build on them.
 //! 6. `base` holds the parts that serve clients, and `edges` joins them to a hub or to edges.
 //!    [`core`] owns both, and passes each input to its part.
-//! 7. [`life`] joins and drains a core, and [`dialing`] chooses its links.
+//! 7. [`life`] joins and drains a core, and [`dialing`] chooses its links. [`connection`] decides
+//!    what a client has received, and when it is disconnected.
 
 mod base;
 mod clients;
 pub mod command;
+pub mod connection;
 mod copies;
 pub mod core;
 pub mod dialing;

@@ -36,6 +36,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
+pub(crate) use zmesh_core::connection::DrainPhase;
 use zmesh_core::core::{Core, Input};
 use zmesh_core::dialing::Dialing;
 use zmesh_core::life::Life;
@@ -51,8 +52,8 @@ pub(crate) use self::crossing::{Crossing, Direction};
 pub(crate) use self::dialing::Access;
 pub(crate) use self::differing::report;
 pub(crate) use self::disk::{Storage, store};
-pub(crate) use self::draining::DrainPhase;
-use self::draining::{Draining, Parting};
+use self::draining::DrainState;
+pub(crate) use self::draining::entrance;
 pub(crate) use self::endpoints::{EndpointState, State};
 pub use self::handle::DataHandle;
 pub(crate) use self::handle::Query;
@@ -112,26 +113,16 @@ pub struct Handle {
     pub(crate) rtt: Cell<Option<Time>>,
     /// The packets that a link has lost lately.
     pub(crate) losses: Cell<Losses>,
-    /// Since when a subscriber has read none of its messages, if that is long ago.
-    pub stuck_since: Cell<Option<Time>>,
     /// The address of the peer, if this node has dialed it directly.
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// Set if the connection must be closed.
     pub(crate) closing: Cell<bool>,
     /// Number of messages that a client has sent, of any kind.
     pub received_messages: Cell<u64>,
-    /// Messages that a client's session took from the core and has not written.
-    pub unwritten: Cell<Amount>,
     /// The reason for closing, if the settings no longer allow the client.
     pub(crate) refused: Cell<Option<CloseReason>>,
     /// The key that the peer of an encrypted link has proved to own.
     pub(crate) key: Cell<Option<PublicKey>>,
-    /// When the session half-closed the connection, because the node is stopping.
-    pub half_closed: Cell<Option<Time>>,
-    /// Whether the client's host has everything that was written before.
-    pub arrived: Cell<bool>,
-    /// What a drain needs to know about a client.
-    pub parting: Parting,
 }
 
 /// The phase of a node's life.
@@ -201,7 +192,7 @@ pub struct Driver {
     pub(crate) pending: Pending,
     /// Connections beyond `max-connections` that may turn out to be HTTP.
     pub(crate) excess: Pending,
-    draining: Draining,
+    draining: DrainState,
     pub compression: Cell<LinkCompression>,
     pub drained: Arc<Notify>,
     /// It is dropped before the core, which takes long to free a large backlog.
@@ -292,7 +283,7 @@ impl Driver {
             idle_connections: Arc::default(),
             pending: Pending::new(config.limits.max_connections / 2),
             excess: Pending::new(MOST_EXCESS),
-            draining: Draining::default(),
+            draining: DrainState::default(),
             compression: Cell::new(config.link_compression),
             links: RefCell::default(),
             logged_at: RefCell::default(),
@@ -356,7 +347,7 @@ impl Driver {
     pub fn stats(&self) -> Stats {
         let mut stats = self.read(|core| core.router().stats());
         for client in self.clients.borrow().values() {
-            let Amount { messages, bytes } = client.handle.unwritten.get();
+            let Amount { messages, bytes } = client.connection.borrow().unwritten();
             stats.delivered_messages -= messages;
             stats.delivered_bytes -= bytes;
             stats.queued_messages += messages;

@@ -86,12 +86,12 @@ impl Unread {
     pub(super) fn of(driver: &Driver) -> Self {
         let mut unread = Self::default();
         for (id, info) in driver.clients.borrow().iter() {
-            let parting = &info.handle.parting;
-            unread.senders += usize::from(info.kind.only_sends() && parting.is_throttled.get());
-            unread.has_backlog |= parting.is_behind.get();
+            let connection = info.connection.borrow();
+            unread.senders += usize::from(connection.is_throttled_sender());
+            unread.has_backlog |= connection.is_behind();
             if !driver.read(|core| core.router().is_served_elsewhere(*id)) {
                 unread.messages +=
-                    waiting_for(driver, *id, info).messages + parting.unconfirmed.get();
+                    waiting_for(driver, *id, info).messages + connection.unconfirmed();
             }
         }
         unread
@@ -114,7 +114,7 @@ impl Unread {
 
 fn waiting_for(driver: &Driver, id: ClientId, info: &ClientInfo) -> Amount {
     let queue = driver.read(|core| core.router().client_waiting(id));
-    Amount::sum(&[queue, info.handle.unwritten.get()])
+    Amount::sum(&[queue, info.connection.borrow().unwritten()])
 }
 
 /// What a draining node waits for, with the amount of data that must still move.
@@ -132,11 +132,8 @@ pub(super) fn waits_for(driver: &Driver) -> String {
 fn waiting_clients(driver: &Driver) -> (Amount, Vec<report::DrainClient>) {
     let clients = driver.clients.borrow();
     let waiting = clients.iter().filter_map(|(id, info)| {
-        let (amount, parting) = (waiting_for(driver, *id, info), &info.handle.parting);
-        let has_parted = info.handle.half_closed.get().is_some() && !info.kind.only_sends();
-        let is_arriving = has_parted
-            && (!info.handle.arrived.get() || parting.unconfirmed.get() > 0)
-            || parting.is_behind.get();
+        let (amount, connection) = (waiting_for(driver, *id, info), info.connection.borrow());
+        let is_arriving = connection.awaits_last_data() || connection.is_behind();
         (amount.messages > 0 || is_arriving).then_some((amount, info))
     });
     let mut waiting: Vec<(Amount, &ClientInfo)> = waiting.collect();

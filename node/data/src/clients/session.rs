@@ -1,50 +1,40 @@
 //! A client's ZMTP connection after the handshake: carries messages and subscriptions to and from
-//! the core.
+//! the core. A [`Connection`] decides what counts as delivered, and when the connection ends.
 
 mod ahead;
-mod alive;
-mod arrivals;
-mod calling;
-mod closing;
+mod alarm;
 mod excess;
 mod lifecycle;
-mod pulling;
+mod machine;
+mod pongs;
 mod reading;
-mod receipts;
-mod stuck;
-mod tasks;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
-use zmesh_core::core::{ClientKind, Input, Segment, UPLINK_LIMITS};
+use zmesh_core::connection::{self, Connection};
+use zmesh_core::core::{ClientKind, Input, UPLINK_LIMITS};
 use zmesh_core::mesh::ClientId;
-use zmesh_core::stats::Amount;
 
 use self::ahead::Ahead;
-use self::alive::HELD_PONG_EVERY;
-use self::arrivals::Arrivals;
-use self::calling::Caller;
-use self::closing::Moving;
-use self::lifecycle::{report_disconnected, subscription};
-use self::pulling::Pulling;
-use self::receipts::Receipts;
-use self::stuck::Standstill;
-use self::tasks::Tasks;
+use self::alarm::Alarm;
+use self::lifecycle::{profile, report_disconnected, subscription};
+use self::pongs::HELD_PONG_EVERY;
 use super::adapter::{Export, Import};
 use super::listener::Shaken;
 use crate::driver::frame_limits;
 use crate::driver::web::WebProtocol;
-use crate::driver::{ClientInfo, Driver, EndpointState, Handle, Hold, Taken};
+use crate::driver::{ClientInfo, Driver, EndpointState, Handle, Hold};
 use crate::settings::Endpoint;
+use crate::zmtp::CloseReason;
 use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::intake::Scanned;
 use crate::zmtp::pipe::Pipe;
 use crate::zmtp::stream::Peer;
-use crate::zmtp::{CloseReason, heartbeat};
 
 /// How often a client with a large incomplete message is checked for progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
@@ -68,21 +58,15 @@ struct Session<'a> {
     limits: FrameLimits,
     scanned: Scanned,
     kind: ClientKind,
-    /// Whether it is known to answer PINGs.
-    answers_pings: bool,
-    /// Whether it sends PINGs itself, and closes the connection if they are not answered.
-    sends_pings: bool,
+    connection: Rc<RefCell<Connection>>,
     /// When it got its last PONG, if it numbers its PINGs.
     answered_at: Option<Instant>,
     ahead: Ahead<'a>,
     hold: Hold<'a>,
-    /// The written bytes at the last check that found more of them, and its time.
-    idle_since: (u64, Instant),
-    pulse: heartbeat::Pulse,
-    /// Bytes that had been written when the last PING was due.
-    written_by_tick: u64,
-    /// Whether it is a REP or ROUTER socket that does not answer PINGs.
-    is_stalled: bool,
+    /// Whether it exceeds a budget of the core.
+    is_throttled: bool,
+    /// Whether it is within all budgets.
+    is_read: bool,
     /// See [`Shaken::successor`].
     successor: Option<oneshot::Sender<()>>,
     /// How many messages a dialed ROUTER socket had sent when it got its last request.
@@ -93,36 +77,19 @@ struct Session<'a> {
     drained: bool,
     /// Whether its last messages were on many topics with one order.
     is_scattered: bool,
-    /// Published messages in the pipe: the position of their end in all bytes so far, their number,
-    /// and their bytes.
-    unwritten: VecDeque<(u64, u32, usize)>,
-    receipts: Receipts,
     /// Whether it has sent its first subscriptions. Before that it gets nothing: with one of them,
     /// it may take a name, and then another node may deliver.
     has_subscribed: bool,
     /// The routing id of its socket, or a unique one.
     identity: Vec<u8>,
-    tasks: Tasks,
-    /// Whether its PONG shows that the program has the messages before the PING.
-    gives_receipts: bool,
-    /// Set if it gets only tasks, and gives receipts.
-    pulling: Option<Pulling>,
-    /// Set for a plain requester.
-    caller: Option<Caller>,
-    arrivals: Arrivals,
-    standstill: Standstill,
-    /// Set while the node is stopping: when a publisher that is still connected will be closed.
-    close_at: Option<Instant>,
-    /// Set while the node is stopping: how many messages a publisher had sent, and until when the
-    /// node waits for the rest of the next one.
-    last_message: Option<(u64, Option<Instant>)>,
-    moving: Moving,
     /// Set for a POST request: until when its response waits while the client is throttled.
     responds_at: Option<Instant>,
 }
 
 /// Serves a client until its connection ends. Returns the reason.
 pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
+    let id = driver.next_client();
+    let connection = driver.open_connection(id, profile(&shaken));
     let (remote, peer, endpoint) = (shaken.remote, shaken.peer, shaken.endpoint);
     let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
@@ -130,6 +97,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     let (web, rule) = shaken.web.unzip();
     let info = ClientInfo {
         handle: Rc::default(),
+        connection: Rc::new(connection.into()),
         peer,
         endpoint: endpoint.clone(),
         kind: shaken.kind,
@@ -143,7 +111,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         denied: BTreeMap::new(),
     };
     let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(driver, &info.kind));
-    let mut session = Session::new(driver, &info, pipe, remote.answers_pings);
+    let mut session = Session::new(driver, id, &info, pipe, remote.answers_pings);
     session.successor = shaken.successor;
     if !remote.identity.is_empty() {
         session.identity = remote.identity;
@@ -166,10 +134,9 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         Err(reason) => reason,
     };
     connections.inspect(|it| it.set(it.get() - 1));
-    session.give_up_unwritten();
-    if reason == CloseReason::PeerClosed {
-        session.end_tasks_of_program();
-    }
+    let is_by_client = reason == CloseReason::PeerClosed;
+    // The connection is closed already.
+    let _ = session.tell(connection::Input::Closed { is_by_client });
     if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
     }
@@ -185,9 +152,14 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
 }
 
 impl<'a> Session<'a> {
-    fn new(driver: &'a Driver, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
-        let (id, endpoint) = (driver.next_client(), info.endpoint.as_ref());
-        let gives_receipts = answers_pings && info.web.is_none();
+    fn new(
+        driver: &'a Driver,
+        id: ClientId,
+        info: &ClientInfo,
+        pipe: Pipe,
+        answers_pings: bool,
+    ) -> Self {
+        let endpoint = info.endpoint.as_ref();
         let is_post = info
             .web
             .as_ref()
@@ -204,15 +176,12 @@ impl<'a> Session<'a> {
             limits: limits_of(driver, &info.kind),
             scanned: Scanned::default(),
             kind: info.kind.clone(),
-            answers_pings,
-            sends_pings: false,
+            connection: Rc::clone(&info.connection),
             answered_at: None,
             ahead: Ahead::new(driver, answers_pings),
             hold: Hold::new(&driver.incomplete, info.rule.is_some()),
-            idle_since: (0, Instant::now()),
-            pulse: heartbeat::Pulse::default(),
-            written_by_tick: 0,
-            is_stalled: false,
+            is_throttled: false,
+            is_read: true,
             successor: None,
             replies_before: None,
             contested: endpoint
@@ -220,21 +189,8 @@ impl<'a> Session<'a> {
                 .and_then(|it| it.config.contested(&driver.me.host)),
             drained: true,
             is_scattered: false,
-            unwritten: VecDeque::new(),
-            receipts: Receipts::default(),
             has_subscribed: !info.kind.subscribes(),
             identity: format!("{:016x} {}", driver.me.instance.0, id.0).into_bytes(),
-            tasks: Tasks::default(),
-            gives_receipts,
-            pulling: (gives_receipts && info.kind.pulls()).then(Pulling::default),
-            caller: info
-                .is_caller()
-                .then(|| Caller::new(gives_receipts && info.socket_type == "REQ")),
-            arrivals: Arrivals::default(),
-            standstill: Standstill::default(),
-            close_at: None,
-            last_message: None,
-            moving: Moving::Never,
             responds_at: is_post.then(|| Instant::now() + POST_THROTTLE),
         }
     }
@@ -251,41 +207,39 @@ impl<'a> Session<'a> {
 
     /// Carries messages. Returns `Ok` if the core closes the connection.
     async fn serve(&mut self) -> Result<(), CloseReason> {
-        let mut check = interval(self.check_every());
+        let mut alarm = Alarm::new();
         let mut held = interval(HELD_PONG_EVERY);
-        let mut receipts = interval(receipts::CHECK_EVERY);
-        let mut arrival = interval(receipts::ARRIVAL_EVERY);
         let mut progress = interval(PROGRESS_EVERY);
         let (driver, mut writes) = (self.driver, 0);
         loop {
-            let is_within_budget = self.may_read();
-            self.hold.set_throttled(!is_within_budget);
-            self.handle.parting.is_throttled.set(!is_within_budget);
+            self.is_throttled = !self.may_read();
+            self.hold.set_throttled(self.is_throttled);
             let fits = self.hold.may_grow()?;
-            let may_read = is_within_budget && fits;
-            let may_have_more = !self.fill().is_all;
-            let is_written = self.write();
+            self.is_read = !self.is_throttled && fits;
+
+            let may_have_more = !self.fill()?.is_all;
+            let is_written = self.pipe.write();
             if is_written.is_err() {
                 self.read_rest().await?;
             }
-            self.review_backlog();
-            self.review_calling();
-            self.return_tasks()?;
-            if is_written? && may_have_more && self.fill().is_any {
+            let is_written = is_written?;
+            self.tell(connection::Input::Written)?;
+            if is_written && may_have_more && self.fill()?.is_any {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
                 }
                 continue;
             }
-            if is_within_budget && self.take_ahead()? {
+            if !self.is_throttled && self.take_ahead()? {
                 tokio::task::yield_now().await;
                 continue;
             }
-            self.half_close(may_read)?;
-            // A Unix socket that refuses writes has nothing to read but its end.
-            let may_read = may_read && (self.half_closed() || !self.has_last_reply());
-            let (handle, closing_at) = (Rc::clone(&self.handle), self.closing_deadline());
+            self.tell(connection::Input::Flushed)?;
+
+            let may_read = self.is_read && self.connection.borrow().may_read();
+            let deadline = self.connection.borrow().next_deadline();
+            let handle = Rc::clone(&self.handle);
             let reads_ahead = !may_read && fits && self.ahead.is_reading();
             tokio::select! {
                 ready = self.pipe.ready(may_read || reads_ahead) => {
@@ -301,11 +255,8 @@ impl<'a> Session<'a> {
                 () = handle.wake.notified() => {}
                 () = driver.incomplete.freed.notified(), if self.hold.is_waiting() => {}
                 _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
-                _ = check.tick() => self.keep_alive(may_read)?,
                 _ = held.tick(), if !may_read => self.answer_held()?,
-                _ = receipts.tick(), if self.awaits_acks() => self.check_receipts(),
-                _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
-                () = until(closing_at) => {}
+                () = alarm.until(deadline, driver) => self.tell(connection::Input::Timeout)?,
             }
             if self.handle.closing.get() && !self.is_finishing() {
                 return Ok(());
@@ -322,90 +273,6 @@ impl<'a> Session<'a> {
                 core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
             })
     }
-
-    /// Writes once. Returns whether everything is written.
-    fn write(&mut self) -> Result<bool, CloseReason> {
-        let (all, mut has_new_span) = (self.pipe.write()?, false);
-        let mut left = self.handle.unwritten.get();
-        while let Some((end, messages, bytes)) = self.unwritten.front().copied()
-            && end <= self.pipe.written()
-        {
-            self.unwritten.pop_front();
-            left.messages -= u64::from(messages);
-            left.bytes -= bytes as u64;
-            self.receipts.push(self.pipe.sent(), || self.driver.now());
-            has_new_span |= self.arrivals.push(self.pipe.sent(), messages.into());
-        }
-        self.handle.unwritten.set(left);
-        if has_new_span {
-            self.check_arrivals_if_due();
-        }
-        self.end_written_tasks();
-        self.ask_after_write();
-        Ok(all)
-    }
-
-    /// The client has disconnected. Unwritten messages no longer count as delivered.
-    fn give_up_unwritten(&mut self) {
-        let Amount { messages, bytes } = self.handle.unwritten.take();
-        let bytes = bytes as usize;
-        self.driver.handle(Input::Unwritten { messages, bytes });
-    }
-
-    /// Moves messages from the core to the socket's queue.
-    fn fill(&mut self) -> Taken {
-        let mut taken = Taken::default();
-        let is_early = self.responds_at.is_some_and(|at| Instant::now() < at);
-        if !self.has_subscribed || is_early && !self.may_read() {
-            return taken;
-        } else if self.pulling.is_some() {
-            return self.fill_window();
-        }
-        let Self {
-            driver,
-            id,
-            pipe,
-            export,
-            ..
-        } = self;
-        let woken = driver.woken_clients.get();
-        driver.input(|core, now| {
-            // Tasks in the pipe cannot be recalled from a silent worker.
-            while pipe.has_room()
-                && (self.tasks.unwritten.is_empty() || !core.queues().is_silent(*id))
-            {
-                let segment = core.take_segment(*id, now);
-                taken.is_all = segment.is_none();
-                let Some(segment) = segment else { break };
-                let bytes = segment.bytes().len();
-                match export {
-                    Some(export) => export.translate(segment.bytes(), |it| pipe.queue(it)),
-                    None => pipe.queue(segment.bytes().clone()),
-                }
-                let end = pipe.written() + pipe.unwritten() as u64;
-                match segment {
-                    Segment::Published(segment) => {
-                        self.unwritten.push_back((end, segment.messages, bytes));
-                        let mut left = self.handle.unwritten.get();
-                        left.add(segment.messages.into(), bytes);
-                        self.handle.unwritten.set(left);
-                    }
-                    Segment::Replies(_) => {}
-                    Segment::Tasks(_) => self.tasks.unwritten.push_back((end, bytes)),
-                }
-                taken.is_any = true;
-            }
-        });
-        // The outputs can have queued more, which a half-close must not cut off.
-        taken.is_all &= self.driver.woken_clients.get() == woken;
-        if taken.is_any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
-            self.replies_before = Some(self.handle.received_messages.get());
-            self.ask_for_successor();
-        } else if taken.is_any && self.caller.is_some() {
-            self.note_replies(taken.is_all);
-        }
-        taken
-    }
 }
 
 fn limits_of(driver: &Driver, kind: &ClientKind) -> FrameLimits {
@@ -420,12 +287,4 @@ fn interval(every: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(Instant::now() + every, every);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     interval
-}
-
-/// Waits until this time, or for ever.
-async fn until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
-    }
 }

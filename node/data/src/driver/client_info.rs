@@ -1,9 +1,11 @@
 //! What the data thread knows about each client.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use zmesh_core::connection::Connection;
 use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::Time;
 use zmesh_core::settings::Right;
@@ -18,6 +20,7 @@ use crate::zmtp::stream::Peer;
 #[derive(Debug)]
 pub struct ClientInfo {
     pub handle: Rc<Handle>,
+    pub connection: Rc<RefCell<Connection>>,
     pub peer: Peer,
     /// `None` on the client port.
     pub endpoint: Option<Rc<EndpointState>>,

@@ -18,7 +18,7 @@ impl Driver {
     /// Starts a drain that may take this long. `drained` is notified at the end.
     pub fn leave(&self, timeout: Time) {
         self.input(|core, now| self.life.borrow_mut().leave(core, timeout, now));
-        self.enter(DrainPhase::Serving);
+        self.begin_drain();
         self.gossip.set_leaving();
         self.due.notify_one();
     }

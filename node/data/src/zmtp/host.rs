@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use socket2::Socket;
 use tokio::net::TcpStream;
+use zmesh_core::connection::Acks;
 
 /// How long the remote host has not answered, if the system has tried several times in vain. A live
 /// host answers even if its program does not read.
@@ -38,15 +39,6 @@ pub(crate) fn packets(stream: &TcpStream) -> Option<Packets> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn packets(_stream: &TcpStream) -> Option<Packets> {
     None
-}
-
-/// What the remote host has acked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Acks {
-    /// Whether this is everything that was written.
-    pub(crate) is_all: bool,
-    /// Bytes since the connection was opened, including those of the handshake.
-    pub(crate) bytes: u64,
 }
 
 /// How much the remote host has acked. The program there may not have read it yet. Linux tells this

@@ -4,21 +4,20 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::ops::ControlFlow;
-use std::sync::LazyLock;
-use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{Interest, Ready};
+use zmesh_core::connection::Host;
 
 use super::curve::cipher::Cipher;
 use super::curve::stream::Encrypted;
 use super::encryption::Encryption;
 use super::frames::{FrameError, FrameLimits};
+use super::host;
 use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
 use super::slices::{WRITE_SLICES, join_short};
 use super::tls::Records;
 use super::transport::Transport;
-use super::{heartbeat, host};
 
 /// Longer slices are a good part of their read buffer.
 const SHORT_BYTES: usize = ARENA_BYTES / 4;
@@ -120,14 +119,15 @@ impl Pipe {
         super::stream::has_ended(self.stream.ready(Interest::READABLE))
     }
 
-    /// How long the remote host has not answered, see [`host::silence`].
-    pub(crate) fn silence(&self) -> Option<Duration> {
-        self.stream.silence()
-    }
-
-    /// How much of the sent bytes the remote host has acked, if the system tells.
-    pub(crate) fn acks(&self) -> Option<host::Acks> {
-        host::acks(self.stream.stream()?.as_tcp()?)
+    /// Asks the system about the remote host.
+    pub(crate) fn host(&self) -> Host {
+        let acks = self.stream.stream().and_then(|it| host::acks(it.as_tcp()?));
+        Host {
+            acks,
+            is_acked: acks.map_or_else(|| self.stream.is_acked(), |it| it.is_all),
+            silence: self.stream.silence(),
+            has_ended: self.peer_has_ended(),
+        }
     }
 
     /// How many packets the system has sent and resent, if it tells.
@@ -226,11 +226,6 @@ impl Pipe {
         }
     }
 
-    /// Whether the remote host has acked everything that was written, or the system does not tell.
-    pub(crate) fn is_acked(&self) -> bool {
-        self.stream.is_acked()
-    }
-
     /// Finds the messages in received data, see [`Intake::scan`].
     pub(crate) fn scan<E: From<FrameError>>(
         &mut self,
@@ -252,17 +247,6 @@ impl Pipe {
                 join_short(&mut self.out);
             }
         }
-    }
-
-    /// Queues a PING for a client whose queue may be full: see [`heartbeat::spacer`].
-    pub(crate) fn queue_spaced(&mut self, ping: Vec<u8>) {
-        static SPACER: LazyLock<Vec<u8>> = LazyLock::new(heartbeat::spacer);
-        self.queue(Bytes::from_static(&SPACER));
-        self.queue(ping.into());
-    }
-
-    pub(crate) fn is_ipc(&self) -> bool {
-        self.stream.stream().is_some_and(|it| it.as_tcp().is_none())
     }
 
     /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.
@@ -299,10 +283,12 @@ impl Pipe {
         }
     }
 
-    /// Lets all further writes of the peer fail. Returns `false` unless this is a Unix socket.
-    pub(crate) fn refuse_writes(&self) -> bool {
-        let ipc = self.stream.stream().filter(|_| self.is_ipc());
-        ipc.is_some_and(|it| it.socket().shutdown(std::net::Shutdown::Read).is_ok())
+    /// Lets all further writes of the peer fail.
+    pub(crate) fn refuse_writes(&self) {
+        if let Some(stream) = self.stream.stream() {
+            // The next write finds a connection that is already broken.
+            let _ = stream.socket().shutdown(std::net::Shutdown::Read);
+        }
     }
 
     /// Whether a write has room for more slices.

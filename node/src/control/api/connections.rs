@@ -84,7 +84,7 @@ pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
         let stats = driver.read(|core| core.router().client_stats(*id))?;
         let drops = stats.lanes.iter().filter_map(|lane| lane.dropped_at);
         let slow = stats.full_since.is_some() || drops.max().as_ref().is_some_and(lately);
-        let is_stuck = info.handle.stuck_since.get().is_some();
+        let is_stuck = info.connection.borrow().stuck_since().is_some();
         (slow || is_stuck).then(|| describe(driver, *id, info, &stats))
     });
     let mut slow: Vec<report::Connection> = slow.collect();
@@ -141,7 +141,7 @@ fn describe(
     let prefixes = driver.read(|core| Names::of(core.router().prefixes_of(id)));
     let queues = driver.read(|core| Names::of(core.queues().queues_of(id)));
     let services = driver.read(|core| Names::of(core.services().services_of(id)));
-    let unwritten = info.handle.unwritten.get();
+    let unwritten = info.connection.borrow().unwritten();
     // Requesters, workers and pushers send and receive other messages than publishers and
     // subscribers.
     let outbound = outbound_stats(driver, id);
@@ -191,7 +191,7 @@ fn describe(
         queue_bytes: stats.queue_bytes as u64 + outbound.waiting.bytes,
         queue_policy: lanes.first().map_or("", |lane| lane.policy.name()).into(),
         full_for_seconds: ago(stats.full_since),
-        stuck_for_seconds: ago(info.handle.stuck_since.get()),
+        stuck_for_seconds: ago(info.connection.borrow().stuck_since()),
         queue: lanes.iter().map(|lane| part(lane, now)).collect(),
         unwritten_messages: unwritten.messages,
         unwritten_bytes: unwritten.bytes,

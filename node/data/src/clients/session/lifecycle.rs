@@ -1,16 +1,59 @@
 //! What the node does when a client connects or disconnects.
 
 use bytes::Bytes;
-use zmesh_core::core::ClientKind;
+use zmesh_core::connection::{Opening, Profile, Route};
+use zmesh_core::core::{ClientKind, Input};
 
 use super::Session;
-use crate::driver::Driver;
+use crate::clients::listener::Shaken;
+use crate::driver::{Driver, entrance};
 use crate::report::EventKind;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::{message, put_command};
 use crate::zmtp::stream::Peer;
 
 impl Session<'_> {
+    /// Registers the client with the core.
+    pub(super) fn enter(&self) {
+        let clients = self.driver.clients.borrow();
+        let rule = clients.get(&self.id).and_then(|it| it.rule.clone());
+        drop(clients);
+        if rule.is_some() {
+            self.driver.handle(Input::ClientAllowed(self.id, rule));
+        }
+        self.driver
+            .handle(Input::ClientOpened(self.id, self.kind.clone()));
+    }
+
+    /// Gives a stopped worker a new id.
+    pub(super) fn renumber(&mut self) {
+        let driver = self.driver;
+        if driver.should_log("worker stopped") {
+            tracing::warn!(peer = %self.peer, "a worker does not answer PINGs: its work goes to \
+                others");
+        }
+        let has_notices = driver.read(|core| core.has_notices(self.id));
+        driver.handle(Input::ClientClosed(self.id));
+        let info = driver.clients.borrow_mut().remove(&self.id);
+
+        self.id = driver.next_client();
+        self.connection.borrow_mut().set_client(self.id);
+        (driver.clients.borrow_mut()).extend(info.map(|it| (self.id, it)));
+        self.enter();
+        if has_notices {
+            driver.input(|core, _| core.continue_notices(self.id));
+        }
+    }
+
+    pub(super) fn report_stalled(&self, is_stalled: bool) {
+        self.driver
+            .input(|core, now| core.handle_stalled(self.id, is_stalled, now));
+        if is_stalled && self.driver.should_log("worker stopped") {
+            tracing::warn!(peer = %self.peer, "a worker does not answer PINGs: it gets no more \
+                requests until it does");
+        }
+    }
+
     /// Reports requests that cannot be answered on a closing connection. A requester at an endpoint
     /// gets no error, so only the log shows them.
     pub(super) fn report_unanswered(&self) {
@@ -46,21 +89,34 @@ impl Session<'_> {
             && self.replies_before == Some(self.handle.received_messages.get())
     }
 
-    /// Whether it is a worker that looks for another node only once this one has disconnected it.
-    /// A program that this node has dialed looks for none, and one that returns has found none.
-    pub(super) fn must_reconnect(&self) -> bool {
-        let is_dialed = self.endpoint.as_ref().is_some_and(|it| it.connects());
-        !is_dialed
-            && self.arrivals.is_marked()
-            && self.driver.read(|core| core.must_reconnect(self.id))
-    }
-
     /// Lets the endpoint open its next connection while this one stays.
     pub(super) fn ask_for_successor(&mut self) {
         if let Some(successor) = self.successor.take() {
             // An error means that the node ends.
             let _ = successor.send(());
         }
+    }
+}
+
+pub(super) fn profile(shaken: &Shaken) -> Profile {
+    let endpoint = shaken.endpoint.as_deref();
+    let route = match shaken.stream.stream() {
+        _ if shaken.web.is_some() => Route::Web,
+        Some(stream) if stream.as_tcp().is_none() => Route::Ipc,
+        _ if shaken.peer.ip().is_loopback() => Route::Loopback,
+        _ => Route::Network,
+    };
+    let opening = match endpoint.filter(|it| it.connects()) {
+        Some(endpoint) if endpoint.config.failover => Opening::Contested,
+        Some(_) => Opening::Dialed,
+        None => Opening::Accepted,
+    };
+    Profile {
+        kind: shaken.kind.clone(),
+        entrance: entrance(&shaken.remote.socket_type, endpoint),
+        route,
+        opening,
+        answers_pings: shaken.remote.answers_pings,
     }
 }
 

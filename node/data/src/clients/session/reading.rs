@@ -3,11 +3,10 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use bytes::{Bytes, BytesMut};
-use tokio::time::Instant;
+use bytes::BytesMut;
+use zmesh_core::connection;
 use zmesh_core::core::{ClientKind, ClientMessages, Input};
 use zmesh_core::names::is_name;
-use zmesh_core::pubsub::SubscribeError;
 use zmesh_core::text;
 use zmesh_gossip::MAX_PACKET_IN;
 
@@ -24,9 +23,6 @@ const MANY_RECORDS: u64 = 64;
 
 /// The size of such a read. The origin needs some milliseconds for it.
 const BACKLOG_BYTES: usize = 2 << 20;
-
-/// The data of a PING with a number: its time to live, and a u64.
-const NUMBERED_PING_BYTES: usize = 10;
 
 impl Session<'_> {
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
@@ -45,11 +41,11 @@ impl Session<'_> {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(CloseReason::PeerClosed),
                 Read::More => {
-                    self.pulse.heard();
+                    self.tell(connection::Input::Heard)?;
                     self.hold.update(self.pipe.incomplete(), false);
                 }
                 Read::Data(data) => {
-                    self.pulse.heard();
+                    self.tell(connection::Input::Heard)?;
                     self.scan(data)?;
                     let scanned = std::mem::take(&mut self.scanned);
                     let records = || driver.read(|core| core.router().ordered_records());
@@ -93,7 +89,7 @@ impl Session<'_> {
 
     /// Finds the messages in the received data, and executes ZMTP commands.
     pub(super) fn scan(&mut self, data: BytesMut) -> Result<(), CloseReason> {
-        let (mut requests, mut pong, mut pongs) = (Vec::new(), None, 0);
+        let (mut requests, mut number, mut count) = (Vec::new(), None, 0);
         let Self {
             pipe,
             scanned,
@@ -102,17 +98,14 @@ impl Session<'_> {
         } = self;
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
             requests.extend(Request::of_command(body));
-            pong = pong.max(heartbeat::pong_number(body));
-            pongs += usize::from(matches!(command_parts(body), Some((b"PONG", _))));
+            number = number.max(heartbeat::pong_number(body));
+            count += usize::from(matches!(command_parts(body), Some((b"PONG", _))));
             ControlFlow::Continue(())
         })?;
         let has_ended = !self.scanned.spans.is_empty();
         self.hold.update(self.pipe.incomplete(), has_ended);
-        self.arrivals.note_pongs(pongs);
-        match pong {
-            Some(number) if self.pulling.is_some() => self.confirm_tasks(number),
-            Some(number) => self.take_pong(number),
-            None => {}
+        if count > 0 {
+            self.tell(connection::Input::Pongs { count, number })?;
         }
         for request in requests {
             self.handle_request(request)?;
@@ -126,7 +119,7 @@ impl Session<'_> {
             if spans.first().is_some_and(|it| self.is_gossip(&chunk, it)) {
                 return Err(CloseReason::WrongPort);
             }
-            self.take_notices(&chunk, &mut spans);
+            self.take_notices(&chunk, &mut spans)?;
         }
         let received = &self.handle.received_messages;
         received.set(received.get() + spans.len() as u64);
@@ -143,9 +136,6 @@ impl Session<'_> {
             if self.half_closed() {
                 self.report_unanswered();
             }
-            if let Some(caller) = &mut self.caller {
-                caller.note_request(self.driver.now());
-            }
             let messages = ClientMessages {
                 identity: &self.identity,
                 chunk: &chunk,
@@ -156,9 +146,21 @@ impl Session<'_> {
         for excess in &scanned.excess {
             self.refuse_excess(excess);
         }
-        self.set_stalled(false);
+        let has_messages = !spans.is_empty();
+        self.tell(connection::Input::Received { has_messages })?;
         // The list of positions is reused; the bytes are not kept.
         self.scanned.spans = spans;
+        Ok(())
+    }
+
+    /// Removes a publisher's first message if it says that the program gets notices.
+    fn take_notices(&mut self, chunk: &[u8], spans: &mut Vec<Span>) -> Result<(), CloseReason> {
+        let is_command = |it: &Span| it.frames == 1 && it.topic(chunk) == b"$zmesh.notices";
+        let is_own = self.kind == ClientKind::Publisher && self.endpoint.is_none();
+        if is_own && spans.first().is_some_and(is_command) {
+            spans.remove(0);
+            self.tell(connection::Input::GetsNotices)?;
+        }
         Ok(())
     }
 
@@ -188,22 +190,14 @@ impl Session<'_> {
                     self.driver.handle(Input::Unsubscribe(self.id, &prefix));
                 }
             }
-            Request::Ping(data) => {
-                self.sends_pings = true;
-                self.answered_at = (data.len() == NUMBERED_PING_BYTES).then(Instant::now);
-                self.ahead.end();
-                // A client that does not read its PONGs gets no more of them.
-                if self.pipe.has_room() && !self.half_closed() && !self.pipe.peer_has_ended() {
-                    self.pipe.queue(Bytes::from(heartbeat::pong(&data)));
-                }
-            }
+            Request::Ping(data) => self.answer_ping(&data)?,
         }
         Ok(())
     }
 
-    fn subscribe(&mut self, prefix: &[u8]) -> Result<(), SubscribeError> {
-        if is_name(prefix) && !self.kind.pulls() {
-            self.begin_receipts();
+    fn subscribe(&mut self, prefix: &[u8]) -> Result<(), CloseReason> {
+        if is_name(prefix) {
+            self.tell(connection::Input::Named)?;
         }
         if let Some(hint) = text::wildcard_hint(prefix)
             && self.driver.should_log("wildcard")
@@ -211,6 +205,7 @@ impl Session<'_> {
             tracing::warn!(peer = %self.peer, "a client subscribes to a pattern: {hint}");
         }
         self.driver
-            .input(|core, now| core.subscribe(self.id, prefix, now))
+            .input(|core, now| core.subscribe(self.id, prefix, now))?;
+        Ok(())
     }
 }

@@ -8,35 +8,20 @@
 //! once it has shown that they repeat the number of their PING.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
-use bytes::Bytes;
-use zmesh_core::core::Input;
-use zmesh_core::mesh::Time;
+use zmesh_zmtp::heartbeat;
 
-use super::Session;
-use super::pulling::Pulling;
-use crate::driver::DrainPhase;
-use crate::zmtp::heartbeat;
-use crate::zmtp::host::Acks;
-
-/// How often the system is asked while acks are missing.
-pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
-
-/// How often the system is asked before a stopping node exits.
-pub(super) const ARRIVAL_EVERY: Duration = Duration::from_millis(100);
-
-/// If a host that should ack something does not answer for this long, another node tries.
-const HOST_TIMEOUT: Duration = Duration::from_millis(1500);
+use super::context::{Context, spaced};
+use super::timers::{ACKED_AFTER, NAMED_HOST_TIMEOUT};
+use super::{Acks, Output, Route};
+use crate::core::Input;
+use crate::mesh::Time;
 
 /// The send buffer of a client whose acks are estimated. Linux doubles it.
 const BUFFER_BYTES: usize = 128 << 10;
 
 /// A quarter of what may be unacked.
 const ASK_BYTES: u64 = 32 << 10;
-
-/// By default, Windows has ended a connection whose data have had no ack for this long.
-const ACKED_AFTER: Time = Time::from_secs(30);
 
 /// The segments that were written to a client.
 #[derive(Debug, Default)]
@@ -63,10 +48,10 @@ pub(super) struct Receipts {
 
 impl Receipts {
     /// Another segment was written, with this many bytes sent so far.
-    pub(super) fn push(&mut self, sent: u64, now: impl FnOnce() -> Time) {
+    pub(super) fn push(&mut self, sent: u64, now: Time) {
         self.written += 1;
         if self.is_wanted {
-            self.unacked.push_back((self.written, sent, now()));
+            self.unacked.push_back((self.written, sent, now));
             if sent > self.last_write.1 {
                 self.last_write = (self.last_write.1, sent);
             }
@@ -109,100 +94,74 @@ impl Receipts {
         let count = self.unacked.partition_point(is_acked);
         self.unacked.drain(..count).next_back().map(|it| it.0)
     }
-}
 
-impl Session<'_> {
     /// The client has a name: its acks are wanted from now on.
-    pub(super) fn begin_receipts(&mut self) {
-        let is_new = !std::mem::replace(&mut self.receipts.is_wanted, true);
-        if is_new && self.sends_pings && self.answers_pings && !self.half_closed() {
-            self.pipe.queue(Bytes::from(heartbeat::numbered_ping(0)));
+    pub(super) fn begin(&mut self, context: &mut Context) {
+        let is_new = !std::mem::replace(&mut self.is_wanted, true);
+        let (client, answers_pings) = (&context.client, context.client.profile.answers_pings);
+        if is_new && client.sends_pings && answers_pings && !client.is_half_closed() {
+            context.send(heartbeat::numbered_ping(0));
         }
-        if self.pipe.acks().is_none() && !self.answers_pings {
-            self.pipe.limit_unacked(BUFFER_BYTES);
-            self.driver.handle(Input::ClientAcksLate(self.id));
+        if !answers_pings && context.host().acks.is_none() {
+            context.output(Output::LimitUnacked(BUFFER_BYTES));
+            context.tell_core(Input::ClientAcksLate(context.client.id));
         }
     }
 
     /// The client has answered the PING after this segment.
-    pub(super) fn take_pong(&mut self, number: u64) {
-        self.receipts.has_answered = true;
-        if let Some(number) = self.receipts.take_while(|it| it.0 <= number) {
-            self.driver.handle(Input::ClientAcked(self.id, number));
+    pub(super) fn handle_pong(&mut self, context: &mut Context, number: u64) {
+        self.has_answered = true;
+        if let Some(number) = self.take_while(|it| it.0 <= number) {
+            context.tell_core(Input::ClientAcked(context.client.id, number));
         }
     }
 
     /// Waiting for the next check would limit a fast client to one window in that time.
-    pub(super) fn ask_after_write(&mut self) {
-        let receipts = &self.receipts;
-        if receipts.has_answered
-            && receipts.last_write.1 >= receipts.asked_bytes + ASK_BYTES
-            && !self.half_closed()
+    pub(super) fn ask_after_write(&mut self, context: &mut Context) {
+        if self.has_answered
+            && self.last_write.1 >= self.asked_bytes + ASK_BYTES
+            && !context.client.is_half_closed()
         {
-            self.ask_for_receipt();
+            self.ask(context);
         }
     }
 
-    fn ask_for_receipt(&mut self) {
-        let receipts = &mut self.receipts;
-        if self.pipe.has_room() && receipts.asked < receipts.written {
-            (receipts.asked, receipts.asked_bytes) = (receipts.written, receipts.last_write.1);
-            let ping = heartbeat::numbered_ping(receipts.asked);
-            match self.pipe.is_ipc() {
-                true => self.pipe.queue_spaced(ping),
-                false => self.pipe.queue(ping.into()),
+    fn ask(&mut self, context: &mut Context) {
+        if context.socket.has_room && self.asked < self.written {
+            (self.asked, self.asked_bytes) = (self.written, self.last_write.1);
+            let ping = heartbeat::numbered_ping(self.asked);
+            match context.client.profile.route {
+                Route::Ipc => context.send(spaced(&ping)),
+                _ => context.send(ping),
             }
         }
     }
 
-    /// Whether [`Session::check_receipts`] is due at short intervals.
-    pub(super) fn awaits_acks(&self) -> bool {
-        self.receipts.is_waiting()
-            || self.tasks.awaits_ack()
-            || self.pulling.as_ref().is_some_and(Pulling::must_ask)
-    }
-
-    /// Whether data of a stopping node are on their way to the client.
-    pub(super) fn is_arriving(&self) -> bool {
-        let parting = &self.handle.parting;
-        let is_unconfirmed = self.arrivals.is_waiting() || parting.unconfirmed.get() > 0;
-        self.half_closed() && !self.handle.arrived.get()
-            || parting.is_behind.get()
-            || is_unconfirmed && self.driver.drain_phase() != DrainPhase::Running
-    }
-
-    /// Checks whether they have arrived, or the host does not answer.
-    pub(super) fn check_arrival(&mut self) {
-        self.check_arrivals();
-        let is_over = self.pipe.is_acked() || self.pipe.silence().is_some();
-        self.handle.arrived.set(is_over && self.half_closed());
-    }
-
     /// Reports to the core which messages the client's host has acked, or that it does not answer.
-    pub(super) fn check_receipts(&mut self) {
-        self.end_written_tasks();
-        if !self.receipts.is_waiting() {
+    pub(super) fn check(&mut self, context: &mut Context) {
+        if !self.is_waiting() {
             return;
         }
-        let is_running = self.driver.drain_phase() == DrainPhase::Running;
-        let acks = self.pipe.acks();
-        let is_asked =
-            self.answers_pings && !self.half_closed() && (self.sends_pings || acks.is_none());
+        let (client, host) = (&context.client, context.host());
+        let is_asked = client.profile.answers_pings
+            && !client.is_half_closed()
+            && (client.sends_pings || host.acks.is_none());
         if is_asked {
-            self.ask_for_receipt();
+            self.ask(context);
         }
-        let acked = match acks {
-            _ if is_asked && (self.receipts.has_answered || acks.is_none()) => None,
-            Some(acks) => self.receipts.take_acked(acks, self.pipe.sent()),
-            None if self.pipe.silence().is_some() => None,
-            None if is_running => self.receipts.take_estimated(self.driver.now()),
-            // A drain cannot wait that long.
-            None => self.receipts.take_estimated(Time::MAX),
+
+        let acked = match host.acks {
+            _ if is_asked && (self.has_answered || host.acks.is_none()) => None,
+            Some(acks) => self.take_acked(acks, context.socket.sent),
+            None if host.silence.is_some() => None,
+            // A drain cannot wait for the estimate.
+            None if context.client.is_draining() => self.take_estimated(Time::MAX),
+            None => self.take_estimated(context.now),
         };
         if let Some(number) = acked {
-            self.driver.handle(Input::ClientAcked(self.id, number));
-        } else if self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT) {
-            self.driver.handle(Input::ClientSilent(self.id));
+            context.tell_core(Input::ClientAcked(context.client.id, number));
+        } else if host.silence.is_some_and(|it| it >= NAMED_HOST_TIMEOUT) {
+            context.tell_core(Input::ClientSilent(context.client.id));
         }
     }
 }
@@ -214,10 +173,10 @@ mod tests {
     #[test]
     fn a_segment_counts_when_its_last_byte_is_acked() {
         let mut receipts = Receipts::default();
-        receipts.push(100, Time::default);
+        receipts.push(100, Time::ZERO);
         receipts.is_wanted = true;
-        receipts.push(200, Time::default);
-        receipts.push(300, Time::default);
+        receipts.push(200, Time::ZERO);
+        receipts.push(300, Time::ZERO);
         let partly = |bytes| Acks {
             is_all: false,
             bytes,
@@ -229,8 +188,8 @@ mod tests {
             bytes: 340,
         };
         assert_eq!(receipts.take_acked(all, 300), Some(3));
-        receipts.push(400, Time::default);
-        receipts.push(500, Time::default);
+        receipts.push(400, Time::ZERO);
+        receipts.push(500, Time::ZERO);
         assert_eq!(receipts.take_acked(partly(439), 500), None);
         assert_eq!(receipts.take_acked(partly(440), 500), Some(4));
         assert!(receipts.is_waiting());
@@ -244,7 +203,7 @@ mod tests {
         };
         let buffer = 2 * BUFFER_BYTES as u64;
         for sent in [100, 200, 100 + buffer, 10 * buffer] {
-            receipts.push(sent, Time::default);
+            receipts.push(sent, Time::ZERO);
         }
         assert_eq!(receipts.take_estimated(Time::ZERO), Some(1));
         assert_eq!(receipts.take_estimated(ACKED_AFTER / 2), None);

@@ -7,25 +7,18 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use zmesh_core::core::{Input, Segment};
-use zmesh_core::mesh::Time;
+use zmesh_zmtp::frames::{Item, WIDEST, item_at};
+use zmesh_zmtp::heartbeat;
 
-use super::Session;
-use crate::driver::{DrainPhase, Taken};
-use crate::zmtp::frames::{Item, WIDEST, item_at};
-use crate::zmtp::heartbeat;
+use super::context::{Client, Context, spaced};
+use super::timers::{ASK_LOCAL_EVERY, ASK_REMOTE_EVERY, RECEIPT_LATE_AFTER};
+use super::{DrainPhase, Write};
+use crate::core::{Core, Input, Segment};
+use crate::mesh::{ClientId, Time};
 
 /// The limits of the window, in tasks. It grows by one for each [`MIN_WINDOW`] prompt receipts.
 const MIN_WINDOW: u64 = 16;
 const MAX_WINDOW: u64 = 1024;
-
-/// A PING takes 8 KiB. So while half of the window is free, PINGs are at least this far apart, on
-/// this host and on a network.
-const ASK_LOCAL_EVERY: Time = Time::from_millis(2);
-const ASK_REMOTE_EVERY: Time = Time::from_millis(100);
-
-/// A receipt that takes this much longer than two of the fastest has waited for the program.
-const LATE_AFTER: Time = Time::from_millis(50);
 
 /// Tasks are numbered from 1, and a PING carries the number of the task before it.
 ///
@@ -46,6 +39,44 @@ pub(super) struct Pulling {
 }
 
 impl Pulling {
+    /// The PING that must come before further tasks, if one is due.
+    pub(super) fn poll_ping(&mut self, client: &Client, now: Time) -> Option<Bytes> {
+        let every = match client.profile.is_local() || client.phase >= DrainPhase::Workers {
+            true => ASK_LOCAL_EVERY,
+            false => ASK_REMOTE_EVERY,
+        };
+        self.take_ping(every, now).map(|it| spaced(&it))
+    }
+
+    /// The next tasks, as far as the window allows. They begin at this position of the pipe.
+    pub(super) fn poll_tasks(
+        &mut self,
+        core: &mut Core,
+        client: ClientId,
+        position: u64,
+        now: Time,
+    ) -> Write {
+        if !self.has_room() {
+            return Write::Blocked;
+        }
+        while self.waiting.is_empty() {
+            match core.take_segment(client, now) {
+                Some(Segment::Tasks(tasks)) => self.waiting = tasks,
+                // The socket would take an answer for a task.
+                Some(_) => {}
+                None => return Write::Empty,
+            }
+        }
+        Write::Messages(self.take_run(position))
+    }
+
+    /// The client has the tasks up to this one.
+    pub(super) fn handle_receipt(&mut self, context: &mut Context, number: u64) {
+        if let bytes @ 1.. = self.confirm(number, context.now) {
+            context.tell_core(Input::TasksWritten(context.client.id, bytes));
+        }
+    }
+
     pub(super) fn has_tasks(&self) -> bool {
         !self.waiting.is_empty() || self.awaits_receipt()
     }
@@ -94,7 +125,7 @@ impl Pulling {
     }
 
     /// The last run ends here, because the endpoint has shortened it.
-    fn limit_positions(&mut self, end: u64) {
+    pub(super) fn limit_positions(&mut self, end: u64) {
         let beyond = self
             .unconfirmed
             .iter_mut()
@@ -122,7 +153,7 @@ impl Pulling {
         for (_, at) in self.pings.drain(..answered) {
             let took = now.saturating_sub(at);
             let fastest = *self.fastest.insert(self.fastest.unwrap_or(took).min(took));
-            if took > 2 * fastest + LATE_AFTER {
+            if took > 2 * fastest + RECEIPT_LATE_AFTER {
                 self.prompt = 0;
             }
         }
@@ -133,62 +164,10 @@ impl Pulling {
     }
 }
 
-impl Session<'_> {
-    /// Moves tasks to the socket's queue, as far as the window allows.
-    pub(super) fn fill_window(&mut self) -> Taken {
-        let (mut taken, is_open) = (Taken::default(), self.may_write_tasks());
-        let Some(pulling) = &mut self.pulling else {
-            return taken;
-        };
-        let is_urgent =
-            self.peer.ip().is_loopback() || self.driver.drain_phase() >= DrainPhase::Workers;
-        let every = if is_urgent {
-            ASK_LOCAL_EVERY
-        } else {
-            ASK_REMOTE_EVERY
-        };
-        let (pipe, now) = (&mut self.pipe, self.driver.now());
-        loop {
-            if let Some(ping) = pulling.take_ping(every, now) {
-                pipe.queue_spaced(ping);
-            }
-            if taken.is_all || !(is_open && pipe.has_room() && pulling.has_room()) {
-                return taken;
-            } else if pulling.waiting.is_empty() {
-                match self
-                    .driver
-                    .input(|core, now| core.take_segment(self.id, now))
-                {
-                    Some(Segment::Tasks(tasks)) => pulling.waiting = tasks,
-                    // The socket would take an answer for a task.
-                    other => taken.is_all = other.is_none(),
-                }
-                continue;
-            }
-            let tasks = pulling.take_run(pipe.written() + pipe.unwritten() as u64);
-            match &self.export {
-                Some(export) => export.translate(&tasks, |it| pipe.queue(it)),
-                None => pipe.queue(tasks),
-            }
-            pulling.limit_positions(pipe.written() + pipe.unwritten() as u64);
-            taken.is_any = true;
-        }
-    }
-
-    /// The client has answered the PING after this task.
-    pub(super) fn confirm_tasks(&mut self, number: u64) {
-        if let Some(pulling) = &mut self.pulling
-            && let bytes @ 1.. = pulling.confirm(number, self.driver.now())
-        {
-            self.driver.handle(Input::TasksWritten(self.id, bytes));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::zmtp::frames::message;
+    use zmesh_zmtp::frames::message;
 
     const TASK_BYTES: usize = 6;
 

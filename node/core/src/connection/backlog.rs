@@ -1,0 +1,74 @@
+//! Tells a drain when a client has all that waited for it at the drain's beginning.
+
+use super::arrivals::Arrivals;
+use super::context::Context;
+use super::receipts::Receipts;
+
+/// Where the end of that backlog is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Backlog {
+    /// No drain has begun since the client connected.
+    #[default]
+    Unmarked,
+    /// The drain has just begun.
+    Unknown,
+    /// At this position of the client's queue in the core.
+    Queued(u64),
+    /// At this position of the driver's buffer.
+    Unwritten(u64),
+    /// At this position of the bytes that the system has taken.
+    Sent(u64),
+    Arrived,
+}
+
+impl Backlog {
+    pub(super) fn mark(&mut self) {
+        if !self.is_marked() {
+            *self = Self::Unknown;
+        }
+    }
+
+    /// The drain need not wait for this backlog.
+    pub(super) fn skip(&mut self) {
+        if self.is_open() {
+            *self = Self::Arrived;
+        }
+    }
+
+    pub(super) fn review(
+        &mut self,
+        context: &mut Context,
+        arrivals: &mut Arrivals,
+        receipts: &Receipts,
+    ) {
+        let (core, id) = (context.core, context.client.id);
+        if *self == Self::Unknown {
+            *self = Self::Queued(core.backlog_end(id));
+        }
+        if matches!(*self, Self::Queued(end) if !core.router().has_backlog_before(id, end)) {
+            *self = Self::Unwritten(context.socket.end());
+        }
+        if matches!(*self, Self::Unwritten(end) if end <= context.socket.written) {
+            *self = Self::Sent(match context.client.is_subscriber() {
+                true => arrivals.end(),
+                false => context.socket.sent,
+            });
+        }
+
+        if let Self::Sent(end) = *self {
+            arrivals.check(context, receipts);
+            if end <= arrivals.arrived() || context.host().silence.is_some() {
+                *self = Self::Arrived;
+            }
+        }
+    }
+
+    pub(super) fn is_marked(self) -> bool {
+        self != Self::Unmarked
+    }
+
+    /// Whether the drain still waits for it.
+    pub(super) fn is_open(self) -> bool {
+        !matches!(self, Self::Unmarked | Self::Arrived)
+    }
+}

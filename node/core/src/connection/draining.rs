@@ -1,0 +1,173 @@
+//! Tells the connections how far a drain is, and tells the drain what they still need.
+
+use std::collections::BTreeSet;
+use std::ops::{Deref, DerefMut};
+
+use super::calling::Caller;
+use super::timers::CLOSE_TIMEOUT;
+use super::{Connection, Entrance, Profile};
+use crate::core::{ClientKind, Core};
+use crate::life::{Act, Connections};
+use crate::mesh::{ClientId, Time};
+
+/// The progress of stopping, as seen by clients. Each phase includes the earlier ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DrainPhase {
+    /// The node is not stopping.
+    #[default]
+    Running,
+    /// The node waits for all that takes long, and still serves its clients.
+    Serving,
+    /// Tunnels close.
+    Tunnels,
+    /// Plain requesters are disconnected with their next reply.
+    Callers,
+    /// The node accepts no clients, and disconnects its publishers and pushers.
+    Senders,
+    /// Silent workers get no new tasks.
+    Workers,
+    /// Other nodes send their last messages. All clients but subscribers are disconnected.
+    Withdrawn,
+    /// Subscribers are disconnected when they have read their messages.
+    Subscribers,
+}
+
+/// What all connections of a node share about its drain. After a change, the driver must wake them.
+#[derive(Debug, Default)]
+pub struct Draining {
+    phase: DrainPhase,
+    since: Time,
+    /// Where the senders came in that were stopped early. They would reconnect at once.
+    stopped: BTreeSet<Entrance>,
+    /// The whole mesh stops, so no sender may come in anywhere.
+    are_all_stopped: bool,
+}
+
+impl Draining {
+    /// How far the drain is.
+    pub fn phase(&self) -> DrainPhase {
+        self.phase
+    }
+
+    /// The connection of a client that has just completed its handshake.
+    pub fn open(&self, id: ClientId, profile: Profile, now: Time) -> Connection {
+        let mut connection = Connection::new(id, profile, now);
+        connection.client.phase = self.phase;
+        connection
+    }
+
+    /// Whether the drain has begun to disconnect such sockets. `has_callers` says whether their
+    /// endpoint is one for requesters.
+    pub fn is_closed_to(&self, entrance: &Entrance, has_callers: bool) -> bool {
+        let socket_type = entrance.socket_type.as_str();
+        let closing = match has_callers || socket_type == "REQ" {
+            true => DrainPhase::Callers,
+            false => DrainPhase::Senders,
+        };
+        let is_sender = ["PUB", "XPUB", "PUSH"].contains(&socket_type);
+        self.phase >= closing
+            || is_sender && self.are_all_stopped
+            || self.stopped.contains(entrance)
+    }
+
+    /// Begins the drain.
+    pub fn begin(&mut self, all: impl Iterator<Item: DerefMut<Target = Connection>>, now: Time) {
+        self.enter(DrainPhase::Serving, all, now);
+    }
+
+    /// Applies a step of the drain to all connections.
+    pub fn handle(
+        &mut self,
+        act: Act,
+        core: &Core,
+        all: impl Iterator<Item: DerefMut<Target = Connection>>,
+        now: Time,
+    ) {
+        match act {
+            Act::StopSenders => {
+                let stuck = core.queues().stuck_pushers();
+                self.stop(
+                    all.filter(|it| stuck.contains(&it.client.id) || it.is_throttled_sender()),
+                );
+            }
+            Act::StopAllSenders => {
+                self.are_all_stopped = true;
+                self.stop(all.filter(|it| it.client.kind().only_sends()));
+            }
+            Act::StopPushers => self.stop(all.filter(|it| *it.client.kind() == ClientKind::Pusher)),
+            Act::CloseTunnels => self.enter(DrainPhase::Tunnels, all, now),
+            Act::CloseCallers => self.enter(DrainPhase::Callers, all, now),
+            Act::CloseSenders => self.enter(DrainPhase::Senders, all, now),
+            Act::RetireWorkers => self.enter(DrainPhase::Workers, all, now),
+            Act::Withdraw => self.enter(DrainPhase::Withdrawn, all, now),
+            Act::CloseSubscribers => self.enter(DrainPhase::Subscribers, all, now),
+            Act::MarkSent
+            | Act::AnnounceHandOff
+            | Act::PauseSlowWorkers
+            | Act::PauseWorkers
+            | Act::Leave => {}
+        }
+    }
+
+    /// What the connections still need. Tunnels are not among them.
+    pub fn review(
+        &self,
+        core: &Core,
+        all: impl Iterator<Item: Deref<Target = Connection>>,
+        now: Time,
+    ) -> Connections {
+        let mut facts = Connections {
+            are_flushed: self.phase == DrainPhase::Subscribers,
+            ..Connections::default()
+        };
+        for connection in all {
+            facts.are_behind |= connection.is_behind();
+            facts.has_throttled_senders |= connection.is_throttled_sender();
+            facts.has_stopped_senders |= connection.closing.is_stopped();
+            facts.has_callers |= connection.caller.as_ref().is_some_and(Caller::is_expected);
+            facts.has_publishers |= connection.client.kind().only_sends();
+            facts.are_flushed = facts.are_flushed && self.is_flushed(core, &connection, now);
+        }
+        facts
+    }
+
+    fn enter(
+        &mut self,
+        phase: DrainPhase,
+        all: impl Iterator<Item: DerefMut<Target = Connection>>,
+        now: Time,
+    ) {
+        (self.phase, self.since) = (phase, now);
+        for mut connection in all {
+            connection.client.phase = phase;
+            let kind = connection.client.kind();
+            let reads = !kind.only_sends() && *kind != ClientKind::Uplink;
+            match (phase, &mut connection.caller) {
+                (DrainPhase::Serving, _) if reads => connection.delivery.mark_backlog(),
+                (DrainPhase::Callers | DrainPhase::Senders, Some(it)) => it.expect_request(now),
+                _ => {}
+            }
+        }
+    }
+
+    fn stop(&mut self, senders: impl Iterator<Item: DerefMut<Target = Connection>>) {
+        for mut sender in senders {
+            self.stopped.insert(sender.client.profile.entrance.clone());
+            sender.closing.stop();
+        }
+    }
+
+    /// Whether the process may end although this client is still connected.
+    fn is_flushed(&self, core: &Core, connection: &Connection, now: Time) -> bool {
+        let client = &connection.client;
+        let since = match client.kind() {
+            // The drain has waited for it in vain.
+            _ if connection.is_behind() => return true,
+            ClientKind::Subscriber if !core.router().is_lossless(client.id) => Some(self.since),
+            // If it sends anything later, the operating system drops what it has not delivered.
+            _ if !connection.delivery.has_arrived() => None,
+            _ => client.half_closed_at,
+        };
+        since.is_some_and(|at| now >= at + CLOSE_TIMEOUT)
+    }
+}

@@ -1,0 +1,33 @@
+//! A timer for a deadline that often changes.
+
+use std::pin::Pin;
+
+use tokio::time::{Instant, Sleep, sleep};
+use zmesh_core::mesh::Time;
+
+use crate::driver::Driver;
+
+/// It may ring early, because setting it again for each later deadline would cost more.
+pub(super) struct Alarm {
+    timer: Pin<Box<Sleep>>,
+    at: Time,
+}
+
+impl Alarm {
+    pub(super) fn new() -> Self {
+        Self {
+            timer: Box::pin(sleep(Time::MAX)),
+            at: Time::MAX,
+        }
+    }
+
+    pub(super) async fn until(&mut self, deadline: Time, driver: &Driver) {
+        if deadline < self.at {
+            self.at = deadline;
+            let left = deadline.saturating_sub(driver.now());
+            self.timer.as_mut().reset(Instant::now() + left);
+        }
+        self.timer.as_mut().await;
+        self.at = Time::MAX;
+    }
+}

@@ -1,0 +1,116 @@
+//! Drives the session's [`Connection`](zmesh_core::connection::Connection): passes its inputs, and
+//! executes its outputs.
+
+use tokio::time::Instant;
+use zmesh_core::connection::{Facts, Input, Output, Reason, Socket, Write};
+use zmesh_core::core::ClientKind;
+
+use super::Session;
+use crate::driver::Taken;
+use crate::zmtp::CloseReason;
+
+impl Session<'_> {
+    /// Passes an input. Fails if the connection must be closed.
+    pub(super) fn tell(&mut self, input: Input) -> Result<(), CloseReason> {
+        self.driver.read(|core| {
+            let facts = Facts {
+                core,
+                socket: self.socket(),
+                host: &|| self.pipe.host(),
+                now: self.driver.now(),
+            };
+            self.connection.borrow_mut().handle(input, facts);
+        });
+
+        let mut result = Ok(());
+        while let Some(output) = self.poll_output() {
+            result = result.and_then(|()| self.execute(output));
+        }
+        result
+    }
+
+    /// Moves messages from the core to the socket's queue.
+    pub(super) fn fill(&mut self) -> Result<Taken, CloseReason> {
+        let mut taken = Taken::default();
+        let is_early = self.responds_at.is_some_and(|at| Instant::now() < at);
+        if !self.has_subscribed || is_early && !self.may_read() {
+            return Ok(taken);
+        }
+
+        let (driver, woken) = (self.driver, self.driver.woken_clients.get());
+        taken.is_all = driver.input(|core, now| {
+            let mut connection = self.connection.borrow_mut();
+            loop {
+                match connection.poll_write(core, self.socket(), now) {
+                    Write::Messages(bytes) => {
+                        match &self.export {
+                            Some(export) => export.translate(&bytes, |it| self.pipe.queue(it)),
+                            None => self.pipe.queue(bytes),
+                        }
+                        connection.note_queued(self.pipe.written() + self.pipe.unwritten() as u64);
+                        taken.is_any = true;
+                    }
+                    Write::Commands(bytes) => self.pipe.queue(bytes),
+                    Write::Blocked => return false,
+                    Write::Empty => return true,
+                }
+            }
+        });
+        // The outputs can have queued more, which a half-close must not cut off.
+        taken.is_all &= driver.woken_clients.get() == woken;
+
+        if taken.is_any {
+            if matches!(self.kind, ClientKind::DialedRouter { .. }) {
+                self.replies_before = Some(self.handle.received_messages.get());
+                self.ask_for_successor();
+            }
+            let is_all = taken.is_all;
+            self.tell(Input::Filled { is_all })?;
+        }
+        Ok(taken)
+    }
+
+    /// Whether this side of the connection has ended.
+    pub(super) fn half_closed(&self) -> bool {
+        self.connection.borrow().is_half_closed()
+    }
+
+    fn socket(&self) -> Socket {
+        Socket {
+            written: self.pipe.written(),
+            sent: self.pipe.sent(),
+            unwritten: self.pipe.unwritten(),
+            has_room: self.pipe.has_room(),
+            received: self.handle.received_messages.get(),
+            incomplete: self.pipe.incomplete().1,
+            is_drained: self.drained,
+            is_throttled: self.is_throttled,
+            is_read: self.is_read,
+            is_removed: self.endpoint.as_ref().is_some_and(|it| it.is_removed.get()),
+            is_finishing: self.is_finishing(),
+        }
+    }
+
+    fn poll_output(&self) -> Option<Output> {
+        self.connection.borrow_mut().poll_output()
+    }
+
+    fn execute(&mut self, output: Output) -> Result<(), CloseReason> {
+        match output {
+            Output::Core(input) => self.driver.handle(input),
+            Output::Send(bytes) => self.pipe.queue(bytes),
+            Output::Cork => self.pipe.cork(),
+            Output::RefuseWrites => self.pipe.refuse_writes(),
+            Output::LimitUnacked(bytes) => self.pipe.limit_unacked(bytes),
+            Output::Compact => self.pipe.compact(),
+            Output::Stalled(is_stalled) => self.report_stalled(is_stalled),
+            Output::Renumber => self.renumber(),
+            Output::DialAgain => self.ask_for_successor(),
+            Output::HalfClose => self.pipe.end(),
+            Output::Close(Reason::Leaving) => return Err(CloseReason::Leaving),
+            Output::Close(Reason::HeartbeatTimeout) => return Err(CloseReason::HeartbeatTimeout),
+            Output::Close(Reason::HostUnreachable) => return Err(CloseReason::HostUnreachable),
+        }
+        Ok(())
+    }
+}
