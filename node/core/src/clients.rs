@@ -231,6 +231,10 @@ impl Clients {
 
     pub(crate) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
         match self.kinds.get(&client) {
+            Some(ClientKind::Publisher) if patterns.queues.slows(client) => {
+                patterns.router.note_slowed(client);
+                false
+            }
             Some(ClientKind::Publisher) => patterns.router.may_read(client),
             Some(kind) if kind.uses_requests() => {
                 // Keep reading from a client that works on a task, even if it has too many open

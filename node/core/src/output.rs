@@ -162,6 +162,8 @@ pub struct Grouped {
     /// Identifies the message if its publisher waits for an ack. Pass it to
     /// [`crate::pubsub::Router::handle_group_has`] when the queue has taken or refused the message.
     pub receipt: Option<Receipt>,
+    /// The message's publisher, if it gets no ack and may be slowed to the group's pace.
+    pub publisher: Option<ClientId>,
 }
 
 /// The beginning or end of a period in which a subscriber's queue is full.
@@ -198,11 +200,13 @@ pub enum EdgeChange {
     Duplicate,
 }
 
-/// Why an owner drops tasks.
+/// Why a node drops tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DropReason {
     /// The tasks were dead letters, and new tasks or queues needed their room.
     NoRoom,
     /// The tasks have waited for longer than their `max-age`.
     TooOld,
+    /// They were messages for a group that is full or too slow, at their publisher's node.
+    GroupBehind,
 }

@@ -171,6 +171,7 @@ impl Queues {
         self.owner.check(context, replica_bytes);
         context.stop_ticking();
         self.pushes.announce_last(context);
+        self.pushes.resume_publishers(context);
         let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
         let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
         let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();

@@ -151,7 +151,7 @@ fn drops(queues: &Queues, now: Time) -> Vec<(String, DropReason, u64)> {
         all.map(move |(queue, tasks)| (text::of(&queue), why, tasks))
     };
     let all = of(DropReason::NoRoom).chain(of(DropReason::TooOld));
-    all.collect()
+    all.chain(of(DropReason::GroupBehind)).collect()
 }
 
 /// `GET /api/v1/findings`: the catalogue.

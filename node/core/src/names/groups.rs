@@ -21,6 +21,11 @@ pub fn parts(name: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&rest[..space], &rest[space + 1..]))
 }
 
+/// The beginning that the name of a group's queue shares with the group's other queues.
+pub(crate) fn stem(name: &Bytes) -> Option<Bytes> {
+    parts(name).map(|(_, prefix)| name.slice(..name.len() - prefix.len()))
+}
+
 /// Whether `name` is `$group. PREFIX`, with an empty group name. An edge uses that group to collect
 /// writes of last values for its hub.
 pub(crate) fn is_nameless(name: &[u8]) -> bool {

@@ -55,6 +55,11 @@ impl Queues {
         self.pushes.may_read(client, &self.context.limits)
     }
 
+    /// Whether a publisher must wait for a group. [`Output::Client`] follows when it may continue.
+    pub(crate) fn slows(&self, client: ClientId) -> bool {
+        self.pushes.slows(client)
+    }
+
     /// From now on, refuses a client's pushes to a full queue, as the client has asked. Without
     /// this, such pushes wait for room, and the node may have to stop reading the client's
     /// connection.

@@ -324,8 +324,8 @@ impl Context {
         );
     }
 
-    /// Counts tasks that a queue drops although their push was already acked. The first such drop
-    /// in a while is also reported as [`Output::TasksDropped`].
+    /// Counts tasks that are dropped without an error for their sender. The first such drop in a
+    /// while is also reported as [`Output::TasksDropped`].
     pub(super) fn note_drop(&mut self, queue: &Bytes, why: DropReason, tasks: usize) {
         if tasks > 0 && self.drops.add(queue, why, tasks as u64, self.now) {
             let dropped = Output::TasksDropped(queue.clone(), why);

@@ -3,11 +3,13 @@
 
 mod acked;
 mod budget;
+mod groups;
 mod last;
 mod numbers;
 mod outgoing;
 mod pushed;
 mod refusals;
+mod sending;
 mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +27,10 @@ use self::refusals::Refusals;
 use super::context::Context;
 use super::inquiries::Inquiries;
 use super::{Counts, Limits, Stats};
-use crate::copies::Amount;
 use crate::invariants::invariant;
 use crate::memory::compact;
-use crate::mesh::{ClientId, Instance};
-use crate::output::{Grouped, Inner, Output, PublishError, PushError, PushId};
+use crate::mesh::ClientId;
+use crate::output::{Inner, Output, PushError, PushId};
 use crate::wire::queues::Pushed;
 
 /// The uncommitted tasks of this node's clients.
@@ -44,8 +45,10 @@ pub(super) struct Pushes {
     refusals: Refusals,
     /// How many tasks of this node's clients have been committed.
     committed: u64,
-    /// Counts the invalid messages of PUSH sockets, and the published messages that were dropped
-    /// because their group was full.
+    /// The publishers that are not read, each with a group's queue that it waits for.
+    slowed: BTreeSet<(ClientId, Bytes)>,
+    /// Counts the invalid messages of PUSH sockets, and the acked messages that a full group has
+    /// refused.
     counts: Counts,
     /// Whether this node is leaving and disconnects its clients. It then refuses pushes that ask
     /// for an ack.
@@ -186,48 +189,6 @@ impl Pushes {
         wrong
     }
 
-    /// Sends published messages to the owners of their groups' queues, and stores them until they
-    /// are committed. A message for a full group is dropped, unless `is_patient` lets it wait for
-    /// room.
-    pub(super) fn handle_grouped(
-        &mut self,
-        context: &mut Context,
-        messages: &[Grouped],
-        is_patient: bool,
-    ) {
-        let mut queues = Vec::new();
-        for message in messages {
-            let (queue, receipt) = (&message.queue, message.receipt);
-            if !is_patient && self.is_group_full(context, queue, receipt.is_some()) {
-                self.counts.unclaimed += 1;
-                let error = Some(PublishError::GroupFull);
-                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, error)));
-                context.outputs.extend(answer);
-                continue;
-            }
-            let source = Source::Publisher {
-                receipt,
-                is_patient,
-            };
-            self.add(context, source, queue.clone(), &message.body);
-            if !queues.contains(&queue) {
-                queues.push(queue);
-            }
-        }
-        queues.iter().for_each(|queue| self.send(context, queue));
-    }
-
-    /// Whether a new message for a group must be refused, because this node has too many
-    /// uncommitted messages for that group. A message that asks for an ack (`is_acked`) is also
-    /// refused while the owner reports the group as full, because its publisher must not wait for
-    /// room.
-    pub(super) fn is_group_full(&self, context: &Context, queue: &[u8], is_acked: bool) -> bool {
-        let outgoing = self.queues.get(queue);
-        let size = outgoing.map_or(Amount::default(), Outgoing::size);
-        is_acked && outgoing.is_some_and(Outgoing::is_full)
-            || (self.budget).is_group_full(size, self.queues.len(), &context.limits)
-    }
-
     /// Handles pushes that ask for an ack. Each task is either refused with an error, or sent to
     /// its queue's owner and stored until it is committed.
     pub(super) fn handle_acked(
@@ -331,16 +292,8 @@ impl Pushes {
             task,
         };
         self.budget.add(&mut push);
-        let new = |queue: &Bytes| Outgoing::new(context.owner_of(queue));
+        let new = |queue: &Bytes| Outgoing::new(context.owner_of(queue), context.awake_time());
         self.queues.entry(queue).or_insert_with_key(new).add(push);
-    }
-
-    /// Sends the unsent tasks of `queue` to its owner, up to the limit of tasks and bytes in
-    /// flight.
-    fn send(&mut self, context: &mut Context, queue: &Bytes) {
-        if let Some(outgoing) = self.queues.get_mut(queue) {
-            outgoing.send(context, queue);
-        }
     }
 
     /// Asks the owner for the ids of the committed tasks up to sequence number `number`, if their
@@ -376,7 +329,7 @@ impl Pushes {
         };
         let newest = outgoing.newest().unwrap_or(0);
         let own = outgoing.newest_own().unwrap_or(0);
-        let committed = outgoing.take_committed(number);
+        let committed = outgoing.take_committed(number, context.awake_time());
         if newest <= number
             && let Some((queue, _)) = self.queues.remove_entry(queue)
         {
@@ -388,15 +341,7 @@ impl Pushes {
             self.queues.is_empty() == (self.budget.len() == 0)
         });
         self.send(context, queue);
-    }
-
-    /// Handles an owner's report that a group's queue is full. Publishers that wait for acks get an
-    /// error, but their messages stay at this node, and may still be committed.
-    pub(super) fn handle_full(&mut self, context: &mut Context, from: Instance, queue: &Bytes) {
-        let outgoing = self.queues.get_mut(queue).into_iter();
-        for receipt in outgoing.flat_map(|it| it.note_full(from)) {
-            self.budget.refuse(context, receipt);
-        }
+        self.resume_publishers(context);
     }
 
     /// Sends a timeout error to each client that has waited too long for the ack of a push. The
@@ -412,39 +357,6 @@ impl Pushes {
         for Waiter { client, id, .. } in late {
             self.budget.end_wait(client);
             fail(context, client, id, PushError::Late);
-        }
-    }
-
-    /// Handles a new session to `peer`. Resends the uncommitted tasks of the queues that `peer`
-    /// owns, because they may have been lost with the old session.
-    pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
-        for (queue, outgoing) in &mut self.queues {
-            outgoing.repeat_for(context, queue, peer);
-        }
-    }
-
-    /// Handles a new session from `peer` to this node, after which the peer's earlier acks may be
-    /// lost. Resends the last sent task of each queue that `peer` owns, to get a new ack. The peer
-    /// cannot always repeat its acks unasked, because it may have removed the queue since.
-    pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
-        for (queue, outgoing) in &mut self.queues {
-            outgoing.repeat_last_for(context, queue, peer);
-        }
-    }
-
-    /// Resends the uncommitted tasks of `queue`, because its owner `from` reports that it lacks
-    /// some of them.
-    pub(super) fn handle_missing(&mut self, context: &mut Context, from: Instance, queue: &Bytes) {
-        if let Some(outgoing) = self.queues.get_mut(queue) {
-            outgoing.repeat_for(context, queue, from);
-        }
-    }
-
-    /// Handles a change of the ring: resends the uncommitted tasks of each queue that has a new
-    /// owner.
-    pub(super) fn handle_topology(&mut self, context: &mut Context) {
-        for (queue, outgoing) in &mut self.queues {
-            outgoing.follow_owner(context, queue);
         }
     }
 }

@@ -218,6 +218,13 @@ pub(super) const GROUP_ABANDONED_AFTER: Time = Time::from_secs(30);
 /// long backlog, it does so every [`GROUP_ABANDONED_AFTER`].
 pub(super) const GROUP_MOVE_EVERY: Time = Time::from_secs(1);
 
+/// A group that has committed none of a node's messages for this long slows its publishers no more.
+/// A slow sync or the takeover from a dead owner is shorter.
+pub(super) const GROUP_STALLED_AFTER: Time = Time::from_secs(5);
+
+/// A group counts as full for this long after its owner has said so, which it does on each tick.
+pub(super) const GROUP_FULL_FOR: Time = Time::from_secs(1);
+
 /// How long a group keeps its backlog after its last subscriber has gone, if its subscribers ack
 /// their messages or are durable.
 pub(super) const GROUP_BACKLOG_LIFETIME: Time = Time::from_secs(24 * 3600);

@@ -316,6 +316,10 @@ fn log_dropped_tasks(queue: &[u8], why: DropReason) {
             "waiting tasks are dropped, because they are older than the max-age of their queue: \
              start more workers, or raise it"
         }
+        DropReason::GroupBehind => {
+            "messages for a group are dropped, because it is full or its disks are too slow: \
+             start more consumers, or publish with acks"
+        }
     };
     tracing::warn!(queue = ?text::of(queue), "{text}");
 }

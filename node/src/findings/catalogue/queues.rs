@@ -42,6 +42,13 @@ pub const GROUP_EXPIRED: Kind = Kind::new("group_expired", Warning, "workers")
         "start a consumer and raise `absence`, or end the group with `zmesh queue delete QUEUE`",
     )
     .ticket("ZmeshGroupExpired", 0);
+pub const GROUP_OVERRUN: Kind = Kind::new("group_overrun", Warning, "drops")
+    .about(About::Queue)
+    .says(
+        "Messages for a group were dropped, because it was full or too slow",
+        "start more consumers if it is full; otherwise publish with acks or through an XPUB socket",
+    )
+    .ticket("ZmeshGroupOverrun", 0);
 pub const QUEUE_WITHOUT_REPLICA: Kind = Kind::new("queue_without_replica", Warning, "copies")
     .about(About::Queue)
     .says(

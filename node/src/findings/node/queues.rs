@@ -136,6 +136,11 @@ fn dropped((name, why, count): &(String, DropReason, u64)) -> Finding {
             let tasks = counted(*count, "task");
             TASKS_TOO_OLD.found(name, format!("{name} has dropped {tasks} at their max-age"))
         }
+        DropReason::GroupBehind => {
+            let messages = counted(*count, "message");
+            let text = format!("{name} has missed {messages}, because it was full or too slow");
+            GROUP_OVERRUN.found(name, text)
+        }
     }
 }
 

@@ -152,6 +152,7 @@ fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
         queue: OUTBOX,
         body: body.into(),
         receipt: None,
+        publisher: None,
     }
 }
 

@@ -110,6 +110,7 @@ impl Groups {
                     queue: queue.clone(),
                     body: chunk.slice(span.range()),
                     receipt: None,
+                    publisher: None,
                 }));
             }
         }

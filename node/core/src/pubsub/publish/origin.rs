@@ -5,6 +5,7 @@ mod accumulating;
 mod acked;
 mod backlog;
 mod guarded;
+mod pacing;
 mod storing;
 mod topic_counts;
 mod unheard;
@@ -134,8 +135,9 @@ impl Origin {
         } else if !self.ordered.is_empty() {
             self.send_gathered(context, owner, receiver, client, chunk, spans);
         }
-        let grouped = self.groups.share_out(&context.nodes, chunk, spans);
+        let mut grouped = self.groups.share_out(&context.nodes, chunk, spans);
         if !grouped.is_empty() {
+            pacing::name_publisher(context, client, &mut grouped);
             let publisher = (context.me, client.0);
             context.slow_links.note_shared(publisher, context.now);
             context.outputs.push_back(Output::Grouped(grouped));

@@ -96,6 +96,10 @@ impl SlowLinks {
         self.is_busy = Some(is_busy);
     }
 
+    pub(crate) fn is_lossy(&self, client: ClientId) -> bool {
+        self.lossy.contains(&client.0)
+    }
+
     pub(crate) fn set_lossy(&mut self, client: ClientId, is_lossy: bool) {
         if is_lossy {
             Rc::make_mut(&mut self.lossy).insert(client.0);

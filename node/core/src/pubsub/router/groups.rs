@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Router;
-use crate::mesh::{Mesh, Time};
+use crate::mesh::{ClientId, Mesh, Time};
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
@@ -57,6 +57,11 @@ impl Router {
 
     fn has_expired(&self, name: &[u8]) -> bool {
         announcement(name).is_some_and(|it| !self.context.nodes.ids_of(&it).is_empty())
+    }
+
+    /// Counts a publisher as throttled, because it waits for a group.
+    pub(crate) fn note_slowed(&mut self, client: ClientId) {
+        self.context.publishers.pause(client);
     }
 
     pub(crate) fn handle_group_rules(&mut self, rules: &[WorkQueueRule]) {

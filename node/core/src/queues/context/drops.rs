@@ -1,5 +1,5 @@
-//! Counts the committed tasks that this node's queues drop for lack of room or because of their
-//! age, and remembers in which queues.
+//! Counts the tasks that this node drops for lack of room or because of their age, and remembers
+//! for which queues.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,7 @@ use crate::queues::{Counts, DropReason};
 /// node's counters of dropped tasks still cover all queues.
 const MAX_QUEUES: usize = 100;
 
-/// Statistics on the committed tasks that this node has dropped for lack of room or because of
-/// their age. They remain even if a task's queue is removed.
+/// Statistics on the tasks that this node has dropped. They remain even if a queue is removed.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Drops {
     counts: Counts,
@@ -56,6 +55,7 @@ impl Drops {
         match why {
             DropReason::NoRoom => self.counts.dead_dropped += tasks,
             DropReason::TooOld => self.counts.too_old += tasks,
+            DropReason::GroupBehind => self.counts.unclaimed += tasks,
         }
         let recent = self.recent.entry(why).or_default();
         recent.retain(|_, it| now < it.last_at + DROP_REPORTED_FOR);

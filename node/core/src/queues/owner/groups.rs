@@ -352,6 +352,7 @@ mod tests {
             queue: Bytes::from_static(b"$group.g A"),
             body: Bytes::from_static(b"\0\x01A"),
             receipt,
+            publisher: None,
         }
     }
 
@@ -386,6 +387,7 @@ mod tests {
             queue: queue.into(),
             body: body.clone().into(),
             receipt: None,
+            publisher: None,
         };
         queues.handle_grouped(&vec![message("$group.g A"); 2], Time::ZERO);
         assert_eq!(queues.stats().ready, 1);

@@ -7,17 +7,11 @@ use super::Outcome;
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
 use super::shares::{Shares, Usage};
-use crate::copies::Amount;
 use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::{Inner, Output, PublishError, PushError, Receipt};
 use crate::queues::Limits;
 use crate::queues::context::Context;
-
-/// How many uncommitted messages, and how many bytes, the publisher's node stores for one group.
-/// Messages beyond that are dropped, because a slow group must not slow publishers down.
-const MAX_GROUPED_TASKS: usize = 100_000;
-const MAX_GROUPED_BYTES: usize = 64 << 20;
 
 /// When the node's memory budget for uncommitted tasks is used up, each queue may still use `budget
 /// / QUEUE_SHARES` bytes, so that full queues do not block the others. This many queues can do so
@@ -146,23 +140,8 @@ impl Budget {
         pusher.is_some_and(|it| it.used.is_full(&limits)) || self.fullness(&limits) == 2
     }
 
-    /// Whether this node must refuse further messages for a group for which it stores this amount
-    /// of uncommitted messages. Once all groups together have used up their memory budget, each may
-    /// still use the budget divided by `queues`, so that slow groups do not block the others.
-    pub(super) fn is_group_full(
-        &self,
-        Amount { items, bytes }: Amount,
-        queues: usize,
-        limits: &Limits,
-    ) -> bool {
-        // Compute this group's byte limit. Once all groups together have used up the budget, it is
-        // an equal share, which is halved at twice the budget, again at three times, and so on.
-        // That bounds the total memory, although groups that filled up earlier exceed their share.
-        let share = match self.grouped_bytes / limits.uncommitted_bytes {
-            0 => MAX_GROUPED_BYTES,
-            times => (limits.uncommitted_bytes / queues.max(1)) >> (times - 1).min(63),
-        };
-        items >= MAX_GROUPED_TASKS || bytes >= share.min(MAX_GROUPED_BYTES)
+    pub(super) fn grouped_bytes(&self) -> usize {
+        self.grouped_bytes
     }
 
     pub(super) fn add(&mut self, push: &mut Push) {
@@ -324,8 +303,9 @@ mod tests {
     use super::*;
     use crate::mesh::{Instance, Time};
     use crate::names::groups::name;
-    use crate::output::Grouped;
+    use crate::output::{DropReason, Grouped};
     use crate::queues::Queues;
+    use crate::queues::pusher::groups::MAX_GROUPED_TASKS;
     use crate::wire::{MessageSeq, StreamId};
 
     fn grouped(receipt: Option<crate::output::Receipt>) -> Grouped {
@@ -333,6 +313,7 @@ mod tests {
             queue: Bytes::from_static(b"$group.g A"),
             body: Bytes::from_static(b"\0\x01A"),
             receipt,
+            publisher: None,
         }
     }
 
@@ -368,12 +349,14 @@ mod tests {
         queues.handle_grouped(&vec![grouped(None); MAX_GROUPED_TASKS], Time::ZERO);
         queues.handle_grouped(&vec![grouped(None); 10], Time::ZERO);
         assert_eq!(queues.stats().counts.unclaimed, 0);
+        let now = queues.next_deadline().unwrap();
+        queues.handle_timeout(now);
         queues.handle_grouped(
             &[
                 grouped(None),
                 grouped(Some((StreamId::new(3), MessageSeq::new(7)))),
             ],
-            Time::ZERO,
+            now,
         );
         assert_eq!(queues.stats().counts.unclaimed, 2);
         let outputs: Vec<Output> = std::iter::from_fn(|| queues.poll_output()).collect();
@@ -381,6 +364,7 @@ mod tests {
             (StreamId::new(3), MessageSeq::new(7)),
             Some(PublishError::GroupFull),
         );
-        assert_eq!(outputs, [Output::Inner(refusal)]);
+        let report = Output::TasksDropped(grouped(None).queue, DropReason::GroupBehind);
+        assert_eq!(outputs, [report, Output::Inner(refusal)]);
     }
 }

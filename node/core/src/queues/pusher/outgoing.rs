@@ -12,11 +12,11 @@ use super::budget::Used;
 use super::shares::Name;
 use crate::copies::Amount;
 use crate::invariants::invariant;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Receipt;
 use crate::queues::context::Context;
 use crate::queues::copy::millis_until;
-use crate::queues::timers::PUSH_TIMEOUT;
+use crate::queues::timers::{GROUP_FULL_FOR, GROUP_STALLED_AFTER, PUSH_TIMEOUT};
 use crate::wire::Trailing;
 use crate::wire::queues::{AckedTask, Inquiry, Message, NewEntry, Pushed, TaskId};
 
@@ -86,6 +86,10 @@ pub(super) struct Outgoing {
     /// Whether the owner has reported the queue as full, and has committed none of this node's
     /// tasks since. Only used for the queues of groups.
     is_full: bool,
+    /// When the owner last reported that.
+    full_at: Option<Awake>,
+    /// When a task was last committed, or the wait for this owner began.
+    progress_at: Awake,
 }
 
 impl Push {
@@ -105,7 +109,7 @@ impl Push {
 }
 
 impl Outgoing {
-    pub(super) fn new(owner: Instance) -> Self {
+    pub(super) fn new(owner: Instance, now: Awake) -> Self {
         Self {
             owner,
             tasks: VecDeque::new(),
@@ -116,6 +120,8 @@ impl Outgoing {
             sent_bytes: 0,
             last: 0,
             is_full: false,
+            full_at: None,
+            progress_at: now,
         }
     }
 
@@ -131,11 +137,25 @@ impl Outgoing {
         self.is_full
     }
 
+    /// Whether the queue is full, even if its consumers make room for some tasks now and then.
+    pub(super) fn was_full_lately(&self, now: Awake) -> bool {
+        self.is_full || self.full_at.is_some_and(|at| now < at + GROUP_FULL_FOR)
+    }
+
+    /// Whether the queue has room, and commits tasks.
+    pub(super) fn is_advancing(&self, now: Awake) -> bool {
+        !self.was_full_lately(now) && now < self.progress_at + GROUP_STALLED_AFTER
+    }
+
     /// Notes that the owner `from` reports the group's queue as full. Returns the ids of the
     /// messages whose publishers must now get an error instead of an ack. The messages themselves
     /// stay queued.
-    pub(super) fn note_full(&mut self, from: Instance) -> Vec<Receipt> {
-        if from != self.owner || std::mem::replace(&mut self.is_full, true) {
+    pub(super) fn note_full(&mut self, from: Instance, now: Awake) -> Vec<Receipt> {
+        if from != self.owner {
+            return Vec::new();
+        }
+        self.full_at = Some(now);
+        if std::mem::replace(&mut self.is_full, true) {
             return Vec::new();
         }
         let receipts = self.tasks.iter_mut().filter_map(|it| match &mut it.source {
@@ -216,10 +236,12 @@ impl Outgoing {
 
     /// Removes and returns the tasks with sequence numbers up to `number`, which the owner has
     /// acked.
-    pub(super) fn take_committed(&mut self, number: u64) -> Vec<Push> {
+    pub(super) fn take_committed(&mut self, number: u64, now: Awake) -> Vec<Push> {
         let count = self.tasks.partition_point(|it| it.task.number <= number);
         let committed: Vec<Push> = self.tasks.drain(..count).collect();
-        self.is_full &= committed.is_empty();
+        if count > 0 {
+            (self.is_full, self.progress_at) = (false, now);
+        }
         for push in &committed {
             if self.sent > 0 {
                 self.sent -= 1;
@@ -276,17 +298,17 @@ impl Outgoing {
         }
     }
 
-    /// Resends all uncommitted tasks if `node` is the queue's owner. Called when messages to `node`
+    /// Counts all tasks as unsent if `node` is the queue's owner. Called when messages to `node`
     /// may have been lost.
-    pub(super) fn repeat_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
+    pub(super) fn rewind_for(&mut self, node: Instance) {
         if self.owner == node {
-            self.send_again(context, queue);
+            self.rewind();
         }
     }
 
-    /// If `node` is the queue's owner, resends the last sent task to get a new ack. If the owner
-    /// has forgotten the tasks before it, the owner sees a gap and asks for them, too.
-    pub(super) fn repeat_last_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
+    /// If `node` is the queue's owner, counts the last sent task as unsent, to get a new ack. If
+    /// the owner has forgotten the tasks before it, it sees a gap and asks for them, too.
+    pub(super) fn rewind_last_for(&mut self, node: Instance) {
         if self.owner != node || self.sent == 0 {
             return;
         }
@@ -296,23 +318,26 @@ impl Outgoing {
         self.sent_bytes -= task.body.len();
         let before = self.tasks.range(..self.sent).next_back();
         self.last = before.map_or(0, |it| it.task.number);
-        self.send(context, queue);
     }
 
-    /// Resends all tasks if the queue has a new owner.
-    pub(super) fn follow_owner(&mut self, context: &mut Context, queue: &Bytes) {
+    /// Counts all tasks as unsent if the queue has a new owner.
+    pub(super) fn follow_owner(&mut self, context: &Context, queue: &Bytes) {
         let owner = context.owner_of(queue);
         if std::mem::replace(&mut self.owner, owner) != owner {
-            self.is_full = false;
-            self.send_again(context, queue);
+            (self.is_full, self.progress_at) = (false, context.awake_time());
+            self.rewind();
         }
     }
 
-    /// Sends the unsent tasks to the queue's owner, up to the limit of tasks and bytes in flight.
-    pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes) {
+    pub(super) fn first_unsent(&self) -> Option<u64> {
+        self.tasks.get(self.sent).map(|it| it.task.number)
+    }
+
+    /// Sends the unsent tasks with numbers below `end`, as far as the window allows.
+    pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes, end: u64) {
         loop {
             let first = self.sent;
-            let tasks = self.next_batch();
+            let tasks = self.next_batch(end);
             let Some(last) = tasks.last().map(|it| it.task.number) else {
                 return;
             };
@@ -328,22 +353,22 @@ impl Outgoing {
 
     /// Starts over with sending the uncommitted tasks, because the owner may not have received
     /// them. Tasks that were sent before are flagged as possible duplicates.
-    fn send_again(&mut self, context: &mut Context, queue: &Bytes) {
+    fn rewind(&mut self) {
         let sent = self.tasks.iter_mut().take(self.sent);
         sent.for_each(|push| push.task.again = true);
         (self.sent, self.sent_bytes, self.last) = (0, 0, 0);
-        self.send(context, queue);
     }
 
     /// Returns the unsent tasks for the next message to the owner, and counts them as sent. The
     /// result is empty if none are left or too many are in flight.
-    fn next_batch(&mut self) -> Vec<NewEntry> {
+    fn next_batch(&mut self, end: u64) -> Vec<NewEntry> {
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while self.sent < WINDOW_TASKS
             && self.sent_bytes < WINDOW_BYTES
             && tasks.len() < BATCH_TASKS
             && bytes < BATCH_BYTES
             && let Some(push) = self.tasks.get(self.sent)
+            && push.task.number < end
         {
             self.sent += 1;
             self.sent_bytes += push.task.body.len();

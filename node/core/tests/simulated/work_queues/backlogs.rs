@@ -358,6 +358,7 @@ fn a_sticky_member_gets_a_backlog_that_is_indexed_in_steps() {
             queue: queue.clone(),
             body: message(&[b"A", body.as_bytes()]),
             receipt: None,
+            publisher: None,
         };
         net.at(1, |it, now| it.handle_grouped(&[grouped], now));
     }

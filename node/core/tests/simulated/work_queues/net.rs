@@ -85,6 +85,7 @@ impl Net {
             queue: group.clone(),
             body: message(&[topic.as_bytes()]),
             receipt: None,
+            publisher: None,
         };
         self.at(node, |it, now| it.handle_grouped(&[grouped], now));
     }

@@ -37,6 +37,7 @@ fn publish(net: &mut Net, topics: &[&str]) {
         queue: group(),
         body: message(&[topic.as_bytes()]),
         receipt: None,
+        publisher: None,
     });
     let grouped: Vec<Grouped> = grouped.collect();
     net.at(1, |it, now| it.handle_grouped(&grouped, now));
@@ -284,6 +285,7 @@ fn messages_in_flight_to_a_leaving_member_go_to_others() {
         queue: group(),
         body: message(&[b"a"]),
         receipt: None,
+        publisher: None,
     };
     net.at(owner, |it, now| it.handle_grouped(&[grouped], now));
     net.carry(owner, replica);
@@ -342,6 +344,7 @@ fn a_group_keeps_its_messages_while_its_members_node_drains() {
         queue: group(),
         body: message(&[b"a"]),
         receipt: None,
+        publisher: None,
     };
     net.at(owner, |it, now| it.handle_grouped(&[grouped], now));
     net.pass(ms(60_000));
@@ -373,6 +376,7 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
         queue: longer.clone(),
         body: message(&[b"A"]),
         receipt: None,
+        publisher: None,
     };
     net.at(owner, |it, now| {
         it.handle_grouped(&vec![grouped; 2000], now)

@@ -104,6 +104,7 @@ impl Origin {
                 queue,
                 body: bytes.clone(),
                 receipt: Some(receipt),
+                publisher: None,
             });
             context
                 .outputs

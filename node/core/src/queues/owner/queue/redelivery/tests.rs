@@ -14,6 +14,7 @@ fn message(queue: &Bytes) -> Grouped {
         queue: queue.clone(),
         body: Bytes::from_static(b"\0\x01A"),
         receipt: None,
+        publisher: None,
     }
 }
 
