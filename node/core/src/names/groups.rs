@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 pub use super::timers::ABSENCE;
+pub(crate) use super::timers::RENEWAL_TIMEOUT;
 
 /// The prefix that marks a subscription, or the name of a work queue, as that of a group.
 pub const GROUP: &[u8] = b"$group.";

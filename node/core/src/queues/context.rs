@@ -64,6 +64,9 @@ pub(super) struct Context {
     pub(super) incoming: Incoming,
     pub(super) windows: Windows,
     pub(super) steps: Steps,
+    /// The queues with ready messages for a group's only consumer. They are delivered at the end of
+    /// the input, in one order with the group's other queues.
+    pub(super) interleaved: BTreeSet<Bytes>,
     pub(super) outbox: Outbox,
     pub(super) stranded: Stranded,
     pub(super) outputs: VecDeque<Output>,
@@ -103,6 +106,7 @@ impl Context {
             incoming: Incoming::default(),
             windows: Windows::new(limits.window_bytes),
             steps: Steps::new(limits.step_tasks()),
+            interleaved: BTreeSet::new(),
             outbox: Outbox::default(),
             stranded: Stranded::default(),
             outputs: VecDeque::new(),

@@ -23,6 +23,8 @@ impl Queues {
         loop {
             if let Some(message) = self.take_message(me) {
                 self.dispatch(me, message);
+            } else if let Some(queue) = self.context.interleaved.pop_first() {
+                self.owner.interleave(&mut self.context, &queue);
             } else if let Some(queue) = self.context.windows.next_turn() {
                 self.owner.send_pieces(&mut self.context, &queue);
             } else {

@@ -11,6 +11,7 @@ mod capacity;
 mod copies;
 mod groups;
 mod inquiries;
+mod interleaving;
 mod jobs;
 mod moves;
 mod operations;

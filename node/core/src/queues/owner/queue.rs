@@ -16,6 +16,7 @@ mod dead_letters;
 mod delivery;
 mod failing;
 mod feed;
+mod giving;
 mod handoff;
 mod marks;
 mod max_age;
@@ -25,6 +26,7 @@ mod operations;
 mod outage;
 mod reclaims;
 mod redelivery;
+mod renewal;
 mod replicated;
 mod retry;
 mod stats;
@@ -47,6 +49,7 @@ use self::max_age::Sweep;
 pub(super) use self::operations::{running, waiting};
 pub(super) use self::redelivery::FailureReport;
 use self::redelivery::Redelivery;
+use self::renewal::Renewal;
 use self::replicated::ReplicatedCopy;
 pub(super) use self::replicated::Source;
 use self::worker_pool::WorkerPool;
@@ -73,6 +76,7 @@ pub(super) struct OwnedQueue {
     arrival: Arrival,
     handoff: Handoff,
     activity: Activity,
+    renewal: Renewal,
     sweep: Sweep,
     chores: Chores,
     watch: Watch,
@@ -91,6 +95,7 @@ impl OwnedQueue {
             arrival: Arrival::default(),
             handoff: Handoff::default(),
             activity: Activity::new(now),
+            renewal: Renewal::default(),
             sweep: Sweep::default(),
             chores: Chores::default(),
             watch: Watch::default(),
@@ -248,30 +253,13 @@ impl OwnedQueue {
         self.give(context);
     }
 
-    /// Gives ready tasks to workers. Does nothing if another node owns the queue, or if this node
-    /// must first wait for earlier tasks from other copies of the queue.
-    fn give(&mut self, context: &mut Context) {
-        let is_idle = !self.store().has_ready() || self.workers().is_empty() || self.is_paused();
-        if is_idle || context.cached_owner_of(self.name()) != context.me {
-            return;
-        }
-        if !context.is_arriving(self.name()) && !self.has_chores(context) {
-            let outage = self.redelivery.outage();
-            self.consumers.give(
-                context,
-                &mut self.copy,
-                outage,
-                &self.chores,
-                &mut self.counts,
-            );
-        }
-    }
-
     /// Applies a registration from `node`, which adds, changes or removes one of the queue's
     /// workers. Then gives ready tasks to workers.
     pub(super) fn register(&mut self, context: &mut Context, node: Instance, new: Registration) {
         if new.credit > 0 {
             self.activity.note_worker(!new.silent);
+            self.renewal
+                .note_worker((node, new.worker), context.awake_time());
         }
         if new.sticky && self.name().starts_with(GROUP) {
             self.chores.index_topics();

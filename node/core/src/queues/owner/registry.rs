@@ -13,6 +13,7 @@ use super::schedule::{Schedule, Usage};
 use crate::copies::Amount;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
+use crate::names::groups;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::sequences::ChangeSeq;
@@ -56,6 +57,13 @@ impl Registry {
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&Bytes, &mut OwnedQueue)> {
         self.queues.iter_mut()
+    }
+
+    /// All queues of the group to which `queue` belongs.
+    pub(super) fn group_mut(&mut self, queue: &Bytes) -> impl Iterator<Item = &mut OwnedQueue> {
+        let stem = groups::stem(queue).unwrap_or_default();
+        let later = self.queues.range_mut(stem.clone()..).map(|it| it.1);
+        later.take_while(move |it| it.name().starts_with(&stem))
     }
 
     pub(super) fn get(&self, queue: &[u8]) -> Option<&OwnedQueue> {

@@ -1,12 +1,27 @@
-//! Reorders tasks after a merge, so that the tasks of each origin are in the order of their
-//! numbers.
+//! The order of tasks. Those of each origin are in the order of their numbers, which a merge can
+//! upset.
 
 use super::Store;
-use crate::queues::copy::State;
 use crate::queues::copy::order::{Order, Part};
+use crate::queues::copy::{State, Task};
 use crate::wire::queues::TaskId;
 
 impl Store {
+    /// All tasks that a worker could get now, in order.
+    pub(in crate::queues) fn ready_tasks(&self) -> impl Iterator<Item = (TaskId, &Task)> {
+        let mut fresh = self.fresh.iter().peekable();
+        let mut redelivered = self.redelivered.iter().peekable();
+        self.at(std::iter::from_fn(move || {
+            let earlier = redelivered.next_if(|it| fresh.peek().is_none_or(|next| it < next));
+            earlier.or_else(|| fresh.next())
+        }))
+    }
+
+    /// The task of the same origin with the next lower number.
+    pub(in crate::queues) fn before(&self, id: TaskId) -> Option<&Task> {
+        self.tasks.at(self.tasks.index().before(id)?)
+    }
+
     pub(in crate::queues) fn moves(&self) -> u64 {
         self.moves
     }

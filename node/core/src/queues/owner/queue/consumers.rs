@@ -204,7 +204,14 @@ impl Consumers {
         self.pool.remove(worker_id);
     }
 
-    /// Gives ready tasks to the workers with credit left.
+    /// Whether a worker that does not ack takes no tasks for the moment. That holds for all its
+    /// queues, but their registrations arrive one by one.
+    pub(super) fn is_catching_up(&self, worker_id: &WorkerId) -> bool {
+        let leaving = self.leaving.get(worker_id);
+        leaving.is_some_and(|it| it.is_silent && it.is_back_soon)
+    }
+
+    /// Gives ready tasks to the workers with credit left: see [`delivery::give`].
     pub(super) fn give(
         &mut self,
         context: &mut Context,
@@ -212,7 +219,8 @@ impl Consumers {
         outage: &Outage,
         chores: &Chores,
         counts: &mut Counts,
-    ) {
+        most: usize,
+    ) -> usize {
         delivery::give(
             context,
             copy,
@@ -220,7 +228,8 @@ impl Consumers {
             &mut self.sticky,
             (outage, chores),
             counts,
-        );
+            most,
+        )
     }
 
     /// Adds a running task to the tasks of a worker that has got it earlier, for example before a

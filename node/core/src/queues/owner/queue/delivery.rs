@@ -21,7 +21,8 @@ use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, 
 /// old tasks are dropped on later ticks.
 const MAX_DROPPED: usize = 1000;
 
-/// Gives ready tasks to the workers with credit left.
+/// Gives ready tasks to the workers with credit left. Returns how many tasks it has given, or
+/// dropped for their age: `most` at most.
 pub(super) fn give(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -29,7 +30,8 @@ pub(super) fn give(
     sticky: &mut Sticky,
     (outage, chores): (&Outage, &Chores),
     counts: &mut Counts,
-) {
+    most: usize,
+) -> usize {
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
     let (attempts, max_age) = (
@@ -37,11 +39,14 @@ pub(super) fn give(
         max_age::limit(context, copy),
     );
     let (mut dropped, is_arriving) = (0, context.incoming.precedes(copy.name()));
+    let mut count = 0;
     sticky.end_turn();
     while dropped < MAX_DROPPED
+        && count < most
         && let Some((id, worker_id)) = next(copy.states(), workers, sticky, outage, attempts)
         && !(is_arriving && must_wait(context, copy, chores, id))
     {
+        count += 1;
         let age = || copy.store().get(id).map(|it| it.age(context.now));
         if max_age.is_some() && age() >= max_age {
             max_age::drop_tasks(context, copy, vec![id]);
@@ -74,20 +79,31 @@ pub(super) fn give(
         copy.change(context, Change::Merge(Piece::of_notes(notes.to_vec())));
     }
     for (worker_id, tasks) in given {
-        let worker = workers.get(&worker_id);
-        for tasks in batches(tasks, |task| task.body.len()) {
-            let last = tasks.last().map(|task| task.id);
-            let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
-            let message = Message::Give {
-                queue: copy.name().clone(),
-                worker: worker_id.1,
-                // Send only the delivery number of the batch's last task. Deliveries arrive in
-                // order, so the receipt of that number confirms the whole batch.
-                seq: seq.unwrap_or(DeliverySeq::ZERO).0,
-                tasks,
-            };
-            context.send(worker_id.0, message);
-        }
+        send(context, copy, workers, worker_id, tasks);
+    }
+    count
+}
+
+fn send(
+    context: &mut Context,
+    copy: &ReplicatedCopy,
+    workers: &WorkerPool,
+    worker_id: WorkerId,
+    tasks: Vec<Carried>,
+) {
+    let worker = workers.get(&worker_id);
+    for tasks in batches(tasks, |task| task.body.len()) {
+        let last = tasks.last().map(|task| task.id);
+        let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
+        let message = Message::Give {
+            queue: copy.name().clone(),
+            worker: worker_id.1,
+            // Send only the delivery number of the batch's last task. Deliveries arrive in order,
+            // so the receipt of that number confirms the whole batch.
+            seq: seq.unwrap_or(DeliverySeq::ZERO).0,
+            tasks,
+        };
+        context.send(worker_id.0, message);
     }
 }
 
