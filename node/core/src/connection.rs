@@ -12,12 +12,14 @@ mod closing;
 mod context;
 mod delivery;
 mod draining;
+mod early_ends;
 mod facts;
 mod heartbeats;
 mod hosts;
 mod pulling;
 mod receipts;
 mod sending;
+mod start;
 mod stuck;
 mod tasks;
 mod timers;
@@ -30,7 +32,8 @@ use self::closing::Closing;
 use self::context::{Client, Context};
 use self::delivery::Delivery;
 pub use self::draining::{DrainPhase, Draining};
-pub use self::facts::{Acks, Entrance, Facts, Host, Opening, Profile, Route, Socket};
+pub use self::early_ends::EarlyEnds;
+pub use self::facts::{Acks, Entrance, Facts, Filter, Host, Opening, Profile, Route, Socket};
 use self::heartbeats::Heartbeats;
 use self::hosts::HostCheck;
 use crate::core::{self, Core};
@@ -65,8 +68,11 @@ pub enum Input {
         /// The highest number that any of them repeats.
         number: Option<u64>,
     },
-    /// A subscriber has taken a name for failover.
-    Named,
+    /// The client subscribes.
+    Subscribed {
+        /// Whether it thereby takes a name for failover.
+        is_name: bool,
+    },
     /// A publisher has said that its program gets notices over another connection.
     GetsNotices,
     /// The deadline has come.
@@ -100,6 +106,9 @@ pub enum Output {
     Renumber,
     /// Let the endpoint dial its next connection while this one stays.
     DialAgain,
+    /// A program has taken from the backlog of this queue or group, and has ended soon after its
+    /// start. Call [`EarlyEnds::note`].
+    EndedEarly(Bytes),
     /// End the node's side of the connection, and keep reading.
     HalfClose,
     /// Close the connection.
@@ -184,7 +193,7 @@ impl Connection {
             }
             Input::Ping => context.client.sends_pings = true,
             Input::Pongs { count, number } => delivery.handle_pongs(context, count, number),
-            Input::Named => delivery.begin_receipts(context),
+            Input::Subscribed { is_name } => delivery.handle_subscribed(context, is_name),
             Input::GetsNotices => self.closing.expect_move(),
             Input::Timeout => {
                 self.woken_at = context.now;
@@ -200,8 +209,15 @@ impl Connection {
     }
 
     /// Takes the next bytes for the client from the core.
-    pub fn poll_write(&mut self, core: &mut Core, socket: Socket, now: Time) -> Write {
-        self.delivery.poll_write(core, &self.client, socket, now)
+    pub fn poll_write(
+        &mut self,
+        core: &mut Core,
+        socket: Socket,
+        filter: Filter,
+        now: Time,
+    ) -> Write {
+        self.delivery
+            .poll_write(core, &self.client, socket, filter, now)
     }
 
     /// The last [`Write::Messages`] end at this position of all queued bytes. An endpoint can have
@@ -220,13 +236,10 @@ impl Connection {
         let limits = [
             self.closing.deadline(),
             self.caller.as_ref().and_then(Caller::deadline),
-            self.delivery.deadline(),
         ];
+        let limits = limits.into_iter().chain(self.delivery.deadlines());
         // A wait can outlast its limit, if the connection also waits for something else.
-        let limits = limits
-            .into_iter()
-            .flatten()
-            .filter(|at| *at > self.woken_at);
+        let limits = limits.flatten().filter(|at| *at > self.woken_at);
         let checks = self.delivery.next_check(&self.client);
         limits.fold(checks.min(self.heartbeats.next_check()), Time::min)
     }

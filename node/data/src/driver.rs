@@ -37,6 +37,7 @@ use std::time::SystemTime;
 
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
 pub(crate) use zmesh_core::connection::DrainPhase;
+use zmesh_core::connection::EarlyEnds;
 use zmesh_core::core::{Core, Input};
 use zmesh_core::dialing::Dialing;
 use zmesh_core::life::Life;
@@ -179,6 +180,7 @@ pub struct Driver {
     pub(crate) most_ahead: usize,
     pub(crate) incomplete: Incomplete,
     pub clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
+    pub early_ends: RefCell<EarlyEnds>,
     pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
     pub tunnels: tunnels::TunnelTasks,
     pub(crate) uplink: RefCell<edges::UplinkState>,
@@ -269,6 +271,7 @@ impl Driver {
             most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
             incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
             clients: RefCell::default(),
+            early_ends: RefCell::default(),
             endpoints: RefCell::default(),
             tunnels: Default::default(),
             uplink: RefCell::new(edges::UplinkState {

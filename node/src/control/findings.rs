@@ -33,6 +33,7 @@ pub(super) struct Sources {
     drops: Vec<(String, DropReason, u64)>,
     refused_queues: Vec<String>,
     expired_groups: Vec<String>,
+    early_ends: Vec<(String, u64)>,
     failing: Vec<Failing>,
     denials: Vec<Refusal>,
     losses: HashMap<Instance, Losses>,
@@ -54,6 +55,7 @@ impl Sources {
     pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
         let (now, edges) = (driver.now(), driver.edges_report(0));
         let (denials, losses) = (driver.lasting_denials(), driver.losses());
+        let early_ends = driver.early_ends.borrow();
         driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             drops: drops(core.queues(), now),
@@ -64,6 +66,7 @@ impl Sources {
                     .map(|it| text::of(it)),
             ),
             expired_groups: Vec::from_iter(core.router().expired_groups().map(text::of)),
+            early_ends: Vec::from_iter(early_ends.repeated(now).map(|it| (text::of(it.0), it.1))),
             failing: core.services().failing(now),
             denials,
             losses,
@@ -119,6 +122,7 @@ impl Sources {
             drops: self.drops,
             refused_queues: self.refused_queues,
             expired_groups: self.expired_groups,
+            early_ends: self.early_ends,
             failing: self.failing,
             links: links.collect(),
             drain,

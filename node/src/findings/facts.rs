@@ -56,6 +56,8 @@ pub(crate) struct Local {
     pub(crate) values_without_rule: Vec<(String, Time)>,
     /// The queues of the groups whose absence has ended.
     pub(crate) expired_groups: Vec<String>,
+    /// The queues and groups whose programs keep ending soon after their start, and how often.
+    pub(crate) early_ends: Vec<(String, u64)>,
 }
 
 /// The facts that only a reload changes.

@@ -7,19 +7,20 @@ use super::backlog::Backlog;
 use super::context::{Client, Context, plain_ping};
 use super::pulling::Pulling;
 use super::receipts::Receipts;
+use super::start::Start;
 use super::stuck::Standstill;
 use super::tasks::Tasks;
 use super::timers::{ACK_CHECK_EVERY, ARRIVAL_CHECK_EVERY, LAST_TASKS_TIMEOUT};
 use super::unwritten::Unwritten;
-use super::{DrainPhase, Output, Profile, Reason, Socket, Write};
-use crate::core::{Core, Input, Segment};
+use super::{DrainPhase, Filter, Output, Profile, Reason, Socket, Write};
+use crate::core::{ClientKind, Core, Input, Segment};
 use crate::mesh::Time;
 use crate::names::TERM_TOPIC;
 use crate::stats::Amount;
 
 /// All that is on its way to a client.
 ///
-/// Invariant: a task is in `pulling` if that is set, and otherwise in `tasks`.
+/// Invariant: after `start`, a task is in `pulling` if that is set, and otherwise in `tasks`.
 #[derive(Debug)]
 pub(super) struct Delivery {
     unwritten: Unwritten,
@@ -27,6 +28,7 @@ pub(super) struct Delivery {
     arrivals: Arrivals,
     backlog: Backlog,
     standstill: Standstill,
+    start: Start,
     tasks: Tasks,
     /// Set if the client gets only tasks, and gives receipts.
     pulling: Option<Pulling>,
@@ -38,14 +40,20 @@ pub(super) struct Delivery {
 
 impl Delivery {
     pub(super) fn new(profile: &Profile, now: Time) -> Self {
+        let mut start = Start::default();
+        if matches!(profile.kind, ClientKind::Puller(_)) {
+            start.begin(now);
+        }
+        let has_window = profile.gives_receipts() && profile.kind.pulls();
         Self {
             unwritten: Unwritten::default(),
             receipts: Receipts::default(),
             arrivals: Arrivals::default(),
             backlog: Backlog::default(),
             standstill: Standstill::default(),
+            start,
             tasks: Tasks::default(),
-            pulling: (profile.gives_receipts() && profile.kind.pulls()).then(Pulling::default),
+            pulling: has_window.then(|| Pulling::new(profile.kind.subscribes())),
             return_at: None,
             check_acks_at: now + ACK_CHECK_EVERY,
             check_arrival_at: now + ARRIVAL_CHECK_EVERY,
@@ -57,6 +65,7 @@ impl Delivery {
         core: &mut Core,
         client: &Client,
         socket: Socket,
+        filter: Filter,
         now: Time,
     ) -> Write {
         if let Some(pulling) = &mut self.pulling {
@@ -64,7 +73,9 @@ impl Delivery {
             return match pulling.poll_ping(client, now) {
                 Some(ping) => Write::Commands(ping),
                 None if is_late || client.is_half_closed() || !socket.has_room => Write::Blocked,
-                None => pulling.poll_tasks(core, client.id, socket.end(), now),
+                None => pulling.poll_tasks(socket.end(), || {
+                    self.start.take_segment(core, client, filter, now)
+                }),
             };
         }
 
@@ -72,8 +83,9 @@ impl Delivery {
         if !socket.has_room || self.tasks.has_unwritten() && core.queues().is_silent(client.id) {
             return Write::Blocked;
         }
-        let Some(segment) = core.take_segment(client.id, now) else {
-            return Write::Empty;
+        let segment = match self.start.take_segment(core, client, filter, now) {
+            Ok(segment) => segment,
+            Err(why) => return why,
         };
         let bytes = segment.bytes().len() as u64;
         let end = socket.end() + bytes;
@@ -156,8 +168,10 @@ impl Delivery {
         }
     }
 
-    pub(super) fn begin_receipts(&mut self, context: &mut Context) {
-        if !context.client.kind().pulls() {
+    pub(super) fn handle_subscribed(&mut self, context: &mut Context, is_name: bool) {
+        if context.client.kind().pulls() {
+            self.start.begin(context.now);
+        } else if is_name {
             self.receipts.begin(context);
         }
     }
@@ -169,6 +183,7 @@ impl Delivery {
         let Amount { messages, bytes } = std::mem::take(&mut self.unwritten).total();
         let bytes = bytes as usize;
         context.tell_core(Input::Unwritten { messages, bytes });
+        self.start.handle_closed(context);
         if !is_by_client {
             return;
         }
@@ -225,8 +240,8 @@ impl Delivery {
         acks.into_iter().chain(arrival).min().unwrap_or(Time::MAX)
     }
 
-    pub(super) fn deadline(&self) -> Option<Time> {
-        self.return_at
+    pub(super) fn deadlines(&self) -> [Option<Time>; 2] {
+        [self.return_at, self.start.deadline()]
     }
 
     fn awaits_acks(&self) -> bool {
@@ -263,7 +278,7 @@ impl Delivery {
     }
 
     pub(super) fn has_unconfirmed_tasks(&self) -> bool {
-        self.pulling.as_ref().is_some_and(Pulling::has_tasks)
+        self.start.has_tasks() || self.pulling.as_ref().is_some_and(Pulling::has_tasks)
     }
 
     pub(super) fn unwritten(&self) -> Amount {

@@ -63,6 +63,9 @@ pub struct Facts<'a> {
     pub now: Time,
 }
 
+/// Whether the client's endpoint lets a message pass, or discards it for lack of a subscription.
+pub type Filter<'a> = &'a dyn Fn(&[u8]) -> bool;
+
 /// The driver's buffers and counters for one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Socket {

@@ -7,18 +7,22 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 use zmesh_zmtp::heartbeat;
 
 use super::context::{Client, Context, spaced};
+use super::start::message_end;
 use super::timers::{ASK_LOCAL_EVERY, ASK_REMOTE_EVERY, RECEIPT_LATE_AFTER};
 use super::{DrainPhase, Write};
-use crate::core::{Core, Input, Segment};
-use crate::mesh::{ClientId, Time};
+use crate::core::{Input, Segment};
+use crate::mesh::Time;
 
 /// The limits of the window, in tasks. It grows by one for each [`MIN_WINDOW`] prompt receipts.
 const MIN_WINDOW: u64 = 16;
 const MAX_WINDOW: u64 = 1024;
+
+/// A durable subscriber has a credit of 100. With a larger window, it would use that up, and then
+/// wait for the timer of the next PING.
+const MAX_GROUP_WINDOW: u64 = 100;
 
 /// Tasks are numbered from 1, and a PING carries the number of the task before it.
 ///
@@ -36,9 +40,17 @@ pub(super) struct Pulling {
     /// The tasks that were confirmed since a receipt was last late.
     prompt: u64,
     fastest: Option<Time>,
+    is_of_group: bool,
 }
 
 impl Pulling {
+    pub(super) fn new(is_of_group: bool) -> Self {
+        Self {
+            is_of_group,
+            ..Self::default()
+        }
+    }
+
     /// The PING that must come before further tasks, if one is due.
     pub(super) fn poll_ping(&mut self, client: &Client, now: Time) -> Option<Bytes> {
         let every = match client.profile.is_local() || client.phase >= DrainPhase::Workers {
@@ -51,20 +63,18 @@ impl Pulling {
     /// The next tasks, as far as the window allows. They begin at this position of the pipe.
     pub(super) fn poll_tasks(
         &mut self,
-        core: &mut Core,
-        client: ClientId,
         position: u64,
-        now: Time,
+        mut take_segment: impl FnMut() -> Result<Segment, Write>,
     ) -> Write {
         if !self.has_room() {
             return Write::Blocked;
         }
         while self.waiting.is_empty() {
-            match core.take_segment(client, now) {
-                Some(Segment::Tasks(tasks)) => self.waiting = tasks,
+            match take_segment() {
+                Ok(Segment::Tasks(tasks)) => self.waiting = tasks,
                 // The socket would take an answer for a task.
-                Some(_) => {}
-                None => return Write::Empty,
+                Ok(_) => {}
+                Err(why) => return why,
             }
         }
         Write::Messages(self.take_run(position))
@@ -101,7 +111,11 @@ impl Pulling {
     }
 
     fn window(&self) -> u64 {
-        MAX_WINDOW.min(MIN_WINDOW + self.prompt / MIN_WINDOW)
+        let most = match self.is_of_group {
+            true => MAX_GROUP_WINDOW,
+            false => MAX_WINDOW,
+        };
+        most.min(MIN_WINDOW + self.prompt / MIN_WINDOW)
     }
 
     /// Whether another task may go before the next PING.
@@ -113,10 +127,7 @@ impl Pulling {
     fn take_run(&mut self, position: u64) -> Bytes {
         let mut start = 0;
         while self.has_room() && start < self.waiting.len() {
-            let end = match item_at(&self.waiting, start, WIDEST) {
-                Ok(Item::Message(span)) => span.end as usize,
-                _ => self.waiting.len(),
-            };
+            let end = message_end(&self.waiting, start);
             self.unconfirmed
                 .push_back((end - start, position + end as u64));
             start = end;

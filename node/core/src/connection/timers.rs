@@ -58,6 +58,21 @@ pub(super) const ASK_REMOTE_EVERY: Time = Time::from_millis(100);
 /// window then shrinks.
 pub(super) const RECEIPT_LATE_AFTER: Time = Time::from_millis(50);
 
+// A starting program
+
+/// For this long after its first subscription, a durable subscriber gets a backlog slowly.
+pub(super) const START_TIME: Time = Time::from_secs(5);
+
+/// The time between two of these messages. It is short, because some programs take a pause for the
+/// end of their backlog.
+pub(super) const START_PACE: Time = Time::from_millis(80);
+
+/// A program that disconnects within this time may have failed to start.
+pub(super) const SHORT_CONNECTION: Time = Time::from_secs(60);
+
+/// Such ends form a series if they are less than this apart. Its finding lasts as long.
+pub(super) const EARLY_END_REMEMBERED_FOR: Time = Time::from_secs(600);
+
 // A drain
 
 /// Once its node gets no new tasks for it, a silent worker has this time to read the waiting ones,

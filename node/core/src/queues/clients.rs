@@ -305,6 +305,12 @@ impl Queues {
         self.workers.is_silent(client)
     }
 
+    /// Whether a worker has tasks, and all were pushed after it came. The age of a task from
+    /// across an uplink is not known.
+    pub(crate) fn has_only_new_tasks(&self, client: ClientId) -> bool {
+        self.workers.has_only_new_tasks(client)
+    }
+
     /// The number of tasks that a worker has been given and has not finished yet.
     pub fn in_flight_of(&self, client: ClientId) -> usize {
         self.workers.in_flight_of(client)

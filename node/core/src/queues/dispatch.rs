@@ -60,7 +60,11 @@ impl Queues {
                 worker,
                 seq,
                 tasks,
-            } => workers.handle_give(context, from, queue, worker, DeliverySeq(seq), tasks),
+                age_ms,
+            } => {
+                workers.note_age(worker, &tasks, age_ms.first().copied(), context.now);
+                workers.handle_give(context, from, queue, worker, DeliverySeq(seq), tasks);
+            }
             Message::Done {
                 queue,
                 worker,

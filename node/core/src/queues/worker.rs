@@ -6,6 +6,7 @@ mod leaving;
 mod registering;
 mod relayed;
 mod reports;
+mod starting;
 mod unmatched;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -202,6 +202,8 @@ pub enum Message {
         seq: u64,
         /// The tasks to deliver, in order.
         tasks: Vec<Carried>,
+        /// For a worker that does not ack: the age of the first task, in milliseconds.
+        age_ms: Trailing<u64>,
     },
     /// Worker's node → owner: a worker has done these tasks.
     Done {

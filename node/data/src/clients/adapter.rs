@@ -162,16 +162,14 @@ impl Export {
 
     /// Passes the bytes for the program to `put`, in order.
     pub(super) fn translate(&self, messages: &Bytes, mut put: impl FnMut(Bytes)) {
-        let Some(topic) = &self.topic else {
+        if self.topic.is_none() {
             return put(messages.clone());
-        };
+        }
         let (mut short, mut at) = (BytesMut::new(), 0);
         while let Ok(Item::Message(span)) = item_at(messages, at, WIDEST) {
             at = span.end as usize;
             let rest = span.topic_end as usize..at;
-            let first = frames(messages, rest.clone()).next();
-            let is_wanted = first.is_some_and(|(_, body)| self.is_wanted(&messages[body]));
-            if !is_wanted || span.topic(messages) != topic {
+            if !self.wants(messages, &span) {
                 continue;
             }
             if rest.len() < COPIED_BYTES {
@@ -184,7 +182,21 @@ impl Export {
         put(short.freeze());
     }
 
-    fn is_wanted(&self, first: &[u8]) -> bool {
+    /// Whether [`Self::translate`] lets this message pass.
+    pub(super) fn passes(&self, message: &[u8]) -> bool {
+        match item_at(message, 0, WIDEST) {
+            Ok(Item::Message(span)) if self.topic.is_some() => self.wants(message, &span),
+            _ => true,
+        }
+    }
+
+    fn wants(&self, messages: &[u8], span: &Span) -> bool {
+        let first = frames(messages, span.topic_end as usize..span.end as usize).next();
+        self.topic.as_deref() == Some(span.topic(messages))
+            && first.is_some_and(|(_, body)| self.is_subscribed(&messages[body]))
+    }
+
+    fn is_subscribed(&self, first: &[u8]) -> bool {
         let mut prefixes = (0..=first.len().min(self.longest)).map(|end| &first[..end]);
         prefixes.any(|prefix| self.active.contains_key(prefix))
     }

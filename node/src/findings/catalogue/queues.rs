@@ -28,6 +28,13 @@ pub const WORKER_BROKEN: Kind = Kind::new("worker_broken", Warning, "workers")
         "repair or stop it: `zmesh connections` at its node shows its address",
     )
     .ticket("ZmeshWorkerBroken", 120);
+pub const CONSUMER_RESTARTING: Kind = Kind::new("consumer_restarting", Minor, "workers")
+    .about(About::Queue)
+    .says(
+        "A program without acks keeps taking from a backlog and ending",
+        "if it crashes at its start, stop it until it is repaired",
+    )
+    .ticket("ZmeshConsumerRestarting", 0);
 pub const QUEUE_WITHOUT_WORKERS: Kind = Kind::new("queue_without_workers", Warning, "workers")
     .about(About::Queue)
     .says(

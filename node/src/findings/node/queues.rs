@@ -37,6 +37,13 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let text = format!("{name} misses messages: no consumer has returned in time");
         GROUP_EXPIRED.found(name, text)
     }));
+    found.extend(facts.local.early_ends.iter().map(|(queue, count)| {
+        let text = format!(
+            "{count} short connections to {name} have taken from the backlog of {queue}: what \
+             their program had not read is lost"
+        );
+        CONSUMER_RESTARTING.found(queue, text)
+    }));
     if has_many {
         let text = format!(
             "{} queues have only got tasks of one frame at {name}, and never a worker: a PUSH \

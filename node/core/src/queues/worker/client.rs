@@ -17,6 +17,7 @@ use self::in_flight::{InFlight, Tasks};
 use self::isolation::Isolation;
 use self::progress::{Progress, send_working};
 use self::silent::Silent;
+use super::starting::Starting;
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::names::groups::GROUP;
 use crate::output::Output;
@@ -47,6 +48,7 @@ pub(super) struct Worker {
     progress: Progress,
     isolation: Isolation,
     is_stalled: bool,
+    pub(super) starting: Starting,
 }
 
 impl Worker {
@@ -131,6 +133,7 @@ impl Worker {
         queue: &Bytes,
         credit: u32,
     ) -> Result<bool, String> {
+        self.starting.note_registered(context.now);
         let is_changed = self.credits.set(queue, credit)?;
         Ok(self.note_late(queue, context.rule(queue).time, context.now) || is_changed)
     }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use zmesh_core::connection::{Opening, Profile, Route};
 use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::text;
 
 use super::Session;
 use crate::clients::listener::Shaken;
@@ -42,6 +43,18 @@ impl Session<'_> {
         self.enter();
         if has_notices {
             driver.input(|core, _| core.continue_notices(self.id));
+        }
+    }
+
+    pub(super) fn report_early_end(&self, name: &Bytes) {
+        if self
+            .driver
+            .early_ends
+            .borrow_mut()
+            .note(name, self.driver.now())
+        {
+            tracing::warn!(peer = %self.peer, queue = ?text::of(name), "a program keeps ending \
+                soon after its start, which loses the messages in its socket: repair it");
         }
     }
 

@@ -40,8 +40,9 @@ impl Session<'_> {
         let (driver, woken) = (self.driver, self.driver.woken_clients.get());
         taken.is_all = driver.input(|core, now| {
             let mut connection = self.connection.borrow_mut();
+            let filter = |it: &[u8]| self.export.as_ref().is_none_or(|export| export.passes(it));
             loop {
-                match connection.poll_write(core, self.socket(), now) {
+                match connection.poll_write(core, self.socket(), &filter, now) {
                     Write::Messages(bytes) => {
                         match &self.export {
                             Some(export) => export.translate(&bytes, |it| self.pipe.queue(it)),
@@ -106,6 +107,7 @@ impl Session<'_> {
             Output::Stalled(is_stalled) => self.report_stalled(is_stalled),
             Output::Renumber => self.renumber(),
             Output::DialAgain => self.ask_for_successor(),
+            Output::EndedEarly(name) => self.report_early_end(&name),
             Output::HalfClose => self.pipe.end(),
             Output::Close(Reason::Leaving) => return Err(CloseReason::Leaving),
             Output::Close(Reason::HeartbeatTimeout) => return Err(CloseReason::HeartbeatTimeout),

@@ -196,9 +196,8 @@ impl Session<'_> {
     }
 
     fn subscribe(&mut self, prefix: &[u8]) -> Result<(), CloseReason> {
-        if is_name(prefix) {
-            self.tell(connection::Input::Named)?;
-        }
+        let is_name = is_name(prefix);
+        self.tell(connection::Input::Subscribed { is_name })?;
         if let Some(hint) = text::wildcard_hint(prefix)
             && self.driver.should_log("wildcard")
         {

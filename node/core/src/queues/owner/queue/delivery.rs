@@ -15,6 +15,7 @@ use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
 use crate::queues::sequences::DeliverySeq;
+use crate::wire::Trailing;
 use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
 
 /// The most tasks that one call of [`give`] drops because they are older than `max-age`. Further
@@ -95,6 +96,9 @@ fn send(
     for tasks in batches(tasks, |task| task.body.len()) {
         let last = tasks.last().map(|task| task.id);
         let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
+        let first = tasks.first().filter(|_| worker.is_some_and(|it| it.silent));
+        let first = first.and_then(|it| copy.store().get(it.id));
+        let age_ms = first.map(|it| it.age(context.now).as_millis() as u64);
         let message = Message::Give {
             queue: copy.name().clone(),
             worker: worker_id.1,
@@ -102,6 +106,7 @@ fn send(
             // so the receipt of that number confirms the whole batch.
             seq: seq.unwrap_or(DeliverySeq::ZERO).0,
             tasks,
+            age_ms: Trailing(Vec::from_iter(age_ms)),
         };
         context.send(worker_id.0, message);
     }
