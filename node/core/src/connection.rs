@@ -44,10 +44,7 @@ use crate::stats::Amount;
 #[derive(Clone, Copy, Debug)]
 pub enum Input {
     /// The driver has queued messages, and has not written them yet.
-    Filled {
-        /// Whether the core has no more.
-        is_all: bool,
-    },
+    Filled,
     /// The driver has written as much as the socket takes.
     Written,
     /// The socket is full, or the core has no more messages.
@@ -93,6 +90,10 @@ pub enum Output {
     Send(Bytes),
     /// Hold the last short TCP segment back, so that it carries the end of the connection.
     Cork,
+    /// Write neither the last queued byte, nor what is queued later.
+    HoldLastByte,
+    /// Write them now.
+    ReleaseLastByte,
     /// Let all further writes of the client fail.
     RefuseWrites,
     /// Let the system hold only so many bytes that the client's host has not acked.
@@ -171,16 +172,16 @@ impl Connection {
         let context = &mut Context::new(&mut self.client, facts);
         let (delivery, caller) = (&mut self.delivery, self.caller.as_mut());
         match input {
-            Input::Filled { is_all } => {
+            Input::Filled => {
                 if let Some(caller) = caller {
-                    caller.handle_replies(context, is_all);
+                    caller.handle_replies(context);
                 }
             }
             Input::Written => delivery.handle_written(context),
             Input::Flushed => {
                 delivery.review_drain(context);
                 if let Some(caller) = caller {
-                    caller.review(context.now);
+                    caller.review(context);
                 }
                 self.closing.review(context, delivery, self.caller.as_ref());
             }

@@ -2,11 +2,18 @@
 //!
 //! ZeroMQ never resends a request, so one that crosses the end of its connection leaves a REQ
 //! program waiting for ever. No request is on its way while the program waits for its reply.
+//!
+//! But a busy libzmq can write the next request before it reads the end. It takes no request from
+//! its queue while a PONG is unwritten, though. So the node refuses all writes, and sends PINGs
+//! that libzmq reads together with the end of the reply.
 
 use super::context::{Context, plain_ping};
-use super::timers::NEXT_CALL_WITHIN;
+use super::timers::{ACK_CHECK_EVERY, LAST_BYTE_AFTER, NEXT_CALL_WITHIN};
 use super::{DrainPhase, Output, Route};
 use crate::mesh::Time;
+
+/// libzmq reads a reply of up to this size together with the PINGs behind it.
+const SHORT_REPLY_BYTES: usize = 4 << 10;
 
 /// The state of a plain requester.
 #[derive(Debug, Default)]
@@ -15,8 +22,19 @@ pub(super) struct Caller {
     asked_at: Option<Time>,
     /// Until when the drain waits for its next one.
     expected_until: Option<Time>,
-    /// Its connection ends with the reply that was queued last.
-    has_last_reply: bool,
+    last_reply: LastReply,
+}
+
+/// The reply with which the connection ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LastReply {
+    #[default]
+    Awaited,
+    /// Its last byte is held back. At this time, the node checks whether the rest has arrived.
+    Sending(Time),
+    /// The client has until this time to read that rest.
+    Arrived(Time),
+    Queued,
 }
 
 impl Caller {
@@ -27,26 +45,30 @@ impl Caller {
     /// Lets the drain wait for the next request, if the program has just made one.
     pub(super) fn expect_request(&mut self, now: Time) {
         let is_active = self.asked_at.is_some_and(|at| now < at + NEXT_CALL_WITHIN);
-        if is_active && !self.has_last_reply {
+        if is_active && !self.has_last_reply() {
             self.expected_until.get_or_insert(now + NEXT_CALL_WITHIN);
         }
     }
 
     /// Replies are queued, and not written yet.
-    pub(super) fn handle_replies(&mut self, context: &mut Context, are_whole: bool) {
-        if self.has_last_reply || !self.is_last(context) {
+    pub(super) fn handle_replies(&mut self, context: &mut Context) {
+        if self.has_last_reply() || !self.is_last(context) {
             return;
         }
-        (self.has_last_reply, self.expected_until) = (true, None);
-        context.output(Output::Cork);
+        (self.last_reply, self.expected_until) = (LastReply::Queued, None);
 
-        // libzmq takes no request from its queue until it has written the PONG, which fails. Only
-        // the queue of a REQ socket is sure to have room for a PING.
         let profile = &context.client.profile;
-        let takes_ping = profile.answers_pings && profile.entrance.socket_type == "REQ";
-        if are_whole && takes_ping && profile.route == Route::Ipc {
-            context.output(Output::RefuseWrites);
-            context.send(plain_ping());
+        let is_short = context.socket.unwritten <= SHORT_REPLY_BYTES;
+        if !may_refuse_writes(context) {
+            context.output(Output::Cork);
+        } else if !is_short && !profile.is_encrypted {
+            self.last_reply = LastReply::Sending(context.now);
+            context.output(Output::HoldLastByte);
+        } else if is_short || profile.route == Route::Ipc {
+            refuse_writes(context);
+        } else {
+            // A reset would cut off the unsent part of the reply.
+            context.output(Output::Cork);
         }
     }
 
@@ -56,11 +78,29 @@ impl Caller {
         let is_nested = || (core.services()).is_serving_since(self.asked_at.unwrap_or_default());
         phase >= DrainPhase::Callers
             && core.is_idle(context.client.id)
+            && core.reply_stats(context.client.id).waiting.bytes == 0
             && (phase >= DrainPhase::Senders || !is_nested())
     }
 
-    pub(super) fn review(&mut self, now: Time) {
+    pub(super) fn review(&mut self, context: &mut Context) {
+        let now = context.now;
         self.expected_until.take_if(|at| now >= *at);
+        match self.last_reply {
+            LastReply::Sending(at) if now >= at => {
+                let host = context.host();
+                let has_arrived = context.socket.unwritten == 0 && host.is_acked;
+                self.last_reply = match has_arrived || host.has_ended {
+                    true => LastReply::Arrived(now + LAST_BYTE_AFTER),
+                    false => LastReply::Sending(now + ACK_CHECK_EVERY),
+                };
+            }
+            LastReply::Arrived(at) if now >= at => {
+                self.last_reply = LastReply::Queued;
+                context.output(Output::ReleaseLastByte);
+                refuse_writes(context);
+            }
+            _ => {}
+        }
     }
 
     /// Whether the drain waits for its next request.
@@ -69,10 +109,38 @@ impl Caller {
     }
 
     pub(super) fn has_last_reply(&self) -> bool {
-        self.has_last_reply
+        self.last_reply != LastReply::Awaited
+    }
+
+    pub(super) fn holds_last_byte(&self) -> bool {
+        matches!(
+            self.last_reply,
+            LastReply::Sending(_) | LastReply::Arrived(_)
+        )
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.expected_until
+        match self.last_reply {
+            LastReply::Sending(at) | LastReply::Arrived(at) => Some(at),
+            _ => self.expected_until,
+        }
     }
+}
+
+/// Only the queue of a REQ socket is sure to have room for a PING. And on a network, a heartbeat
+/// could cause the reset before a lost packet of the reply is resent.
+fn may_refuse_writes(context: &Context) -> bool {
+    let profile = &context.client.profile;
+    profile.can_refuse_writes
+        && profile.answers_pings
+        && profile.entrance.socket_type == "REQ"
+        && (profile.is_local() || !context.client.sends_pings)
+}
+
+/// Over TCP, the first PONG causes a reset. The second one fails if that has arrived by then.
+fn refuse_writes(context: &mut Context) {
+    context.output(Output::Cork);
+    context.output(Output::RefuseWrites);
+    context.send(plain_ping());
+    context.send(plain_ping());
 }

@@ -28,6 +28,7 @@ impl Closing {
         caller: Option<&Caller>,
     ) {
         if !self.is_due(context, delivery, caller)
+            || caller.is_some_and(Caller::holds_last_byte)
             || delivery.has_unconfirmed_tasks()
             || self.sender.may_move(context)
             || !context.core.is_idle(context.client.id)

@@ -16,6 +16,10 @@ pub struct Profile {
     pub opening: Opening,
     /// Whether the client is known to answer PINGs.
     pub answers_pings: bool,
+    /// Whether the connection has CURVE, which writes only whole messages.
+    pub is_encrypted: bool,
+    /// Whether the system can let the client's writes fail, and still deliver those of the node.
+    pub can_refuse_writes: bool,
 }
 
 /// Where a socket comes in. Nothing else identifies one that reconnects.

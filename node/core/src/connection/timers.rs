@@ -83,6 +83,10 @@ pub(super) const LAST_TASKS_TIMEOUT: Time = Time::from_millis(200);
 /// disconnected while they are idle, because a request of theirs is unlikely in that instant.
 pub(super) const NEXT_CALL_WITHIN: Time = Time::from_millis(300);
 
+/// The last byte of a requester's last reply follows this long after the rest has arrived, so that
+/// libzmq has read that rest by then.
+pub(super) const LAST_BYTE_AFTER: Time = Time::from_millis(30);
+
 /// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
 /// closes its side at once.
 pub(super) const HALF_CLOSE_TIMEOUT: Time = Time::from_secs(2);

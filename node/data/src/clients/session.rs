@@ -255,7 +255,7 @@ impl<'a> Session<'a> {
                 () = handle.wake.notified() => {}
                 () = driver.incomplete.freed.notified(), if self.hold.is_waiting() => {}
                 _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
-                _ = held.tick(), if !may_read => self.answer_held()?,
+                _ = held.tick(), if !self.is_read => self.answer_held()?,
                 () = alarm.until(deadline, driver) => self.tell(connection::Input::Timeout)?,
             }
             if self.handle.closing.get() && !self.is_finishing() {

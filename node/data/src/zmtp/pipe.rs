@@ -29,6 +29,8 @@ pub(crate) struct Pipe {
     intake: Intake,
     out: VecDeque<Bytes>,
     out_bytes: usize,
+    /// See [`Pipe::hold_last_byte`].
+    held: Vec<u8>,
     /// Bytes written since the connection was opened.
     written: u64,
     /// Bytes that the system has taken for them: more if the connection is encrypted.
@@ -64,6 +66,7 @@ impl Pipe {
             intake: Intake::default(),
             out: VecDeque::new(),
             out_bytes: 0,
+            held: Vec::new(),
             written: 0,
             sent: 0,
             was_cut: false,
@@ -239,7 +242,9 @@ impl Pipe {
 
     /// Queues bytes to be written: whole messages or commands.
     pub(crate) fn queue(&mut self, bytes: Bytes) {
-        if !bytes.is_empty() {
+        if !self.held.is_empty() {
+            self.held.extend_from_slice(&bytes);
+        } else if !bytes.is_empty() {
             self.out_bytes += bytes.len();
             self.out.push_back(self.stream.adopt(bytes));
             let is_plain = self.encrypted.is_none() && self.stream.stream().is_some();
@@ -247,6 +252,21 @@ impl Pipe {
                 join_short(&mut self.out);
             }
         }
+    }
+
+    /// Holds back the last queued byte, and the heartbeats behind it. The connection must not be
+    /// encrypted.
+    pub(crate) fn hold_last_byte(&mut self) {
+        if let Some(mut last) = self.out.pop_back() {
+            self.held = last.split_off(last.len() - 1).to_vec();
+            self.out.extend((!last.is_empty()).then_some(last));
+            self.out_bytes -= 1;
+        }
+    }
+
+    pub(crate) fn release_last_byte(&mut self) {
+        let held = std::mem::take(&mut self.held);
+        self.queue(held.into());
     }
 
     /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.

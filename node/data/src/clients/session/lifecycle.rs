@@ -130,6 +130,8 @@ pub(super) fn profile(shaken: &Shaken) -> Profile {
         route,
         opening,
         answers_pings: shaken.remote.answers_pings,
+        is_encrypted: shaken.cipher.is_some(),
+        can_refuse_writes: route == Route::Ipc || cfg!(target_os = "linux"),
     }
 }
 

@@ -65,8 +65,7 @@ impl Session<'_> {
                 self.replies_before = Some(self.handle.received_messages.get());
                 self.ask_for_successor();
             }
-            let is_all = taken.is_all;
-            self.tell(Input::Filled { is_all })?;
+            self.tell(Input::Filled)?;
         }
         Ok(taken)
     }
@@ -101,6 +100,8 @@ impl Session<'_> {
             Output::Core(input) => self.driver.handle(input),
             Output::Send(bytes) => self.pipe.queue(bytes),
             Output::Cork => self.pipe.cork(),
+            Output::HoldLastByte => self.pipe.hold_last_byte(),
+            Output::ReleaseLastByte => self.pipe.release_last_byte(),
             Output::RefuseWrites => self.pipe.refuse_writes(),
             Output::LimitUnacked(bytes) => self.pipe.limit_unacked(bytes),
             Output::Compact => self.pipe.compact(),
