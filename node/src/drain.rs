@@ -216,6 +216,7 @@ impl Drain {
             Err(failure_text(&report, circumstances.unwrap_or_default()))
         };
         unread.count_as_dropped(&mut report);
+        report.abandoned = self.data.ask(account::abandoned).await.unwrap_or_default();
         log_result(&report);
         let outcome = Some(Arc::new(report));
         self.progress

@@ -32,7 +32,8 @@ Examples:
 
 The node drains as after SIGTERM or Ctrl-C: it hands its data to other nodes, and waits for running
 jobs and slow subscribers. Only then does it disconnect its clients, and exit. The node's setting
---drain-timeout limits the time. Exit code 0: nothing was dropped or left. 1: something was.";
+--drain-timeout limits the time. Exit code 0: nothing was dropped or left. 1: something was.
+Abandoned jobs, requests and edges are listed, and do not change the exit code.";
 
 /// `zmesh drain`
 #[derive(Debug, clap::Args)]
@@ -63,7 +64,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     output::print(&if args.ask.json {
         body
     } else {
-        summary(&report)
+        summary(&report) + &abandoned(&report)
     })?;
     let nothing_lost =
         report.state == "drained" && report.topics == 0 && report.dropped_messages.is_empty();
@@ -170,6 +171,23 @@ fn summary(report: &Drain) -> String {
         lines.push(UNFINISHED_MOVE.into());
     }
     lines.join("\n")
+}
+
+/// A line for each kind of work that the drain has given up.
+fn abandoned(report: &Drain) -> String {
+    let counts = [
+        (
+            report.abandoned.jobs,
+            "job",
+            "may run twice: raise drain-timeout",
+        ),
+        (report.abandoned.requests, "request", "must be sent again"),
+        (report.abandoned.edges, "edge", "must reconnect"),
+    ];
+    let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
+    let line =
+        |(count, noun, effect)| format!("\n  abandoned {}, which {effect}", counted(count, noun));
+    counts.map(line).collect()
 }
 
 fn left(report: &Drain) -> String {

@@ -57,6 +57,9 @@ pub enum ClientKind {
     /// A REP socket that answers the requests of this service. The client chooses the service by
     /// the port that it connects to, or by `ZMQ_PLAIN_USERNAME`.
     Rep(Bytes),
+    /// A REP socket that has connected with ZeroMQ, and would send a late reply over its next
+    /// connection. So the envelope of each request has its id.
+    ReconnectingRep(Bytes),
     /// A REQ or DEALER socket at an endpoint. All its messages are requests to one service.
     Requester {
         /// The name of the service.
@@ -112,7 +115,10 @@ impl ClientKind {
     pub fn only_replies(&self) -> bool {
         matches!(
             self,
-            Self::Rep(_) | Self::Router { .. } | Self::DialedRouter { .. }
+            Self::Rep(_)
+                | Self::ReconnectingRep(_)
+                | Self::Router { .. }
+                | Self::DialedRouter { .. }
         )
     }
 }
@@ -308,6 +314,9 @@ impl Clients {
             ClientKind::Rep(service) => {
                 services.open_worker(client, out(), Socket::Rep, service, 1, now);
             }
+            ClientKind::ReconnectingRep(service) => {
+                services.open_worker(client, out(), Socket::ReconnectingRep, service, 1, now);
+            }
             ClientKind::Requester { service, errors } => {
                 services.open_requester(client, out(), service, errors);
             }
@@ -359,6 +368,7 @@ impl Clients {
             ClientKind::Dealer
             | ClientKind::Req
             | ClientKind::Rep(_)
+            | ClientKind::ReconnectingRep(_)
             | ClientKind::Requester { .. }
             | ClientKind::Router { .. }
             | ClientKind::DialedRouter { .. } => {
@@ -407,6 +417,7 @@ impl Clients {
             // replies, even if a payload looks like a command.
             Some(
                 ClientKind::Rep(_)
+                | ClientKind::ReconnectingRep(_)
                 | ClientKind::Requester { .. }
                 | ClientKind::Router { .. }
                 | ClientKind::DialedRouter { .. },
@@ -440,9 +451,7 @@ impl Clients {
         let (services, queues) = (&mut patterns.services, &mut patterns.queues);
         let (head, now) = (&excess.head, context.now);
         match self.kinds.get(&client) {
-            Some(
-                ClientKind::Rep(_) | ClientKind::Router { .. } | ClientKind::DialedRouter { .. },
-            ) => {
+            Some(kind) if kind.only_replies() => {
                 return services.handle_excess(client, excess, text, now);
             }
             Some(ClientKind::Requester { .. }) => {

@@ -260,6 +260,11 @@ impl Connection {
         self.client.is_half_closed()
     }
 
+    /// Whether it is a plain requester that can get no further reply.
+    pub fn is_dismissed_caller(&self) -> bool {
+        self.is_half_closed() && self.caller.is_some()
+    }
+
     /// Whether the client sends PINGs, and closes the connection if they are not answered.
     pub fn sends_pings(&self) -> bool {
         self.client.sends_pings

@@ -171,8 +171,12 @@ impl Edges {
     }
 
     /// Whether a worker at this draining edge node may still have unfinished tasks from the hub.
-    pub(crate) fn has_jobs_of_hub(&self) -> bool {
-        self.edge().is_some_and(|it| it.proxies().has_jobs())
+    pub(crate) fn jobs_of_hub(&self) -> usize {
+        self.edge().map_or(0, |it| it.proxies().with_jobs())
+    }
+
+    pub(crate) fn unmoved(&self) -> usize {
+        self.hub().map_or(0, Hub::unmoved)
     }
 
     pub(crate) fn reaches_hub(&self) -> bool {

@@ -11,8 +11,8 @@ mod timers;
 
 use zmesh_gossip::{Role, Standby};
 
-pub use self::drain::Connections;
 use self::drain::Drain;
+pub use self::drain::{Abandoned, Connections};
 pub use self::fitness::Reach;
 use self::fitness::{DEAF, Fitness};
 use self::members::Members;
@@ -188,6 +188,14 @@ impl Life {
     /// Whether this node's drain waits for the hand-off of another draining node.
     pub fn awaits(&self, other: Instance) -> bool {
         matches!(&self.phase, Phase::Draining(drain) if drain.awaits(other))
+    }
+
+    /// What a draining node leaves unfinished if it ends now.
+    pub fn abandoned(&self, core: &Core) -> Abandoned {
+        match &self.phase {
+            Phase::Draining(drain) => drain.abandoned(core),
+            _ => Abandoned::default(),
+        }
     }
 
     fn judge(&mut self, core: &Core, now: Time) -> Option<Event> {

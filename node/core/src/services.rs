@@ -79,6 +79,8 @@ pub struct Services {
     majordomo: Majordomo,
     gets: Gets,
     reads: Reads,
+    /// When a node last left the mesh or died.
+    node_gone_at: Option<Time>,
 }
 
 impl Services {
@@ -86,6 +88,7 @@ impl Services {
     pub fn new(me: Instance, limits: Limits) -> Self {
         Self {
             context: Context::new(me, limits),
+            node_gone_at: None,
             asks: Asks::default(),
             pools: Pools::default(),
             workers: Workers::default(),
@@ -163,6 +166,7 @@ impl Services {
         // Reroute the requests that still wait for the link to a node that has gone. Do so before
         // `handle_gone`, which would fail them as lost although they were never sent.
         for node in &gone {
+            self.node_gone_at = Some(now);
             self.report_interruption(*node);
             for message in self.context.links.forget(*node, now) {
                 self.take_back(message);
@@ -413,9 +417,10 @@ impl Services {
         has_room && fits || self.workers.contains(client)
     }
 
-    /// Whether a client has no open request, and no request to answer.
+    /// Whether a client has no open request, and no request whose reply is still needed.
     pub fn is_idle(&self, client: ClientId) -> bool {
-        !self.asks(client) && self.in_flight_of(client) == 0
+        let is_awaited = || self.workers.is_awaited(&self.context, client);
+        !self.asks(client) && (self.in_flight_of(client) == 0 || !is_awaited())
     }
 
     /// Whether a client waits for a reply.
@@ -452,7 +457,7 @@ impl Services {
 
     /// Number of requests that wait here for a worker or for its reply.
     pub fn unfinished(&self) -> usize {
-        let answers = self.workers.in_flight();
+        let answers = self.workers.count_awaited(&self.context);
         self.asks.open.len().max(answers) + self.pools.waiting()
     }
 }

@@ -168,11 +168,29 @@ fn waiting_nodes(left: &Left, view: &View) -> Vec<report::DrainNode> {
     nodes.collect()
 }
 
+pub(super) fn abandoned(driver: &Driver) -> report::Abandoned {
+    let abandoned = driver.abandoned();
+    report::Abandoned {
+        jobs: abandoned.jobs as u64,
+        requests: abandoned.requests as u64,
+        edges: abandoned.edges as u64,
+    }
+}
+
 /// Logs the result, and what was left.
 pub(super) fn log_result(report: &report::Drain) {
     let dropped: u64 = report.dropped_messages.values().sum();
     let seconds = report.seconds;
     log_waiting(report, true);
+    if report.abandoned != report::Abandoned::default() {
+        tracing::warn!(
+            jobs = report.abandoned.jobs,
+            requests = report.abandoned.requests,
+            edges = report.abandoned.edges,
+            "the drain has abandoned work: jobs may run twice, requests get no reply, and edges \
+             must reconnect. Raise drain-timeout to wait longer for jobs and requests"
+        );
+    }
     if report.state == "cut_short" {
         let reasons = by_reason(report);
         tracing::warn!(

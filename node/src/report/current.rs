@@ -268,3 +268,58 @@ pub struct Link {
     #[serde(default)]
     pub relay: Option<String>,
 }
+
+/// `GET /api/v1/drain`, and the answer to `POST /api/v1/drain`: the progress of a drain.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Drain {
+    /// Name of the node.
+    pub node: String,
+    /// `joining`, `ready`, `leaving`; at the end `drained`, or `cut_short` if the time ran out and
+    /// something was left.
+    pub state: String,
+    /// What it waits for while it is leaving, in words.
+    pub waits_for: String,
+    /// Seconds since the drain began.
+    pub seconds: f64,
+    /// Seconds that it may take (`drain-timeout`).
+    pub timeout_seconds: f64,
+    /// Messages dropped since the drain began, by reason.
+    pub dropped_messages: BTreeMap<String, u64>,
+    /// Messages from this node's clients that some interested node has not acked yet.
+    pub undone: Amount,
+    /// Messages that other nodes have not acked yet, counted once for each of these nodes.
+    pub unacked: Amount,
+    /// Messages that wait for this node's subscribers.
+    pub queued: Amount,
+    /// Requests that wait here for a worker or for a reply.
+    #[serde(default)]
+    pub requests: u64,
+    /// Tasks of work queues that no other node has yet.
+    #[serde(default)]
+    pub tasks: u64,
+    /// Topics whose last values no other node has yet.
+    #[serde(default)]
+    pub topics: u64,
+    /// Whether its disk has yet to sync changes.
+    #[serde(default)]
+    pub unsynced: bool,
+    /// The nodes that it waits for.
+    pub nodes: Vec<DrainNode>,
+    /// The clients that it waits for; at most 100, those with the most bytes.
+    pub clients: Vec<DrainClient>,
+    /// What it has given up. Only the final report counts this.
+    #[serde(default)]
+    pub abandoned: Abandoned,
+}
+
+/// What a drain has stopped waiting for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Abandoned {
+    /// Tasks that its workers still had. They may run again elsewhere.
+    pub jobs: u64,
+    /// Requests that get no reply.
+    pub requests: u64,
+    /// Edges that have not moved to another node.
+    pub edges: u64,
+}

@@ -49,10 +49,14 @@ impl Core {
             && self.edges.is_drained(&self.base)
     }
 
-    /// Whether the drain must wait for a worker at this node to finish the tasks that it has
-    /// already received.
-    pub(crate) fn has_jobs(&self) -> bool {
-        self.queues().has_jobs() || self.edges.has_jobs_of_hub()
+    /// How many workers at this edge still run tasks of the hub, which alone knows their number.
+    pub(crate) fn jobs_of_hub(&self) -> usize {
+        self.edges.jobs_of_hub()
+    }
+
+    /// How many edges were asked to move to another node, and are still here.
+    pub(crate) fn unmoved_edges(&self) -> usize {
+        self.edges.unmoved()
     }
 
     /// Whether a task that is pushed now would be lost when this draining node stops, because no

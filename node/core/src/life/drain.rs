@@ -34,6 +34,17 @@ pub struct Connections {
     pub are_flushed: bool,
 }
 
+/// What a drain has stopped waiting for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Abandoned {
+    /// The tasks that workers still had.
+    pub jobs: usize,
+    /// The requests that get no reply.
+    pub requests: usize,
+    /// The edges that have not moved to another node.
+    pub edges: usize,
+}
+
 /// The state of a draining node.
 ///
 /// Invariant: when the drain waits for clients' work or for other draining nodes, it ignores work
@@ -47,6 +58,11 @@ pub(super) struct Drain {
     senders: Senders,
     awaited: Vec<Instance>,
     has_announced: bool,
+    /// The current step waits for a service's worker to return.
+    awaits_worker: bool,
+    /// The jobs and edges that were left when the node began to disconnect them.
+    left_jobs: Option<usize>,
+    left_edges: Option<usize>,
 }
 
 /// The state of the publishers and pushers during a drain.
@@ -105,6 +121,9 @@ impl Drain {
             senders: Senders::default(),
             awaited: Vec::new(),
             has_announced: false,
+            awaits_worker: false,
+            left_jobs: None,
+            left_edges: None,
         }
     }
 
@@ -121,15 +140,26 @@ impl Drain {
             core.base.patterns.router.refuse_values();
             return Some(Act::StopAllSenders);
         }
+        self.awaits_worker = self.steps.may_await_worker(now)
+            && core.services().expects_worker(self.requests_until, now);
         if let Some(pause) = self.pause {
-            core.pause_workers(pause, now);
+            // The node of that worker may wait for a worker of this one in turn.
+            core.pause_workers(
+                if self.awaits_worker {
+                    Pause::Nobody
+                } else {
+                    pause
+                },
+                now,
+            );
         }
         if connections.has_callers {
             self.requests_until = now;
         }
         let others = Vec::from_iter(members.into_iter().flat_map(Members::handing_off));
         let facts = self.facts(core, &others, connections);
-        let Some(act) = self.steps.advance(&facts, now) else {
+        let act = (!self.awaits_worker).then(|| self.steps.advance(&facts, now));
+        let Some(act) = act.flatten() else {
             let has_handed_off = !facts.is_in_view && facts.has_moved && facts.do_senders_flow();
             let announces = has_handed_off && !self.has_announced;
             self.has_announced |= announces;
@@ -140,12 +170,20 @@ impl Drain {
             "a node withdraws and leaves only when it is drained",
             || !matches!(act, Act::Withdraw | Act::Leave) || core.is_drained(),
         );
+        self.perform(core, act, others, now);
+        Some(act)
+    }
+
+    fn perform(&mut self, core: &mut Core, act: Act, others: Vec<Instance>, now: Time) {
         match act {
             Act::MarkSent => {
                 core.mark_sent(now);
                 core.base.patterns.queues.hurry(LastTasks::Marked, now);
             }
-            Act::AnnounceHandOff => (self.awaited, self.has_announced) = (others, true),
+            Act::AnnounceHandOff => {
+                (self.awaited, self.has_announced) = (others, true);
+                self.requests_until = now;
+            }
             Act::CloseCallers => self.requests_until = now,
             Act::PauseSlowWorkers => {
                 (self.pause, self.requests_until) = (Some(Pause::SlowSince(now)), now)
@@ -155,8 +193,14 @@ impl Drain {
                 core.base.patterns.queues.hurry(LastTasks::OfSenders, now);
                 (self.senders.are_all_closing, self.senders.were_closing) = (true, true)
             }
-            Act::RetireWorkers => core.handle(Input::Retiring, now),
-            Act::Withdraw => core.handle(Input::Withdrawal, now),
+            Act::RetireWorkers => {
+                self.left_jobs = Some(core.queues().jobs());
+                core.handle(Input::Retiring, now);
+            }
+            Act::Withdraw => {
+                self.left_edges = Some(core.unmoved_edges());
+                core.handle(Input::Withdrawal, now);
+            }
             Act::StopSenders
             | Act::StopPushers
             | Act::StopAllSenders
@@ -164,7 +208,6 @@ impl Drain {
             | Act::CloseSubscribers
             | Act::Leave => {}
         }
-        Some(act)
     }
 
     fn facts(&self, core: &Core, others: &[Instance], connections: Connections) -> Facts {
@@ -174,7 +217,7 @@ impl Drain {
         Facts {
             is_in_view: !mesh.live().is_empty() && mesh.is_in_ring(),
             has_moved: core.has_moved(),
-            has_finished_jobs: !core.has_jobs(),
+            has_finished_jobs: core.queues().jobs() + core.jobs_of_hub() == 0,
             has_long_requests: services.has_requests_from(self.requests_until),
             has_delivered: !connections.are_behind,
             has_forwarded: !connections.has_stopped_senders && core.has_forwarded_marked(),
@@ -198,6 +241,17 @@ impl Drain {
     }
 
     pub(super) fn waits_for(&self) -> &'static str {
-        self.steps.waits_for()
+        match self.awaits_worker {
+            true => "a worker for the requests of its clients",
+            false => self.steps.waits_for(),
+        }
+    }
+
+    pub(super) fn abandoned(&self, core: &Core) -> Abandoned {
+        Abandoned {
+            jobs: self.left_jobs.unwrap_or_else(|| core.queues().jobs()) + core.jobs_of_hub(),
+            requests: core.services().abandoned() + core.services().unfinished(),
+            edges: self.left_edges.unwrap_or_else(|| core.unmoved_edges()),
+        }
     }
 }

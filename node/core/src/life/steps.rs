@@ -222,6 +222,16 @@ impl Steps {
         matches!(self.step, Step::Jobs | Step::Readers)
     }
 
+    /// Whether the current step may wait for a service's worker to return. The node still serves
+    /// all clients in the first of these steps. The others catch later requests.
+    pub(super) fn may_await_worker(&self, now: Time) -> bool {
+        let is_such = matches!(
+            self.step,
+            Step::Others | Step::Callers | Step::Workers | Step::LastMessages
+        );
+        is_such && now < self.patience_ends
+    }
+
     /// Describes for operators what the current step of the drain waits for.
     pub fn waits_for(&self) -> &'static str {
         match self.step {

@@ -272,9 +272,7 @@ impl Queues {
     /// Whether a draining node may disconnect a worker, because it need not wait for any task in
     /// flight at that worker.
     pub fn is_idle(&self, client: ClientId) -> bool {
-        // Count even a busy worker as idle if this node stops with its queues on its disk. The
-        // worker's tasks then survive the stop, so the drain need not wait for them.
-        !self.workers.is_awaited(client) || self.context.mesh.stops_on_disk()
+        !self.workers.is_awaited(client)
     }
 
     /// The names of the groups with a message that a client of this node is working on, and that

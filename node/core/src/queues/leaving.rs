@@ -63,10 +63,9 @@ impl Queues {
             || self.owner.is_drained(&self.context) && self.replicas.are_released()
     }
 
-    /// Whether the drain must wait for a local worker to finish its last tasks. It need not if the
-    /// whole mesh stops and the tasks stay on the disk.
-    pub(crate) fn has_jobs(&self) -> bool {
-        !self.context.mesh.stops_on_disk() && self.workers.have_jobs()
+    /// How many tasks the drain must let its local workers finish.
+    pub(crate) fn jobs(&self) -> usize {
+        self.workers.jobs()
     }
 
     pub(crate) fn has_silent_workers(&self) -> bool {

@@ -81,7 +81,13 @@ impl Client {
     pub(super) fn is_router(&self) -> bool {
         self.offer
             .as_ref()
-            .is_some_and(|it| it.socket != Socket::Rep)
+            .is_some_and(|it| matches!(it.socket, Socket::Router | Socket::Dialed(_)))
+    }
+
+    /// Whether a late reply of this worker would count as the first reply on its next connection.
+    pub(super) fn must_reply_here(&self) -> bool {
+        let socket = self.offer.as_ref().map(|it| it.socket);
+        self.sender == Sender::Rep && socket == Some(Socket::Router)
     }
 
     /// Whether the client waits for a reply.

@@ -294,7 +294,7 @@ impl Context {
     pub(super) fn dialed_worker(&self, client: ClientId) -> Option<ClientId> {
         match self.clients.get(&client)?.offer.as_ref()?.socket {
             Socket::Dialed(worker) => Some(worker),
-            Socket::Rep | Socket::Router => None,
+            _ => None,
         }
     }
 

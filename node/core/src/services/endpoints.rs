@@ -53,7 +53,7 @@ impl Services {
     ) {
         let (context, workers) = (&mut self.context, &mut self.workers);
         context.now = now;
-        let has_ids = socket == Socket::Router && credit > 1;
+        let has_ids = socket == Socket::ReconnectingRep || socket == Socket::Router && credit > 1;
         let mut state = Client::new(if has_ids { Sender::Router } else { Sender::Rep }, out);
         state.offer = Some(Offer {
             service: service.clone(),
@@ -63,7 +63,7 @@ impl Services {
         context.clients.insert(client, state);
         match socket {
             Socket::Dialed(id) => workers.add_connection(context, id, client, service, credit),
-            Socket::Rep | Socket::Router => workers.serve(context, client, service, credit),
+            _ => workers.serve(context, client, service, credit),
         }
         self.dispatch_local();
     }

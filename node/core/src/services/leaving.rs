@@ -1,6 +1,7 @@
 //! The requests and workers of a node that drains.
 
 use super::context::Context;
+use super::timers::WORKER_EXPECTED_FOR;
 use super::verbs::Sender;
 use super::{Pause, Services};
 use crate::mesh::{ClientId, Instance, Time};
@@ -33,7 +34,7 @@ impl Services {
         let needed = self.asks.awaited_services(&self.context);
         self.workers.pause(&mut self.context, pause, &needed);
         if let Pause::AllSince(time) = pause {
-            self.asks.closed = self.workers.closing_services(time);
+            self.asks.closed = self.workers.closing_services(&self.context, time);
         }
         self.dispatch_local();
     }
@@ -71,13 +72,13 @@ impl Services {
     /// workers or waits for a worker, and no message waits for a link. The requests of its own
     /// clients do not count: see [`Services::is_idle`].
     pub fn is_drained(&self) -> bool {
-        let is_idle = self.workers.in_flight() == 0 && self.pools.waiting() == 0;
+        let is_idle = self.workers.count_awaited(&self.context) == 0 && self.pools.waiting() == 0;
         is_idle && self.context.links.are_empty()
     }
 
     /// Whether a worker of this node has a request that it got before this time.
     pub fn is_serving_since(&self, time: Time) -> bool {
-        self.workers.begin_times().any(|it| it < time)
+        self.workers.begin_times(&self.context).any(|it| it < time)
     }
 
     /// Whether a drain still has requests to wait for. These are the requests that a requester or
@@ -85,8 +86,28 @@ impl Services {
     /// has taken out of service.
     pub(crate) fn has_requests_from(&self, time: Time) -> bool {
         self.is_serving_since(time)
-            || self.workers.is_any_paused_busy()
+            || self.workers.is_any_paused_busy(&self.context)
             || self.asks.running_since(time).next().is_some()
+    }
+
+    /// Whether a request without a deadline waits for a worker that may soon return. Its program
+    /// would hang if this node stopped. A client with several open requests may never become idle,
+    /// so only those count that it had made by `time`.
+    pub(crate) fn expects_worker(&self, time: Time, now: Time) -> bool {
+        let (context, mesh) = (&self.context, &self.context.mesh);
+        let is_recent = |at: Time| now < at + WORKER_EXPECTED_FOR;
+        let may_restart = self.node_gone_at.is_some_and(is_recent)
+            || mesh.live().iter().any(|it| mesh.is_peer_draining(*it));
+        self.asks
+            .waiting_for_workers(context, time)
+            .any(|(service, since)| {
+                is_recent(since) && (may_restart || self.asks.by_service.has_answered(service))
+            })
+    }
+
+    /// How many requests of this node's clients it has given up, because it stops.
+    pub(crate) fn abandoned(&self) -> usize {
+        self.asks.abandoned()
     }
 
     /// Whether a REQ socket or a requester at an endpoint still waits for the reply to a request

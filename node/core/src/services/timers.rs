@@ -151,3 +151,7 @@ pub(super) const MIN_SAMPLE_PERIOD: Time = Time::from_secs(15);
 /// A service's failure rate ignores requests older than this, even if that leaves only a small
 /// sample.
 pub(super) const MAX_SAMPLE_PERIOD: Time = Time::from_secs(3600);
+
+/// A draining node expects a worker for a waiting request without a deadline if the request is
+/// younger than this, and its service has answered before, or a node has gone within this time.
+pub(super) const WORKER_EXPECTED_FOR: Time = Time::from_secs(120);

@@ -367,6 +367,7 @@ async fn answer(
     let decide = |socket_type: &str, username: Option<&[u8]>| {
         let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
         kind = Some(match admitted {
+            ClientKind::Rep(service) if !is_uplink => ClientKind::ReconnectingRep(service),
             _ if !is_uplink => admitted,
             _ if driver.is_own_uplink(&ClientKind::Uplink) => return Err(NO_HUB.into()),
             ClientKind::Dealer => ClientKind::Uplink,
@@ -426,9 +427,9 @@ pub(crate) fn denied_work<'a>(
 /// The service or queue of such a socket, and the right that it needs.
 pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
     match kind {
-        ClientKind::Rep(service) | ClientKind::Router { service, .. } => {
-            Some((Right::Serve, service))
-        }
+        ClientKind::Rep(service)
+        | ClientKind::ReconnectingRep(service)
+        | ClientKind::Router { service, .. } => Some((Right::Serve, service)),
         ClientKind::Puller(queue) => Some((Right::Work, queue)),
         _ => None,
     }

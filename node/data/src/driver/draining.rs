@@ -17,6 +17,8 @@ pub(super) struct DrainState {
     changed: Notify,
     /// A node that stops before it has joined serves nobody.
     pub(super) was_ready: Cell<bool>,
+    /// How many requests have crossed the end of their connection.
+    pub(super) crossed: Cell<usize>,
 }
 
 pub(crate) fn entrance(socket_type: &str, endpoint: Option<&EndpointState>) -> Entrance {
@@ -52,6 +54,12 @@ impl Driver {
 
     pub(crate) fn open_connection(&self, id: ClientId, profile: Profile) -> Connection {
         self.draining.machine.borrow().open(id, profile, self.now())
+    }
+
+    pub(crate) fn count_crossed(&self, requests: usize) {
+        if self.drain_phase() != DrainPhase::Running {
+            self.draining.crossed.update(|it| it + requests);
+        }
     }
 
     pub(super) fn begin_drain(&self) {

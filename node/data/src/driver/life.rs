@@ -1,7 +1,7 @@
 //! Runs the node's [`Life`](zmesh_core::life::Life), and passes its events to the other threads.
 
 use zmesh_core::core::{Core, Move};
-use zmesh_core::life::Event;
+use zmesh_core::life::{Abandoned, Event};
 use zmesh_core::mesh::{Time, Topology};
 use zmesh_gossip::{Role, Standby};
 
@@ -30,6 +30,13 @@ impl Driver {
 
     pub fn drain_waits_for(&self) -> &'static str {
         self.life.borrow().waits_for()
+    }
+
+    /// What the drain leaves unfinished if the node ends now.
+    pub fn abandoned(&self) -> Abandoned {
+        let mut abandoned = self.read(|core| self.life.borrow().abandoned(core));
+        abandoned.requests += self.draining.crossed.get();
+        abandoned
     }
 
     pub(crate) fn poll_life(&self) {

@@ -74,8 +74,8 @@ impl Proxies {
         self.all.values().any(Proxy::is_busy)
     }
 
-    pub(in crate::edges) fn has_jobs(&self) -> bool {
-        self.all.values().any(Proxy::has_jobs)
+    pub(in crate::edges) fn with_jobs(&self) -> usize {
+        self.all.values().filter(|it| it.has_jobs()).count()
     }
 
     pub(super) fn wake(&mut self, session: u64) {

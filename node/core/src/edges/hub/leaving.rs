@@ -71,6 +71,12 @@ impl Hub {
             || awaited.all(|it| self.sessions_of(it).all(Session::needs_no_more))
     }
 
+    pub(in crate::edges) fn unmoved(&self) -> usize {
+        let all = self.connections.values();
+        all.filter(|it| matches!(it.departure, Departure::Told | Departure::Stays))
+            .count()
+    }
+
     /// Whether the edge on this connection has moved to another node of the hub, but still finishes
     /// work in progress here.
     pub(in crate::edges) fn is_finishing(&self, client: ClientId) -> bool {

@@ -38,11 +38,14 @@ impl Workers {
             }
     }
 
-    /// Whether any worker still has an unfinished task. Only workers that get no new tasks during a
-    /// drain count: those that ack, and those of an edge.
-    pub(in crate::queues) fn have_jobs(&self) -> bool {
-        let mut workers = self.clients.iter();
-        workers.any(|(client, it)| it.tasks().any(|(_, queue)| !goes_on(*client, it, queue)))
+    /// The number of unfinished tasks at the workers that get no new ones during a drain: those
+    /// that ack, and those of an edge.
+    pub(in crate::queues) fn jobs(&self) -> usize {
+        let count = |(client, worker): (&ClientId, &Worker)| {
+            let tasks = worker.tasks();
+            tasks.filter(|it| !goes_on(*client, worker, it.1)).count()
+        };
+        self.clients.iter().map(count).sum()
     }
 
     /// Whether a client has a task that a drain would wait for.

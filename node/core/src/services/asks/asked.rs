@@ -145,6 +145,10 @@ pub(in crate::services) struct Asked {
 }
 
 impl Asked {
+    pub(in crate::services) fn has_answered(&self, service: &[u8]) -> bool {
+        self.services.get(service).is_some_and(|it| it.answered > 0)
+    }
+
     /// Counts a finished request to `service`. `failed` is its error, or `None` if it got a reply.
     pub(super) fn count(&mut self, service: &Bytes, failed: Option<Code>, now: Time) {
         self.change(service, |it| it.add(failed, now));

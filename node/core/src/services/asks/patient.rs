@@ -31,6 +31,8 @@ pub(super) struct Pending {
     /// The total body size of all open requests without a deadline, whether they still wait at this
     /// node or were sent.
     pub(super) bytes: usize,
+    /// How many of them have ended without a reply, because this node stops.
+    abandoned: usize,
 }
 
 /// The requests that wait at this node for a worker of one service.
@@ -94,6 +96,24 @@ impl Asks {
         lines.collect()
     }
 
+    /// The service and time of each request that waits here for a worker, if it was made by `time`
+    /// or is the only one of its client.
+    pub(in crate::services) fn waiting_for_workers(
+        &self,
+        context: &Context,
+        time: Time,
+    ) -> impl Iterator<Item = (&Bytes, Time)> {
+        let numbers = self.pending.services.values().flat_map(|it| &it.requests);
+        let asks = numbers.filter_map(|it| self.open.get(it));
+        asks.filter(move |it| it.since <= time || is_blocked(context, it.client))
+            .filter(|it| !it.client.is_internal())
+            .map(|it| (&it.service, it.since))
+    }
+
+    pub(in crate::services) fn abandoned(&self) -> usize {
+        self.pending.abandoned
+    }
+
     /// The client of each open request that was made at or before `time`. Skips requests without a
     /// deadline that still wait at this node for a worker.
     pub(in crate::services) fn running_since(&self, time: Time) -> impl Iterator<Item = ClientId> {
@@ -111,14 +131,8 @@ impl Asks {
     /// With overlapping requests, it might never become idle, because the node cannot refuse them
     /// with an error.
     pub(in crate::services) fn awaited_services(&self, context: &Context) -> BTreeSet<Bytes> {
-        let is_blocked = |client| {
-            context
-                .clients
-                .get(&client)
-                .is_some_and(|it| it.in_flight == 1)
-        };
         let asks = self.open.values().filter(|it| !it.client.is_internal());
-        let awaited = asks.filter(|it| it.patient.is_none() || is_blocked(it.client));
+        let awaited = asks.filter(|it| it.patient.is_none() || is_blocked(context, it.client));
         awaited.map(|it| it.service.clone()).collect()
     }
 
@@ -202,6 +216,7 @@ impl Asks {
             }
             waits
         });
+        self.pending.abandoned += ended.len();
         for number in ended {
             let text = "this node stops, and the service still has no worker".into();
             self.end(context, number, Err((Code::Timeout, text)));
@@ -310,4 +325,12 @@ impl Asks {
         }
         true
     }
+}
+
+/// Whether a client waits for exactly one reply.
+fn is_blocked(context: &Context, client: ClientId) -> bool {
+    context
+        .clients
+        .get(&client)
+        .is_some_and(|it| it.in_flight == 1)
 }

@@ -8,15 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Worker, Workers};
+use super::{InFlight, Worker, Workers};
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
+use crate::services::client::Client;
 use crate::services::context::Context;
 use crate::services::timers::SLOW_REQUEST_AFTER;
 
 /// Selects the workers to which a draining node stops giving requests.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pause {
+    /// None: the paused ones resume.
+    Nobody,
     /// Only the workers that have had a request for at least `SLOW_REQUEST_AFTER`. If a worker
     /// still has free credit, only the requests that it got since the given time count.
     SlowSince(Time),
@@ -64,7 +67,7 @@ impl Leaving {
 impl Pause {
     fn applies(self, worker: &Worker, service: &Bytes, now: Time) -> bool {
         let Self::SlowSince(time) = self else {
-            return true;
+            return self != Self::Nobody;
         };
         let is_blocked = worker.services[service].free_credit() == 0;
         let mut requests = worker.in_flight.values().filter(|it| it.service == service);
@@ -90,10 +93,37 @@ impl Workers {
         }
     }
 
-    /// For each request that a worker of this node is working on, the time when the worker got it.
-    pub(in crate::services) fn begin_times(&self) -> impl Iterator<Item = Time> {
-        let requests = self.workers.values().flat_map(|it| it.in_flight.values());
-        requests.map(|it| it.since)
+    /// For each request at a worker that a drain waits for, the time when the worker got it.
+    pub(in crate::services) fn begin_times(&self, context: &Context) -> impl Iterator<Item = Time> {
+        self.all_awaited(context).map(|it| it.since)
+    }
+
+    /// The number of requests at this node's workers and gates that a drain waits for.
+    pub(in crate::services) fn count_awaited(&self, context: &Context) -> usize {
+        self.all_awaited(context).count() + self.held_at_gates()
+    }
+
+    pub(in crate::services) fn is_awaited(&self, context: &Context, client: ClientId) -> bool {
+        let worker = context.dialed_worker(client).unwrap_or(client);
+        self.awaited(context, worker).next().is_some()
+    }
+
+    fn all_awaited(&self, context: &Context) -> impl Iterator<Item = &InFlight> {
+        self.workers
+            .keys()
+            .flat_map(move |it| self.awaited(context, *it))
+    }
+
+    /// The requests of a worker that a drain waits for. After its deadline, a request has got an
+    /// error, so nobody needs its reply.
+    fn awaited(&self, context: &Context, client: ClientId) -> impl Iterator<Item = &InFlight> {
+        let must_reply = context
+            .clients
+            .get(&client)
+            .is_some_and(Client::must_reply_here);
+        let worker = self.workers.get(&client).into_iter();
+        let requests = worker.flat_map(|it| it.in_flight.values());
+        requests.filter(move |it| must_reply || context.now < it.until)
     }
 
     /// In a drain, stops giving requests to the workers that `pause` selects. `needed` has the
@@ -115,7 +145,9 @@ impl Workers {
             pausing.extend(due.map(|(service, it)| (*client, service.clone(), it.credit)));
         }
         for (client, services) in &self.leaving.paused {
-            let due = services.iter().filter(|it| needed.contains(it.0));
+            let due = services
+                .iter()
+                .filter(|it| pause == Pause::Nobody || needed.contains(it.0));
             returning.extend(due.map(|(service, credit)| (*client, service.clone(), *credit)));
         }
         for (client, service, credit) in pausing {
@@ -138,8 +170,12 @@ impl Workers {
     /// The services of this node's workers for which the draining node can refuse new requests. A
     /// service is left out while a local worker of another service still has a request from before
     /// `time`. That worker may need to call the service to finish its request.
-    pub(in crate::services) fn closing_services(&self, time: Time) -> BTreeSet<Bytes> {
-        let requests = self.workers.values().flat_map(|it| it.in_flight.values());
+    pub(in crate::services) fn closing_services(
+        &self,
+        context: &Context,
+        time: Time,
+    ) -> BTreeSet<Bytes> {
+        let requests = self.all_awaited(context);
         let busy = BTreeSet::from_iter(requests.filter(|it| it.since < time).map(|it| &it.service));
         let active = self.workers.values().flat_map(|it| it.services.keys());
         let all = active.chain(self.leaving.paused.values().flat_map(BTreeMap::keys));
@@ -150,13 +186,9 @@ impl Workers {
 
     /// Whether any worker that the drain has paused for a service is still working on a request of
     /// that service.
-    pub(in crate::services) fn is_any_paused_busy(&self) -> bool {
+    pub(in crate::services) fn is_any_paused_busy(&self, context: &Context) -> bool {
         self.leaving.paused.iter().any(|(client, services)| {
-            let mut requests = self
-                .workers
-                .get(client)
-                .into_iter()
-                .flat_map(|it| it.in_flight.values());
+            let mut requests = self.awaited(context, *client);
             requests.any(|it| services.contains_key(&it.service))
         })
     }

@@ -22,6 +22,8 @@ pub(in crate::services) struct Offer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Socket {
     Rep,
+    /// A REP socket that can send a late reply over its next connection.
+    ReconnectingRep,
     /// A worker's ROUTER socket that has connected to this node.
     Router,
     /// A worker's ROUTER socket that this node dials. All connections to the socket count as one

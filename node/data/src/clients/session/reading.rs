@@ -133,7 +133,8 @@ impl Session<'_> {
                 }
             }
         } else if !spans.is_empty() {
-            if self.half_closed() {
+            if self.connection.borrow().is_dismissed_caller() {
+                self.driver.count_crossed(spans.len());
                 self.report_unanswered();
             }
             let messages = ClientMessages {
