@@ -60,6 +60,14 @@ struct Progress {
     reported_at: Option<Instant>,
 }
 
+impl Progress {
+    /// Whether no follower needs the client port at the moment.
+    fn may_close_port(&self) -> bool {
+        let is_due = self.reported_at.is_some_and(|at| at.elapsed() < ASK_AGAIN);
+        self.outcome.is_none() && (self.following == 0 || !is_due)
+    }
+}
+
 /// Drains the node, and answers programs that follow the drain.
 pub(crate) struct Drain {
     name: String,
@@ -140,8 +148,12 @@ impl Drain {
         self.progress
             .send_modify(|progress| progress.following = progress.following.saturating_sub(1));
         let held = Held::count(&self.progress);
+        if !wait.is_zero() && self.progress.borrow().may_close_port() {
+            self.data.ask(|driver| driver.expect_follower(false)).await;
+        }
         let outcome = self.until(|progress| progress.outcome.is_some() || progress.over);
         let _ = tokio::time::timeout(wait, outcome).await;
+        self.open_port().await;
         drop(held);
         let outcome = self.progress.borrow().outcome.clone();
         if let Some(outcome) = outcome {
@@ -154,6 +166,15 @@ impl Drain {
         self.report(phase()).await
     }
 
+    /// Keeps the client port open for a follower's next request. After the final report, a follower
+    /// takes the closing of that port for the node's exit.
+    async fn open_port(&self) {
+        if let Some(mut port) = self.data.ask(|driver| driver.expect_follower(true)).await {
+            // The data thread logs why it cannot listen.
+            let _ = tokio::time::timeout(ASK_AGAIN, port.wait_for(|is_open| *is_open)).await;
+        }
+    }
+
     /// How long the drain has taken so far, and how long it may take.
     pub(crate) fn clock(&self) -> (Duration, Duration) {
         let begun = self.progress.borrow().begun.map(|(at, _)| at);
@@ -164,6 +185,9 @@ impl Drain {
     /// Drains the node. If the time runs out, returns an error that lists what was left.
     pub(crate) async fn run(&self) -> Result<(), String> {
         let timeout = self.timeout();
+        if self.progress.borrow().may_close_port() && self.progress.borrow().held == 0 {
+            self.data.ask(|driver| driver.expect_follower(false)).await;
+        }
         let dropped = self
             .data
             .ask(move |driver| {

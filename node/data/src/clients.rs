@@ -3,6 +3,7 @@
 mod adapter;
 mod http;
 mod listener;
+mod port;
 pub mod request;
 mod session;
 pub mod sniff;
@@ -10,5 +11,6 @@ mod socket_types;
 mod web;
 
 pub(crate) use self::listener::{Shaken, UPLINK, denied_work, listen, serve_dialed};
+pub(crate) use self::port::serve_port;
 pub(crate) use self::socket_types::{admit, counterpart};
 pub(crate) use self::web::serve_web;

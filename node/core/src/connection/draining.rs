@@ -41,6 +41,8 @@ pub struct Draining {
     stopped: BTreeSet<Entrance>,
     /// The whole mesh stops, so no sender may come in anywhere.
     are_all_stopped: bool,
+    /// Requesters on the client port are being disconnected.
+    has_own_callers: bool,
 }
 
 impl Draining {
@@ -68,6 +70,12 @@ impl Draining {
         self.phase >= closing
             || is_sender && self.are_all_stopped
             || self.stopped.contains(entrance)
+    }
+
+    /// Whether the client port must be closed, so that a client that reconnects at once finds no
+    /// handshake that the node breaks off.
+    pub fn closes_client_port(&self) -> bool {
+        self.phase >= DrainPhase::Senders || self.has_own_callers
     }
 
     /// Begins the drain.
@@ -144,7 +152,10 @@ impl Draining {
             let reads = !kind.only_sends() && *kind != ClientKind::Uplink;
             match (phase, &mut connection.caller) {
                 (DrainPhase::Serving, _) if reads => connection.delivery.mark_backlog(),
-                (DrainPhase::Callers | DrainPhase::Senders, Some(it)) => it.expect_request(now),
+                (DrainPhase::Callers | DrainPhase::Senders, Some(caller)) => {
+                    caller.expect_request(now);
+                    self.has_own_callers |= connection.client.profile.entrance.endpoint.is_none();
+                }
                 _ => {}
             }
         }

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use zmesh_core::connection::{Connection, DrainPhase, Draining, Entrance, Profile};
 use zmesh_core::core::Core;
 use zmesh_core::life::{Act, Connections};
@@ -15,6 +15,8 @@ use crate::settings::SocketType;
 pub(super) struct DrainState {
     machine: RefCell<Draining>,
     changed: Notify,
+    is_followed: Cell<bool>,
+    is_listening: watch::Sender<bool>,
     /// A node that stops before it has joined serves nobody.
     pub(super) was_ready: Cell<bool>,
     /// How many requests have crossed the end of their connection.
@@ -35,9 +37,32 @@ impl Driver {
 
     /// Waits until the drain has reached a phase.
     pub(crate) async fn until_drain(&self, phase: DrainPhase) {
-        while self.drain_phase() < phase {
+        self.until_step(|| self.drain_phase() >= phase).await;
+    }
+
+    /// Waits until a fact holds that the steps of a drain change. The caller wakes before the
+    /// connections do.
+    pub(crate) async fn until_step(&self, holds: impl Fn() -> bool) {
+        while !holds() {
             self.draining.changed.notified().await;
         }
+    }
+
+    /// Whether the client port should listen.
+    pub(crate) fn needs_client_port(&self) -> bool {
+        self.draining.is_followed.get() || !self.draining.machine.borrow().closes_client_port()
+    }
+
+    /// Says whether a program that follows the drain over HTTP is about to ask again. The result
+    /// tells when the client port listens.
+    pub fn expect_follower(&self, is_expected: bool) -> watch::Receiver<bool> {
+        self.draining.is_followed.set(is_expected);
+        self.draining.changed.notify_waiters();
+        self.draining.is_listening.subscribe()
+    }
+
+    pub(crate) fn note_listening(&self, is_listening: bool) {
+        self.draining.is_listening.send_replace(is_listening);
     }
 
     pub(crate) fn accepts_clients(&self) -> bool {

@@ -23,8 +23,11 @@ pub(super) async fn run(
         endpoint.enter(State::Listening, driver.now());
         clients::listen(Rc::clone(&driver), listener, Some(Rc::clone(&endpoint))).await;
     };
+    // A program that the drain disconnects must find the port closed.
+    let socket_type = endpoint.config.socket.map_or("", SocketType::name);
     tokio::select! {
         () = serve => {}
+        () = driver.until_step(|| driver.is_closed_to(socket_type, Some(&endpoint))) => {}
         _ = stopped.changed() => {}
     }
 }

@@ -159,9 +159,10 @@ async fn run(
     let driver = Rc::new(Driver::new(&settings.config, handles, storage));
     rows.into_iter().for_each(|rows| driver.open_disk(rows));
     spawn_local(driver::store(Rc::clone(&driver)));
+    let address = settings.clients.local_addr()?;
     let clients = Bound::Tcp(settings.clients).register()?;
     let links = TcpListener::from_std(settings.links)?;
-    spawn_local(clients::listen(Rc::clone(&driver), clients, None));
+    spawn_local(clients::serve_port(Rc::clone(&driver), clients, address));
     spawn_local(clients::serve_web(Rc::clone(&driver), settings.web_clients));
     spawn_local(endpoints::follow(
         Rc::clone(&driver),

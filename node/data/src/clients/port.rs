@@ -1,0 +1,30 @@
+//! Closes the client port for the last steps of a drain.
+//!
+//! Some ZeroMQ libraries reconnect at once, and crash if the node then breaks off their handshake.
+//! But `zmesh drain` asks this port for the progress, so it opens again between these requests.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use super::listen;
+use crate::driver::Driver;
+use crate::listen::{self as sockets, Bound, Listener};
+
+pub(crate) async fn serve_port(driver: Rc<Driver>, mut listener: Listener, address: SocketAddr) {
+    loop {
+        driver.note_listening(true);
+        tokio::select! {
+            () = listen(Rc::clone(&driver), listener, None) => {}
+            () = driver.until_step(|| !driver.needs_client_port()) => {}
+        }
+        driver.note_listening(false);
+
+        driver.until_step(|| driver.needs_client_port()).await;
+        match sockets::listen(address).and_then(|it| Bound::Tcp(it).register()) {
+            Ok(again) => listener = again,
+            Err(error) => {
+                return tracing::warn!(%error, "only this log shows the rest of the drain");
+            }
+        }
+    }
+}
