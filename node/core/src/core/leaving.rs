@@ -23,6 +23,11 @@ impl Core {
             .is_drained(&self.base.context, &self.base.patterns)
     }
 
+    /// Whether this node is still removing the data that it has handed off.
+    pub(crate) fn is_erasing(&self) -> bool {
+        self.mesh().has_successor() && (self.queues().has_bulk_work() || !self.is_disk_drained())
+    }
+
     pub(super) fn take_leaving(&mut self) {
         self.base.clients.announce_leaving();
         self.base.disk.handle_leaving();

@@ -122,8 +122,19 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         for (number, ids) in &rows.finished {
             self.key(FINISHED, Some(name), &[*number]).set(Some(ids))?;
         }
-        for ((origin, number), task) in &rows.tasks {
-            self.key(TASK, Some(name), &[*origin, *number])
+        let runs = rows.tasks.chunk_by(|(id, task), (next_id, next)| {
+            let is_adjacent = id.0 == next_id.0 && id.1.checked_add(1) == Some(next_id.1);
+            is_adjacent && task.is_none() && next.is_none()
+        });
+        for run in runs {
+            let (((origin, first), _), ((_, last), task)) = (&run[0], &run[run.len() - 1]);
+            if first < last {
+                // A range takes a quarter of the time of its single rows.
+                let from = self.key(TASK, Some(name), &[*origin, *first]).key.clone();
+                self.key(TASK, Some(name), &[*origin, *last]);
+                (self.write)(Write::EraseRange(&from, &self.key))?;
+            }
+            self.key(TASK, Some(name), &[*origin, *last])
                 .set(task.as_ref())?;
         }
         Ok(())

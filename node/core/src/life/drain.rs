@@ -58,11 +58,19 @@ pub(super) struct Drain {
     senders: Senders,
     awaited: Vec<Instance>,
     has_announced: bool,
-    /// The current step waits for a service's worker to return.
-    awaits_worker: bool,
+    hold: Option<Hold>,
     /// The jobs and edges that were left when the node began to disconnect them.
     left_jobs: Option<usize>,
     left_edges: Option<usize>,
+}
+
+/// Why a drain keeps serving its clients, although its current step may be complete.
+#[derive(Clone, Copy, Debug)]
+enum Hold {
+    /// A request without a deadline waits for a worker to return.
+    Worker,
+    /// The node cannot exit before its disk is done, which takes seconds after a large backlog.
+    Disk,
 }
 
 /// The state of the publishers and pushers during a drain.
@@ -121,7 +129,7 @@ impl Drain {
             senders: Senders::default(),
             awaited: Vec::new(),
             has_announced: false,
-            awaits_worker: false,
+            hold: None,
             left_jobs: None,
             left_edges: None,
         }
@@ -140,25 +148,19 @@ impl Drain {
             core.base.patterns.router.refuse_values();
             return Some(Act::StopAllSenders);
         }
-        self.awaits_worker = self.steps.may_await_worker(now)
-            && core.services().expects_worker(self.requests_until, now);
-        if let Some(pause) = self.pause {
+        self.hold = self.find_hold(core, now);
+        match (self.pause, self.hold) {
             // The node of that worker may wait for a worker of this one in turn.
-            core.pause_workers(
-                if self.awaits_worker {
-                    Pause::Nobody
-                } else {
-                    pause
-                },
-                now,
-            );
+            (Some(_), Some(Hold::Worker)) => core.pause_workers(Pause::Nobody, now),
+            (Some(pause), _) => core.pause_workers(pause, now),
+            (None, _) => {}
         }
         if connections.has_callers {
             self.requests_until = now;
         }
         let others = Vec::from_iter(members.into_iter().flat_map(Members::handing_off));
         let facts = self.facts(core, &others, connections);
-        let act = (!self.awaits_worker).then(|| self.steps.advance(&facts, now));
+        let act = self.hold.is_none().then(|| self.steps.advance(&facts, now));
         let Some(act) = act.flatten() else {
             let has_handed_off = !facts.is_in_view && facts.has_moved && facts.do_senders_flow();
             let announces = has_handed_off && !self.has_announced;
@@ -172,6 +174,14 @@ impl Drain {
         );
         self.perform(core, act, others, now);
         Some(act)
+    }
+
+    fn find_hold(&self, core: &Core, now: Time) -> Option<Hold> {
+        let expects_worker = || core.services().expects_worker(self.requests_until, now);
+        if self.steps.may_await_worker(now) && expects_worker() {
+            return Some(Hold::Worker);
+        }
+        (self.steps.may_await_disk(now) && core.is_erasing()).then_some(Hold::Disk)
     }
 
     fn perform(&mut self, core: &mut Core, act: Act, others: Vec<Instance>, now: Time) {
@@ -241,9 +251,10 @@ impl Drain {
     }
 
     pub(super) fn waits_for(&self) -> &'static str {
-        match self.awaits_worker {
-            true => "a worker for the requests of its clients",
-            false => self.steps.waits_for(),
+        match self.hold {
+            Some(Hold::Disk) => "its disk to erase what it has handed off",
+            Some(Hold::Worker) => "a worker for the requests of its clients",
+            None => self.steps.waits_for(),
         }
     }
 

@@ -232,6 +232,11 @@ impl Steps {
         is_such && now < self.patience_ends
     }
 
+    /// Whether this is the last step in which the node serves all clients, and has time to spare.
+    pub(super) fn may_await_disk(&self, now: Time) -> bool {
+        self.step == Step::Others && now < self.patience_ends
+    }
+
     /// Describes for operators what the current step of the drain waits for.
     pub fn waits_for(&self) -> &'static str {
         match self.step {

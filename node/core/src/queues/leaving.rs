@@ -68,6 +68,10 @@ impl Queues {
         self.workers.jobs()
     }
 
+    pub(crate) fn has_bulk_work(&self) -> bool {
+        self.context.steps.due().is_some()
+    }
+
     pub(crate) fn has_silent_workers(&self) -> bool {
         self.workers.is_any_silent()
     }
