@@ -13,6 +13,7 @@ use chaos_tests::oracle;
 use chaos_tests::overload::{self, OverloadArgs};
 use chaos_tests::performance::{self, PerformanceArgs};
 use chaos_tests::power::{self, PowerArgs};
+use chaos_tests::sim::plain;
 use chaos_tests::sim::plan::{BACKLOG_NODES, Fault, Plan};
 use chaos_tests::sim::search::{Runner, Search, search};
 use chaos_tests::sim::tables::Tables;
@@ -100,6 +101,11 @@ struct Sim {
         "trial", "edges", "partial", "backlog", "long_cut", "lost_owner",
     ])]
     followers: bool,
+    /// Restart nodes under unchanged programs, with a model of libzmq's buffers
+    #[arg(long, conflicts_with_all = [
+        "trial", "edges", "partial", "backlog", "long_cut", "lost_owner", "followers",
+    ])]
+    plain: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -218,6 +224,7 @@ impl Sim {
             _ if self.long_cut => |plan, tables| swarm::run(with_long_cut(&plan), tables),
             _ if self.lost_owner => |plan, tables| swarm::run(with_lost_owner(&plan), tables),
             _ if self.followers => |plan, tables| swarm::run(plan.with_followers(), tables),
+            _ if self.plain => plain::run,
             _ => swarm::run,
         }
     }
@@ -235,6 +242,8 @@ impl Sim {
             plan = with_lost_owner(&plan);
         } else if self.followers {
             plan = plan.with_followers();
+        } else if self.plain {
+            plan = plain::plan_of(&plan);
         }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
@@ -275,6 +284,7 @@ impl Sim {
                 lost_owner: true, ..
             } => " sim --lost-owner ",
             _ if self.followers => " sim --followers ",
+            _ if self.plain => " sim --plain ",
             _ if self.partial => " sim --partial ",
             _ => " sim ",
         };

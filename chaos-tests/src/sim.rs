@@ -25,6 +25,7 @@ pub mod links;
 pub mod network;
 pub mod outside;
 pub mod patterns;
+pub mod plain;
 pub mod plan;
 pub mod process;
 pub mod rounds;

@@ -14,6 +14,8 @@ mod half_broken;
 mod libraries;
 #[path = "simulation/min_copies.rs"]
 mod min_copies;
+#[path = "simulation/plain.rs"]
+mod plain;
 #[path = "simulation/resends.rs"]
 mod resends;
 #[path = "simulation/scripts.rs"]

@@ -2,13 +2,14 @@
 //! like `node/data.rs`, `driver.rs` and `node.rs` of the node.
 
 mod outputs;
+mod session;
 mod sessions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zmesh_core::core::{ClientKind, Core, Input};
-use zmesh_core::life::{Act, Connections, Event, Life};
+use zmesh_core::life::{Act, Event, Life};
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::wire::Hello;
 use zmesh_gossip::NodeId;
@@ -150,6 +151,7 @@ impl Data {
         }
         (self.phase, self.exit_at) = (Phase::Leaving, Some(now + DRAIN_TIMEOUT));
         self.life.leave(&mut self.core, DRAIN_TIMEOUT, now);
+        self.sessions.begin_drain(now);
         gossiper.machine.set_leaving(now);
     }
 
@@ -213,6 +215,7 @@ impl Data {
             Some(self.core.next_deadline()),
             Some(self.links.deadline()),
             self.uplinks.deadline(),
+            self.sessions.deadline(),
             self.disk.as_ref().and_then(Disk::deadline),
             self.next_view.as_ref().map(|(at, _)| *at),
             Some(self.life.next_deadline()).filter(|_| !self.gone),
@@ -285,18 +288,20 @@ impl Data {
         while !self.gone {
             self.overdue = self.exit_at.is_some_and(|at| now >= at);
             let is_stuck = outside.watch.planted == Some(Planted::StuckDrain);
-            let connections = |core: &Core| Connections {
-                has_publishers: is_stuck || !self.publishers.is_empty(),
-                are_flushed: core.router().stats().queued_bytes == 0
+            let connections = |core: &Core| {
+                let mut all = self.sessions.review(core, now);
+                all.has_publishers |= is_stuck || !self.publishers.is_empty();
+                all.are_flushed &= core.router().stats().queued_bytes == 0
                     && self.programs.is_empty()
-                    && self.sessions.are_flushed(outside.now)
-                    && self.uplinks.is_empty(),
-                ..Connections::default()
+                    && self.uplinks.is_empty();
+                all
             };
             let forced = self.overdue.then_some(Event::Drain(Act::Leave));
             let event = forced.or_else(|| self.life.poll(&mut self.core, connections, now));
             if let Some(Event::Drain(act)) = event {
-                self.sessions.handle_drain(act);
+                (outside.watch).trace(|| format!("{:?}: {act:?}", self.process));
+                self.sessions.handle_drain(act, &self.core, now);
+                self.read_sessions(now, outside);
             }
             match event {
                 Some(Event::Joined { .. }) => {}

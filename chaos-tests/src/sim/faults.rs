@@ -280,17 +280,21 @@ impl World {
 
     /// Starts to drain a node. It may restart later.
     pub fn leave(&mut self, id: ProcessId) -> Option<()> {
-        self.processes.get(&id).filter(|_| self.may_drain(id))?;
-        self.watch.trace(|| format!("{id:?} drains"));
-        let process = self.processes.get_mut(&id)?;
-        let (now, host) = (process.clock(self.now), process.host);
-        let data = process.data.as_mut()?;
-        data.leave(now, &mut process.gossiper);
-        self.agenda.add(self.now, Event::Wake(id));
-        self.record_drain(id);
+        let host = self.processes.get(&id).filter(|_| self.may_drain(id))?.host;
+        self.drain(id)?;
         if self.dice.chance(0.7) || self.plan.site.needs(host) {
             self.later(Undo::Restart(host, false));
         }
+        Some(())
+    }
+
+    pub(super) fn drain(&mut self, id: ProcessId) -> Option<()> {
+        self.watch.trace(|| format!("{id:?} drains"));
+        let process = self.processes.get_mut(&id)?;
+        let now = process.clock(self.now);
+        process.data.as_mut()?.leave(now, &mut process.gossiper);
+        self.agenda.add(self.now, Event::Wake(id));
+        self.record_drain(id);
         Some(())
     }
 

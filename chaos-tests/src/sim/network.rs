@@ -11,6 +11,7 @@
 
 mod hosts;
 mod parts;
+mod peers;
 mod quiet;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -54,6 +54,7 @@ pub struct World {
     pub processes: BTreeMap<ProcessId, Process>,
     /// Running applications.
     pub applications: Applications,
+    pub(super) plain: super::plain::Programs,
     /// The disks of the hosts without a process.
     pub disks: BTreeMap<HostId, Volume>,
     /// The record of the run.
@@ -99,6 +100,7 @@ impl World {
             agenda: Agenda::default(),
             processes: BTreeMap::new(),
             applications: Applications::default(),
+            plain: Default::default(),
             disks: BTreeMap::new(),
             watch,
             tables,
@@ -168,6 +170,7 @@ impl World {
             self.check_bounds();
             self.reconnect_programs();
             self.tick_applications();
+            self.run_plain_programs();
             self.rotate_keys();
         }
         done(self)
@@ -265,7 +268,8 @@ impl World {
 
     fn wake(&mut self, id: ProcessId) {
         let Some(process) = self.processes.get_mut(&id) else {
-            return self.wake_application(id);
+            self.wake_application(id);
+            return self.run_plain_programs();
         };
         let may = process.may_run_at();
         if self.now < may {

@@ -1,6 +1,7 @@
 //! A connection of a library: its handshake, its heartbeats, and the notices of its node.
 
 use bytes::Bytes;
+use zmesh_node::zmtp::heartbeat;
 
 use super::Context;
 use super::pipe::{Command, Packet, Pipe};
@@ -66,7 +67,8 @@ impl Connection {
             match packet {
                 Packet::Command(Command::Welcome(client)) => self.handle_welcome(client, context),
                 Packet::Command(Command::Fin) => self.has_ended = true,
-                Packet::Command(_) => {}
+                Packet::Ping(data) => self.pipe.queue(&heartbeat::pong(&data)),
+                Packet::Command(_) | Packet::Pong(_) => {}
                 Packet::Message(frames) => {
                     context.outside.watch.counts.note_words(&frames);
                     match notice_of(&frames) {
@@ -107,7 +109,7 @@ impl Connection {
         let now = context.outside.now;
         if self.client.is_some() && now >= self.ping_at {
             self.ping_at = now + PING_EVERY;
-            self.pipe.command(&Command::Ping(0));
+            self.pipe.queue(&heartbeat::ping(Time::ZERO));
         }
         self.pipe.flush(context.outside);
     }

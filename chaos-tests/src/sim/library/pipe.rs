@@ -1,11 +1,12 @@
 //! One end of a TCP connection between an application and a node.
 //!
-//! Messages travel as in ZMTP. The handshake, heartbeats and subscriptions are messages, too,
-//! whose first frame begins with `%`.
+//! Messages and heartbeats travel as in ZMTP. The handshake, subscriptions and the signals of TCP
+//! are messages, too, whose first frame begins with `%`.
 
 use bytes::Bytes;
 use zmesh_core::mesh::ClientId;
-use zmesh_node::zmtp::frames::{WIDEST, frames};
+use zmesh_node::zmtp::frames::{WIDEST, command_parts, frames};
+use zmesh_node::zmtp::heartbeat;
 
 use crate::sim::Time;
 use crate::sim::network::{End, Status};
@@ -22,12 +23,14 @@ pub(in crate::sim) enum Command {
     Dealer(Bytes),
     /// The READY of a SUB socket.
     Sub,
+    /// The READY of a plain socket of this type, at its endpoint.
+    Plain(Bytes),
     /// The READY of the node, with the name of the connection in the history.
     Welcome(ClientAt),
     Subscribe(Bytes),
     Cancel(Bytes),
-    Ping(u64),
-    Pong(u64),
+    /// The node answers all further bytes with a reset.
+    Refusing,
     /// The node has closed its side, and still reads.
     Fin,
 }
@@ -35,6 +38,10 @@ pub(in crate::sim) enum Command {
 pub(in crate::sim) enum Packet {
     Command(Command),
     Message(Vec<Bytes>),
+    /// A PING with these data.
+    Ping(Bytes),
+    /// A PONG, with the number that it repeats.
+    Pong(Option<u64>),
 }
 
 pub(in crate::sim) struct Pipe {
@@ -42,6 +49,7 @@ pub(in crate::sim) struct Pipe {
     /// What the next flush writes at once.
     batch: Vec<u8>,
     heard_at: Time,
+    last_read: usize,
 }
 
 impl Pipe {
@@ -50,6 +58,7 @@ impl Pipe {
             stream: Stream::new(end, WIDEST),
             batch: Vec::new(),
             heard_at: now,
+            last_read: 0,
         }
     }
 
@@ -62,6 +71,11 @@ impl Pipe {
         self.heard_at
     }
 
+    /// The size of the read that has completed the last packet.
+    pub(in crate::sim) fn last_read(&self) -> usize {
+        self.last_read
+    }
+
     pub(in crate::sim) fn has_ended(&self, outside: &Outside<'_>) -> bool {
         let status = outside.net.status(self.end());
         !matches!(status, Status::Open | Status::Connecting)
@@ -71,27 +85,22 @@ impl Pipe {
         self.stream.has_room()
     }
 
-    /// Returns all that has arrived, and answers its PINGs.
+    /// The bytes that the next flush will offer, and those that the last one has left.
+    pub(in crate::sim) fn unwritten(&self) -> usize {
+        self.batch.len() + self.stream.unwritten()
+    }
+
+    /// Returns all that has arrived.
     pub(in crate::sim) fn receive(&mut self, outside: &mut Outside<'_>) -> Vec<Packet> {
-        let mut packets = Vec::new();
-        for incoming in self
+        let before = self.stream.taken;
+        let arrived = self
             .stream
             .read(outside)
-            .expect("both ends send valid frames")
-        {
-            let Incoming::Message(chunk, span) = incoming else {
-                continue;
-            };
-            self.heard_at = outside.now;
-            let parts = frames(&chunk, span.range()).map(|(_, body)| chunk.slice(body));
-            let parts = Vec::from_iter(parts);
-            match Command::decode(&parts) {
-                Some(Command::Ping(number)) => self.command(&Command::Pong(number)),
-                Some(command) => packets.push(Packet::Command(command)),
-                None => packets.push(Packet::Message(parts)),
-            }
+            .expect("both ends send valid frames");
+        if !arrived.is_empty() {
+            (self.heard_at, self.last_read) = (outside.now, self.stream.taken - before);
         }
-        packets
+        arrived.into_iter().map(Packet::of).collect()
     }
 
     pub(in crate::sim) fn command(&mut self, command: &Command) {
@@ -111,8 +120,24 @@ impl Pipe {
     }
 }
 
+impl Packet {
+    fn of(incoming: Incoming) -> Self {
+        match incoming {
+            Incoming::Command(body) => match command_parts(&body) {
+                Some((b"PING", data)) => Self::Ping(body.slice_ref(data)),
+                _ => Self::Pong(heartbeat::pong_number(&body)),
+            },
+            Incoming::Message(chunk, span) => {
+                let parts = frames(&chunk, span.range()).map(|(_, body)| chunk.slice(body));
+                let parts = Vec::from_iter(parts);
+                Command::decode(&parts).map_or(Self::Message(parts), Self::Command)
+            }
+        }
+    }
+}
+
 impl Command {
-    fn encode(&self) -> Bytes {
+    pub(in crate::sim) fn encode(&self) -> Bytes {
         match self {
             Self::Dealer(identity) => message(&[b"%dealer", identity]),
             Self::Sub => message(&[b"%sub"]),
@@ -122,8 +147,8 @@ impl Command {
             }
             Self::Subscribe(prefix) => message(&[b"%subscribe", prefix]),
             Self::Cancel(prefix) => message(&[b"%cancel", prefix]),
-            Self::Ping(number) => message(&[b"%ping", &number.to_be_bytes()]),
-            Self::Pong(number) => message(&[b"%pong", &number.to_be_bytes()]),
+            Self::Plain(socket_type) => message(&[b"%plain", socket_type]),
+            Self::Refusing => message(&[b"%refusing"]),
             Self::Fin => message(&[b"%fin"]),
         }
     }
@@ -140,8 +165,8 @@ impl Command {
             }
             b"%subscribe" => Self::Subscribe(text()?),
             b"%cancel" => Self::Cancel(text()?),
-            b"%ping" => Self::Ping(number()?),
-            b"%pong" => Self::Pong(number()?),
+            b"%plain" => Self::Plain(text()?),
+            b"%refusing" => Self::Refusing,
             b"%fin" => Self::Fin,
             _ => return None,
         })

@@ -20,6 +20,8 @@ const SHORT_REPLY_BYTES: usize = 4 << 10;
 pub(super) struct Caller {
     /// When it made its last request.
     asked_at: Option<Time>,
+    /// When it got its last reply.
+    answered_at: Option<Time>,
     /// Until when the drain waits for its next one.
     expected_until: Option<Time>,
     last_reply: LastReply,
@@ -42,9 +44,10 @@ impl Caller {
         self.asked_at = Some(now);
     }
 
-    /// Lets the drain wait for the next request, if the program has just made one.
+    /// Lets the drain wait for the next request, if the program is in the middle of its calls.
     pub(super) fn expect_request(&mut self, now: Time) {
-        let is_active = self.asked_at.is_some_and(|at| now < at + NEXT_CALL_WITHIN);
+        let active_at = self.asked_at.max(self.answered_at);
+        let is_active = active_at.is_some_and(|at| now < at + NEXT_CALL_WITHIN);
         if is_active && !self.has_last_reply() {
             self.expected_until.get_or_insert(now + NEXT_CALL_WITHIN);
         }
@@ -52,6 +55,7 @@ impl Caller {
 
     /// Replies are queued, and not written yet.
     pub(super) fn handle_replies(&mut self, context: &mut Context) {
+        self.answered_at = Some(context.now);
         if self.has_last_reply() || !self.is_last(context) {
             return;
         }

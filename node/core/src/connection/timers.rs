@@ -79,8 +79,8 @@ pub(super) const EARLY_END_REMEMBERED_FOR: Time = Time::from_secs(600);
 /// and as much again to confirm the last of them.
 pub(super) const LAST_TASKS_TIMEOUT: Time = Time::from_millis(200);
 
-/// A program that has made a request within this time gets as long for its last one. Others are
-/// disconnected while they are idle, because a request of theirs is unlikely in that instant.
+/// A program with a request or a reply within this time gets as long for its last request. Others
+/// are disconnected while they are idle, because a request of theirs is unlikely in that instant.
 pub(super) const NEXT_CALL_WITHIN: Time = Time::from_millis(300);
 
 /// The last byte of a requester's last reply follows this long after the rest has arrived, so that
