@@ -175,6 +175,13 @@ impl Drain {
         }
     }
 
+    /// Lets the client port close, if the followers have stopped asking.
+    async fn release_port(&self) {
+        if self.progress.borrow().may_close_port() && self.progress.borrow().held == 0 {
+            self.data.ask(|driver| driver.expect_follower(false)).await;
+        }
+    }
+
     /// How long the drain has taken so far, and how long it may take.
     pub(crate) fn clock(&self) -> (Duration, Duration) {
         let begun = self.progress.borrow().begun.map(|(at, _)| at);
@@ -185,9 +192,7 @@ impl Drain {
     /// Drains the node. If the time runs out, returns an error that lists what was left.
     pub(crate) async fn run(&self) -> Result<(), String> {
         let timeout = self.timeout();
-        if self.progress.borrow().may_close_port() && self.progress.borrow().held == 0 {
-            self.data.ask(|driver| driver.expect_follower(false)).await;
-        }
+        self.release_port().await;
         let dropped = self
             .data
             .ask(move |driver| {
@@ -253,11 +258,16 @@ impl Drain {
         let Some(drained) = self.data.ask(|driver| Arc::clone(&driver.drained)).await else {
             return;
         };
-        while tokio::time::timeout(LOG_EVERY, drained.notified())
+        let mut logged_at = Instant::now();
+        while tokio::time::timeout(ASK_AGAIN, drained.notified())
             .await
             .is_err()
         {
-            self.log_progress().await;
+            self.release_port().await;
+            if logged_at.elapsed() >= LOG_EVERY {
+                logged_at = Instant::now();
+                self.log_progress().await;
+            }
         }
         if let Some(verified) = self.data.ask(Driver::verify_last_disk).await.flatten() {
             let _ = verified.await;

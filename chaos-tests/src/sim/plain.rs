@@ -93,7 +93,7 @@ impl World {
     }
 
     fn play_restarts(&mut self) {
-        let [own, other, source] = [(); 3].map(|()| self.some_host());
+        let [own, other, source] = [(); 3].map(|()| self.random_host());
         let dice = &mut self.dice;
         self.plain = Programs {
             consumers: ["PULL", "SUB"]
@@ -110,7 +110,7 @@ impl World {
             sent: 0,
         };
         for _ in 0..RESTARTS {
-            let hosts = [own, other, self.some_host()];
+            let hosts = [own, other, self.random_host()];
             let hosts = [(); 2].map(|()| hosts[self.dice.below(hosts.len())]);
             self.restart_together(hosts, producer);
             self.check_requesters(producer);
@@ -128,7 +128,7 @@ impl World {
         self.check_consumers(producer.sent);
     }
 
-    fn some_host(&mut self) -> HostId {
+    fn random_host(&mut self) -> HostId {
         HostId(self.dice.below(self.plan.nodes) as u16)
     }
 

@@ -33,7 +33,9 @@ use self::context::{Client, Context};
 use self::delivery::Delivery;
 pub use self::draining::{DrainPhase, Draining};
 pub use self::early_ends::EarlyEnds;
-pub use self::facts::{Acks, Entrance, Facts, Filter, Host, Opening, Profile, Route, Socket};
+pub use self::facts::{
+    Acks, Entrance, Facts, Filter, Host, Interest, Opening, Profile, Route, Socket,
+};
 use self::heartbeats::Heartbeats;
 use self::hosts::HostCheck;
 use crate::core::{self, Core};
@@ -253,6 +255,11 @@ impl Connection {
     /// Whether the driver may read. A socket that refuses writes has nothing to read but its end.
     pub fn may_read(&self) -> bool {
         self.is_half_closed() || !self.caller.as_ref().is_some_and(Caller::has_last_reply)
+    }
+
+    /// Whether a durable subscriber may still renew its former prefixes.
+    pub fn is_renewing(&self, now: Time) -> bool {
+        self.delivery.is_renewing(now)
     }
 
     /// Whether the node's side of the connection has ended.

@@ -326,6 +326,14 @@ pub fn frames(
     })
 }
 
+/// The body of the first frame of a message.
+pub fn first_frame(message: &[u8]) -> &[u8] {
+    frames(message, 0..message.len())
+        .next()
+        .and_then(|it| message.get(it.1))
+        .unwrap_or_default()
+}
+
 /// Splits a command's body into its name and data.
 pub fn command_parts(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&length, rest) = body.split_first()?;

@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use zmesh_core::connection::{Acks, Connection, Facts, Host, Input, Output, Socket, Write};
+use zmesh_core::connection::{
+    Acks, Connection, Facts, Host, Input, Interest, Output, Socket, Write,
+};
 use zmesh_core::core;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::names::is_name;
@@ -142,7 +144,7 @@ impl Session {
         let mut has_filled = false;
         while !self.connection.is_half_closed() {
             let socket = self.socket();
-            match (self.connection).poll_write(node.core, socket, &|_| true, node.now) {
+            match (self.connection).poll_write(node.core, socket, &|_| Interest::Wanted, node.now) {
                 Write::Messages(bytes) => {
                     self.queue(&bytes);
                     self.connection.note_queued(self.queued);

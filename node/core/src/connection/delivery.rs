@@ -268,6 +268,10 @@ impl Delivery {
         self.backlog.is_marked()
     }
 
+    pub(super) fn is_renewing(&self, now: Time) -> bool {
+        self.start.is_renewing(now)
+    }
+
     pub(super) fn is_behind(&self) -> bool {
         self.backlog.is_open()
     }

@@ -67,8 +67,19 @@ pub struct Facts<'a> {
     pub now: Time,
 }
 
-/// Whether the client's endpoint lets a message pass, or discards it for lack of a subscription.
-pub type Filter<'a> = &'a dyn Fn(&[u8]) -> bool;
+/// What the client's endpoint would do with a message.
+pub type Filter<'a> = &'a dyn Fn(&[u8]) -> Interest;
+
+/// Whether a program has subscribed to a message. Its endpoint discards the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interest {
+    /// It has.
+    Wanted,
+    /// It has not, but may be about to renew that subscription.
+    Expected,
+    /// It has not.
+    Unwanted,
+}
 
 /// The driver's buffers and counters for one connection.
 #[derive(Clone, Copy, Debug, Default)]

@@ -9,7 +9,7 @@ use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::context::{Client, Context};
 use super::timers::{SHORT_CONNECTION, START_PACE, START_TIME};
-use super::{Filter, Output, Write};
+use super::{Filter, Interest, Output, Write};
 use crate::core::{ClientKind, Core, Segment};
 use crate::mesh::Time;
 use crate::names::groups::{GROUP, RENEWAL_TIMEOUT};
@@ -56,15 +56,17 @@ impl Start {
         let mut start = 0;
         while start < self.held.len() {
             let end = message_end(&self.held, start);
-            let is_wanted = filter(&self.held[start..end]);
-            self.held_until = match is_wanted {
-                true => (is_backlog && client.kind().subscribes()).then_some(self.next_at),
-                // The program may still subscribe to it.
-                false => Some(began_at + RENEWAL_TIMEOUT),
+            let interest = filter(&self.held[start..end]);
+            self.held_until = match interest {
+                Interest::Wanted => {
+                    (is_backlog && client.kind().subscribes()).then_some(self.next_at)
+                }
+                Interest::Expected => Some(began_at + RENEWAL_TIMEOUT),
+                Interest::Unwanted => None,
             };
             if self.held_until > Some(now) {
                 break;
-            } else if is_wanted && is_backlog {
+            } else if interest == Interest::Wanted && is_backlog {
                 (self.taken, self.next_at) = (self.taken + 1, now + START_PACE);
             }
             (start, self.held_until) = (end, None);
@@ -88,6 +90,10 @@ impl Start {
             _ => return,
         };
         context.output(Output::EndedEarly(name));
+    }
+
+    pub(super) fn is_renewing(&self, now: Time) -> bool {
+        self.began_at.is_none_or(|at| now < at + RENEWAL_TIMEOUT)
     }
 
     pub(super) fn has_tasks(&self) -> bool {

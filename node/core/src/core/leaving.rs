@@ -59,7 +59,7 @@ impl Core {
         self.edges.jobs_of_hub()
     }
 
-    /// How many edges were asked to move to another node, and are still here.
+    /// How many edges are connected, and have not moved to another node.
     pub(crate) fn unmoved_edges(&self) -> usize {
         self.edges.unmoved()
     }

@@ -4,6 +4,7 @@
 //! other for ever. So each node announces when it has handed off its data and messages. It keeps
 //! accepting messages, and stops when the other draining nodes have announced the same. A node
 //! announces this even while its workers are busy, or a long job would delay the other drains.
+//! Only if the whole mesh stops, the owners must stay for the outcomes of those jobs.
 
 use super::members::Members;
 use super::steps::{Act, Facts, Steps};
@@ -163,7 +164,8 @@ impl Drain {
         let act = self.hold.is_none().then(|| self.steps.advance(&facts, now));
         let Some(act) = act.flatten() else {
             let has_handed_off = !facts.is_in_view && facts.has_moved && facts.do_senders_flow();
-            let announces = has_handed_off && !self.has_announced;
+            let needs_owners = do_all_stop && !facts.has_finished_jobs;
+            let announces = has_handed_off && !needs_owners && !self.has_announced;
             self.has_announced |= announces;
             let act = announces.then_some(Act::AnnounceHandOff);
             return act.or_else(|| self.senders.review(core, self.steps.awaits_clients(), now));

@@ -335,6 +335,9 @@ impl Pushes {
         {
             self.numbers.note_idle(queue, own);
         }
+        if !committed.is_empty() {
+            self.share_progress(context, queue);
+        }
         self.committed += committed.len() as u64;
         self.budget.release(context, committed, outcome);
         invariant("the budget counts the uncommitted tasks", || {

@@ -279,3 +279,6 @@ pub(super) const REPLICA_ORPHANED_AFTER: Time = Time::from_secs(2);
 /// How often a node with parked tasks asks the owners of their queues which tasks are finished, so
 /// that it can erase those from its disk.
 pub(super) const PARKED_ASK_FINISHED_EVERY: Time = Time::from_secs(10);
+
+/// The subscriptions that a program makes at once reach their group's owner within this time.
+pub(super) const SUBSCRIPTIONS_ARRIVE_WITHIN: Time = Time::from_millis(100);

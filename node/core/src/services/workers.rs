@@ -211,13 +211,6 @@ impl Workers {
         worker.is_some_and(|it| it.services.values().any(|it| !it.queue.is_empty()))
     }
 
-    /// The number of requests that this node's workers are working on, plus those that wait here
-    /// for the requester's node to let them run.
-    pub(super) fn in_flight(&self) -> usize {
-        let given: usize = self.workers.values().map(|it| it.in_flight.len()).sum();
-        given + self.held_at_gates()
-    }
-
     /// The worker of this node that has received request `id` and not answered it yet.
     pub(super) fn holder(&self, id: RequestId) -> Option<ClientId> {
         let mut workers = self.workers.iter();

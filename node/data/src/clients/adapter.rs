@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
+use zmesh_core::connection::Interest;
 use zmesh_core::names::MAX_PREFIX_BYTES;
 use zmesh_core::pubsub::SubscribeError;
 
@@ -15,6 +16,12 @@ const COPIED_BYTES: usize = 4 << 10;
 
 /// The prefixes of one program may have this many bytes together.
 const MOST_PREFIX_BYTES: usize = 16 << 20;
+
+/// How many prefixes an endpoint remembers for its program's next start.
+const MOST_FORMER_PREFIXES: usize = 1000;
+
+/// The prefixes that a starting program may renew. `None` if they are unknown.
+type FormerPrefixes = Option<BTreeSet<Vec<u8>>>;
 
 /// For the messages of a publisher or pusher.
 #[derive(Debug)]
@@ -35,6 +42,7 @@ pub(super) struct Export {
     /// Their allowed parts, each with the number of subscriptions that include it.
     active: BTreeMap<Vec<u8>, u32>,
     longest: usize,
+    former: FormerPrefixes,
 }
 
 impl Import {
@@ -97,7 +105,22 @@ impl Export {
             asked_bytes: 0,
             active: BTreeMap::new(),
             longest: 0,
+            former: None,
         })
+    }
+
+    pub(super) fn after(self, former: FormerPrefixes) -> Self {
+        Self { former, ..self }
+    }
+
+    /// The prefixes for the next connection. A program that `is_starting` has given none up.
+    pub(super) fn end(self, is_starting: bool) -> FormerPrefixes {
+        if self.active.is_empty() {
+            return self.former;
+        }
+        let mut prefixes = self.former.filter(|_| is_starting).unwrap_or_default();
+        prefixes.extend(self.active.into_keys());
+        (prefixes.len() <= MOST_FORMER_PREFIXES).then_some(prefixes)
     }
 
     /// The program subscribes. Returns the new subscriptions in the mesh.
@@ -169,7 +192,10 @@ impl Export {
         while let Ok(Item::Message(span)) = item_at(messages, at, WIDEST) {
             at = span.end as usize;
             let rest = span.topic_end as usize..at;
-            if !self.wants(messages, &span) {
+            if !self
+                .own_topic(messages, &span)
+                .is_some_and(|it| self.is_subscribed(it))
+            {
                 continue;
             }
             if rest.len() < COPIED_BYTES {
@@ -182,18 +208,25 @@ impl Export {
         put(short.freeze());
     }
 
-    /// Whether [`Self::translate`] lets this message pass.
-    pub(super) fn passes(&self, message: &[u8]) -> bool {
-        match item_at(message, 0, WIDEST) {
-            Ok(Item::Message(span)) if self.topic.is_some() => self.wants(message, &span),
-            _ => true,
+    pub(super) fn interest(&self, message: &[u8]) -> Interest {
+        let (Some(_), Ok(Item::Message(span))) = (&self.topic, item_at(message, 0, WIDEST)) else {
+            return Interest::Wanted;
+        };
+        let was_subscribed = |topic: &[u8]| {
+            let former = self.former.as_ref();
+            former.is_none_or(|all| all.iter().any(|it| topic.starts_with(it)))
+        };
+        match self.own_topic(message, &span) {
+            Some(topic) if self.is_subscribed(topic) => Interest::Wanted,
+            Some(topic) if was_subscribed(topic) => Interest::Expected,
+            _ => Interest::Unwanted,
         }
     }
 
-    fn wants(&self, messages: &[u8], span: &Span) -> bool {
-        let first = frames(messages, span.topic_end as usize..span.end as usize).next();
-        self.topic.as_deref() == Some(span.topic(messages))
-            && first.is_some_and(|(_, body)| self.is_subscribed(&messages[body]))
+    /// The first frame that the program would get, if the message has the endpoint's topic.
+    fn own_topic<'a>(&self, messages: &'a [u8], span: &Span) -> Option<&'a [u8]> {
+        let (_, body) = frames(messages, span.topic_end as usize..span.end as usize).next()?;
+        (self.topic.as_deref() == Some(span.topic(messages))).then(|| &messages[body])
     }
 
     fn is_subscribed(&self, first: &[u8]) -> bool {
@@ -268,6 +301,31 @@ mod tests {
         assert_eq!(exported(&export, all.map(message).concat()), wanted);
         assert_eq!(export.unsubscribe(b"a"), [[0; 0]; 0]);
         assert_eq!(export.unsubscribe(b"b"), [b"t"]);
+    }
+
+    #[test]
+    fn only_former_prefixes_are_awaited_once_they_are_known() {
+        let start = |former, prefixes: &[&str]| {
+            let export = Export::of(&endpoint(SocketType::Sub, Some("t"), &[]));
+            let mut export = export.unwrap().after(former);
+            for prefix in prefixes {
+                export.subscribe(prefix.as_bytes(), 9).unwrap();
+            }
+            export
+        };
+        let interests = |export: &Export| {
+            [["t", "a"], ["t", "b"], ["t", "c"], ["t2", "a"]]
+                .map(|it| export.interest(&message(&it)))
+        };
+        use Interest::*;
+
+        let first = start(None, &["a", "b"]);
+        assert_eq!(interests(&first), [Wanted, Wanted, Expected, Unwanted]);
+        let crashed = start(first.end(false), &["a"]);
+        let changed = start(crashed.end(true), &["a"]);
+        assert_eq!(interests(&changed), [Wanted, Expected, Unwanted, Unwanted]);
+        let next = start(changed.end(false), &["a"]);
+        assert_eq!(interests(&next), [Wanted, Unwanted, Unwanted, Unwanted]);
     }
 
     #[test]

@@ -134,6 +134,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         Err(reason) => reason,
     };
     connections.inspect(|it| it.set(it.get() - 1));
+    session.remember_prefixes();
     let is_by_client = reason == CloseReason::PeerClosed;
     // The connection is closed already.
     let _ = session.tell(connection::Input::Closed { is_by_client });
@@ -170,7 +171,7 @@ impl<'a> Session<'a> {
             peer: info.peer,
             endpoint: endpoint.cloned(),
             import: endpoint.and_then(|it| Import::of(&it.config)),
-            export: endpoint.and_then(|it| Export::of(&it.config)),
+            export: endpoint.and_then(|it| Some(Export::of(&it.config)?.after(it.former.take()))),
             handle: Rc::clone(&info.handle),
             pipe,
             limits: limits_of(driver, &info.kind),

@@ -1,6 +1,7 @@
 //! The state of the node's endpoints, which their tasks, their connections and the reports share.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use zmesh_core::core::{ClientKind, Input};
@@ -22,6 +23,8 @@ pub struct EndpointState {
     /// It was removed from the settings: its connections finish their work, and close.
     pub(crate) is_removed: Cell<bool>,
     pub(crate) connections: Cell<u32>,
+    /// Its subscriber's last prefixes. A connection takes them while it lasts, as it may add some.
+    pub(crate) former: RefCell<Option<BTreeSet<Vec<u8>>>>,
     state: Cell<(State, Time)>,
     last_error: RefCell<Option<(String, Time)>>,
 }
@@ -43,6 +46,7 @@ impl EndpointState {
             is_short_form,
             is_removed: Cell::new(false),
             connections: Cell::new(0),
+            former: RefCell::default(),
             state: Cell::new((State::Down, now)),
             last_error: RefCell::new(None),
         }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
+use zmesh_zmtp::frames::first_frame;
 
 use super::facts::Facts;
 use super::record;
 use super::sessions::{Sessions, Slot};
-use super::write::first_frame;
 use crate::base::Base;
 use crate::edges::Broken;
 use crate::edges::context::{Context, fits};

@@ -2,9 +2,8 @@
 //! internal queue without workers.
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::last_frame;
+use zmesh_zmtp::frames::{first_frame, last_frame};
 
-use super::write::first_frame;
 use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::timers::RECORD_DELAY;

@@ -8,7 +8,7 @@ use std::num::Saturating;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use zmesh_zmtp::frames::{WIDEST, frames, put_header};
+use zmesh_zmtp::frames::{WIDEST, first_frame, frames, put_header};
 
 use super::clock::HubClock;
 use super::rules::EdgeRules;
@@ -154,13 +154,6 @@ fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
         receipt: None,
         publisher: None,
     }
-}
-
-pub(super) fn first_frame(message: &[u8]) -> &[u8] {
-    frames(message, 0..message.len())
-        .next()
-        .and_then(|it| message.get(it.1))
-        .unwrap_or_default()
 }
 
 #[derive(Clone, Debug)]

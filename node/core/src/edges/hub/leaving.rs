@@ -73,8 +73,7 @@ impl Hub {
 
     pub(in crate::edges) fn unmoved(&self) -> usize {
         let all = self.connections.values();
-        all.filter(|it| matches!(it.departure, Departure::Told | Departure::Stays))
-            .count()
+        all.filter(|it| it.departure != Departure::Moved).count()
     }
 
     /// Whether the edge on this connection has moved to another node of the hub, but still finishes

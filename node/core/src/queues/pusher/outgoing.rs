@@ -147,6 +147,11 @@ impl Outgoing {
         !self.was_full_lately(now) && now < self.progress_at + GROUP_STALLED_AFTER
     }
 
+    /// Another queue of its group commits tasks, behind which these may have to wait.
+    pub(super) fn note_progress(&mut self, now: Awake) {
+        self.progress_at = now;
+    }
+
     /// Notes that the owner `from` reports the group's queue as full. Returns the ids of the
     /// messages whose publishers must now get an error instead of an ack. The messages themselves
     /// stay queued.

@@ -39,9 +39,21 @@ impl Pushes {
         }
     }
 
-    fn send_group(&mut self, context: &mut Context, stem: &Bytes) {
+    /// Notes a commit in `queue` for all queues of its group.
+    pub(super) fn share_progress(&mut self, context: &Context, queue: &Bytes) {
+        if let Some(stem) = groups::stem(queue) {
+            let queues = self.group_mut(&stem);
+            queues.for_each(|(_, it)| it.note_progress(context.awake_time()));
+        }
+    }
+
+    fn group_mut(&mut self, stem: &Bytes) -> impl Iterator<Item = (&Bytes, &mut Outgoing)> {
         let queues = self.queues.range_mut::<Bytes, _>(stem..);
-        let mut queues = Vec::from_iter(queues.take_while(|it| it.0.starts_with(stem)));
+        queues.take_while(move |it| it.0.starts_with(stem))
+    }
+
+    fn send_group(&mut self, context: &mut Context, stem: &Bytes) {
+        let mut queues = Vec::from_iter(self.group_mut(stem));
         let unsent = queues.iter().map(|it| it.1.first_unsent()).enumerate();
         let mut unsent = BTreeSet::from_iter(unsent.filter_map(|(index, it)| Some((it?, index))));
 

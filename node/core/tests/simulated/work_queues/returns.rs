@@ -436,6 +436,7 @@ fn unacked_messages_delay_a_drain_only_until_clients_are_disconnected() {
     let owners = owners("$group.g", &nodes(2));
     let (owner, leaves) = (owners[0], owners[1]);
     let grouped = Grouped {
+        publisher: None,
         queue: group(),
         body: message(&[b"a"]),
         receipt: Some((StreamId::new(1), MessageSeq::FIRST)),

@@ -46,6 +46,13 @@ impl Session<'_> {
         }
     }
 
+    pub(super) fn remember_prefixes(&mut self) {
+        if let Some((export, endpoint)) = self.export.take().zip(self.endpoint.as_ref()) {
+            let is_starting = self.connection.borrow().is_renewing(self.driver.now());
+            endpoint.former.replace(export.end(is_starting));
+        }
+    }
+
     pub(super) fn report_early_end(&self, name: &Bytes) {
         if self
             .driver

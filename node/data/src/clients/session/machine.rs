@@ -2,7 +2,7 @@
 //! executes its outputs.
 
 use tokio::time::Instant;
-use zmesh_core::connection::{Facts, Input, Output, Reason, Socket, Write};
+use zmesh_core::connection::{Facts, Input, Interest, Output, Reason, Socket, Write};
 use zmesh_core::core::ClientKind;
 
 use super::Session;
@@ -40,7 +40,9 @@ impl Session<'_> {
         let (driver, woken) = (self.driver, self.driver.woken_clients.get());
         taken.is_all = driver.input(|core, now| {
             let mut connection = self.connection.borrow_mut();
-            let filter = |it: &[u8]| self.export.as_ref().is_none_or(|export| export.passes(it));
+            let export = self.export.as_ref();
+            let filter =
+                |message: &[u8]| export.map_or(Interest::Wanted, |it| it.interest(message));
             loop {
                 match connection.poll_write(core, self.socket(), &filter, now) {
                     Write::Messages(bytes) => {

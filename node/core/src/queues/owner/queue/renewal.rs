@@ -2,8 +2,10 @@
 
 use crate::mesh::{Awake, WorkerId};
 use crate::names::groups::RENEWAL_TIMEOUT;
+use crate::queues::timers::SUBSCRIPTIONS_ARRIVE_WITHIN;
 
-/// **Invariant:** a queue without workers waits only once, because its prefix may be given up.
+/// **Invariant:** a queue without workers waits the whole time only once, because its prefix may be
+/// given up. A program that ends at a short silence would never get anything.
 #[derive(Debug, Default)]
 pub(super) struct Renewal {
     /// The worker that has joined last, and when.
@@ -25,6 +27,9 @@ impl Renewal {
     pub(super) fn awaits(&mut self, worker_id: WorkerId, started_at: Awake, now: Awake) -> bool {
         let until = started_at + RENEWAL_TIMEOUT;
         let has_left = self.joined_at(worker_id).is_some();
-        !has_left && now < until && now < *self.until.get_or_insert(until)
+        if has_left || now >= until {
+            return false;
+        }
+        now < *self.until.get_or_insert(until) || now < started_at + SUBSCRIPTIONS_ARRIVE_WITHIN
     }
 }
