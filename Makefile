@@ -234,6 +234,7 @@ SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
 	$(CARGO) run --locked --release -p chaos-tests -- sim --first $(NEW_SEED) --seeds $(SEEDS)
 	$(CARGO) run --locked --release -p chaos-tests -- sim --followers --first $(NEW_SEED) --seeds $(SEEDS)
+	$(CARGO) run --locked --release -p chaos-tests -- sim --plain --first $(NEW_SEED) --seeds $(SEEDS)
 
 sim-edges: ## Simulate hubs and their edges with faults, SEEDS=1000 of them
 	$(CARGO) run --locked --release -p chaos-tests -- sim --edges --first $(NEW_SEED) --seeds $(SEEDS)

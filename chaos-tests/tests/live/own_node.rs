@@ -1,8 +1,9 @@
 //! Plain programs that know only the node of their host, while that node restarts.
 
+mod drains;
+mod requesters;
+
 use std::collections::BTreeSet;
-use std::thread;
-use std::time::Duration;
 
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
 use chaos_tests::live::wait::{self, TIMEOUT};
@@ -86,6 +87,14 @@ impl Host {
         wait::until_true(awaited, || {
             let drain = self.own().ask::<report::Drain>("/api/v1/drain");
             drain.is_some_and(|it| it.waits_for.contains(awaited))
+        });
+    }
+
+    /// Waits until the node has got so many messages from a socket of this type.
+    fn wait_for_messages(&self, socket_type: &str, count: u64) {
+        wait::until_true("its messages", || {
+            let mut clients = self.own().clients().into_iter();
+            clients.any(|it| it.socket_type == socket_type && it.taken_messages >= count)
         });
     }
 
@@ -332,43 +341,4 @@ fn a_node_whose_tasks_would_end_with_it_leaves_them_in_the_push_socket() {
     host.wait_end();
     host.mesh.nodes[1].restart();
     assert_eq!(next(&host.socket(zmq::PULL, &host.ipc[0])), [b"task"]);
-}
-
-/// Over TCP, a rare race remains, which `make test-operations` counts.
-#[test]
-fn requesters_in_a_loop_go_on_with_a_worker_of_their_own_host() {
-    let mut host = Host::start("1h", &[REQ, REP]);
-    let callers = [(); 4].map(|()| host.socket(zmq::REQ, &host.ipc[0]));
-    let server = host.socket(zmq::REP, &host.ipc[1]);
-    callers
-        .iter()
-        .for_each(|it| it.send("question", 0).unwrap());
-    let turn = |replies: &mut [u32; 4]| {
-        if let Some(request) = receive(&server, Duration::from_millis(1)) {
-            server.send_multipart(request, 0).unwrap();
-        }
-        for (caller, count) in callers.iter().zip(replies) {
-            if caller.recv_bytes(zmq::DONTWAIT).is_ok() {
-                caller.send("question", 0).unwrap();
-                *count += 1;
-            }
-        }
-    };
-    let all_go_on = || {
-        let mut replies = [0; 4];
-        wait::until_true("replies for every requester", || {
-            turn(&mut replies);
-            replies.iter().all(|it| *it >= 2)
-        });
-    };
-    for _ in 0..3 {
-        all_go_on();
-        thread::scope(|scope| {
-            let restart = scope.spawn(|| host.restart());
-            while !restart.is_finished() {
-                turn(&mut [0; 4]);
-            }
-        });
-    }
-    all_go_on();
 }

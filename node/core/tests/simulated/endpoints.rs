@@ -5,7 +5,7 @@ mod requests;
 
 use std::time::Duration;
 
-use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::core::{ClientKind, Core, Input, Limits};
 use zmesh_core::mesh::ClientId;
 use zmesh_core::output::Output;
 
@@ -20,6 +20,10 @@ pub(crate) fn seconds(count: u64) -> Duration {
 pub(crate) fn joined(seed: u64, count: u64, queues: usize) -> Mesh<Core> {
     let mut limits = wide_limits();
     limits.queues.queues = queues;
+    joined_with(seed, count, limits)
+}
+
+pub(crate) fn joined_with(seed: u64, count: u64, limits: Limits) -> Mesh<Core> {
     let mut mesh = Mesh::of_seed(seed, count, move |me| Core::new(me, limits, START));
     mesh.accept_links();
     for node in mesh.ids() {

@@ -1,10 +1,12 @@
 //! When a node owns data: it judges its links, its disk, its weight and its recent failures.
 
+mod drains;
+
 use std::collections::BTreeSet;
 
 use zmesh_core::core::{Core, Input, Rules};
 use zmesh_core::disk::Rows;
-use zmesh_core::life::{Act, Connections, Event, JOIN_TIMEOUT, Life, Reach};
+use zmesh_core::life::{Connections, Event, JOIN_TIMEOUT, Life, Reach};
 use zmesh_core::mesh::{Coverage, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::settings::TopicRule;
@@ -116,25 +118,6 @@ impl Node {
         self.now += Time::from_secs(5);
         self.members[0].incarnation += 1;
         self.pass(1)
-    }
-}
-
-#[test]
-fn a_drain_stops_the_senders_at_once_only_if_all_other_nodes_stop_too() {
-    for (count, leaving, expected) in [(1, 1, false), (3, 2, false), (3, 3, true)] {
-        let mut node = Node::new(count).join();
-        node.life
-            .leave(&mut node.core, Time::from_secs(30), node.now);
-        node.members[..leaving]
-            .iter_mut()
-            .for_each(|it| it.leaving = true);
-        node.publish();
-        let poll = || {
-            node.life
-                .poll(&mut node.core, |_| Connections::default(), node.now)
-        };
-        let stops = std::iter::from_fn(poll).any(|it| it == Event::Drain(Act::StopAllSenders));
-        assert_eq!(stops, expected, "{leaving} of {count}");
     }
 }
 

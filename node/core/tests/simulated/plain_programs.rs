@@ -1,7 +1,11 @@
 //! Unchanged programs that are slow, leave requests unanswered, or wait while other nodes die.
 
+mod bursts;
+mod drains;
+mod durable;
 mod pullers;
 mod routers;
+mod starts;
 mod third_nodes;
 
 use zmesh_core::core::{ClientKind, Core};
@@ -30,7 +34,10 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mesh = joined(seed, 4, 10);
+        Self::of(joined(seed, 4, 10))
+    }
+
+    fn of(mesh: Mesh<Core>) -> Self {
         let mut left = mesh.ids();
         let [owner, successor, near, far] = [(); 4].map(|()| {
             let owner = ring(&left).owner(Partition::of_topic(NAME.as_bytes()));

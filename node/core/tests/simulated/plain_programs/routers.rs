@@ -20,19 +20,19 @@ impl World {
         )
     }
 
-    fn router(&mut self, credit: u32) -> At {
+    pub(super) fn router(&mut self, credit: u32) -> At {
         let service = NAME.into();
         self.open(self.far, ClientKind::Router { service, credit })
     }
 
     /// Sends a request from a new requester.
-    fn ask(&mut self, body: &str) -> At {
+    pub(super) fn ask(&mut self, body: &str) -> At {
         let requester = self.requester(false);
         self.send(requester, &["", body]);
         requester
     }
 
-    fn leave(&mut self, (node, client): At) {
+    pub(super) fn leave(&mut self, (node, client): At) {
         self.mesh.input(node, Input::ClientClosed(client));
         self.mesh.pass(seconds(1));
     }

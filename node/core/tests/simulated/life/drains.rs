@@ -1,0 +1,102 @@
+//! What a drain waits for.
+
+use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::disk::Rows;
+use zmesh_core::life::{Act, Connections, Event};
+use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::output::Output;
+
+use super::Node;
+use crate::mesh::Edge;
+use crate::support::{message, messages};
+
+const WORKER: ClientId = ClientId(1);
+
+impl Node {
+    /// Begins a drain of 30 s, together with the first `count` members.
+    fn leave(&mut self, count: usize) {
+        self.life
+            .leave(&mut self.core, Time::from_secs(30), self.now);
+        self.members[..count]
+            .iter_mut()
+            .for_each(|it| it.leaving = true);
+        self.publish();
+    }
+
+    /// Returns the steps that the drain takes in this time.
+    fn drain(&mut self, seconds: u64) -> Vec<Act> {
+        let connections = Connections {
+            are_flushed: true,
+            ..Connections::default()
+        };
+        let mut acts = Vec::new();
+        for _ in 0..4 * seconds {
+            self.now += Time::from_millis(250);
+            self.core.handle(Input::Timeout, self.now);
+            self.sync();
+            while let Some(event) = self.life.poll(&mut self.core, |_| connections, self.now) {
+                if let Event::Drain(act) = event {
+                    acts.push(act);
+                }
+                self.sync();
+            }
+        }
+        acts
+    }
+
+    fn sync(&mut self) {
+        while let Some(output) = self.core.poll_output() {
+            if output == Output::Disk && self.core.take_batch(self.now).is_some() {
+                self.core.handle_synced(self.now);
+            }
+        }
+    }
+
+    fn send(&mut self, client: ClientId, frames: &[&[u8]]) {
+        self.core.handle_frames(client, &message(frames), self.now);
+    }
+
+    /// A single node with a disk, and the id of the job that its worker runs.
+    fn with_job() -> (Self, Vec<u8>) {
+        let (mut node, pusher) = (Self::new(1), ClientId(2));
+        node.core.open_disk(Rows::default(), node.now);
+        let mut node = node.join();
+        for (client, kind) in [(WORKER, ClientKind::Dealer), (pusher, ClientKind::Pusher)] {
+            node.core
+                .handle(Input::ClientOpened(client, kind), node.now);
+        }
+        node.send(WORKER, &[b"$zmesh.work", b"jobs", b"1"]);
+        node.send(pusher, &[b"jobs", b"body"]);
+        node.pass(5);
+        let task = node.core.take_bytes(WORKER, node.now).unwrap();
+        (node, messages(&task)[0][0].clone())
+    }
+}
+
+#[test]
+fn senders_are_stopped_at_once_only_if_all_other_nodes_stop_too() {
+    for (count, leaving, expected) in [(1, 1, false), (3, 2, false), (3, 3, true)] {
+        let mut node = Node::new(count).join();
+        node.leave(leaving);
+        let stops = node.drain(1).contains(&Act::StopAllSenders);
+        assert_eq!(stops, expected, "{leaving} of {count}");
+    }
+}
+
+#[test]
+fn the_last_node_waits_for_a_running_job() {
+    let (mut node, id) = Node::with_job();
+    node.leave(1);
+    assert!(!node.drain(20).contains(&Act::CloseSenders));
+    node.send(WORKER, &[b"$zmesh.done", &id]);
+    assert!(node.drain(2).contains(&Act::Leave));
+    assert_eq!(node.life.abandoned(&node.core).jobs, 0);
+}
+
+#[test]
+fn a_job_that_outlasts_the_drain_is_counted() {
+    let (mut node, _) = Node::with_job();
+    node.leave(1);
+    assert!(node.drain(29).contains(&Act::Leave));
+    assert_eq!(node.life.abandoned(&node.core).jobs, 1);
+}

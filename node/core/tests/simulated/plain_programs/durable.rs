@@ -1,0 +1,134 @@
+//! The order in which the only subscriber of a group gets the messages of several prefixes.
+
+use std::ops::Range;
+
+use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::mesh::Time;
+
+use super::{At, NAME, World};
+use crate::endpoints::seconds;
+
+const PREFIXES: [&str; 3] = ["raised", "cleared", "noted"];
+
+impl World {
+    pub(super) fn member(&mut self, prefixes: &[&str]) -> At {
+        let member = self.open(self.far, ClientKind::Member(NAME.into()));
+        prefixes.iter().for_each(|it| self.subscribe(member, it));
+        member
+    }
+
+    pub(super) fn subscribe(&mut self, (node, client): At, prefix: &str) {
+        self.mesh.subscribe(node, client, prefix.as_bytes());
+        self.mesh.carry_all();
+    }
+
+    /// Creates the group, whose subscriber then ends.
+    pub(super) fn found_group(&mut self, prefixes: &[&str]) {
+        let member = self.member(prefixes);
+        self.mesh.pass(seconds(5));
+        self.leave(member);
+    }
+
+    /// Reads until nothing more comes, without any time passing.
+    pub(super) fn read_numbers(&mut self, member: At) -> Vec<usize> {
+        let mut numbers = Vec::new();
+        loop {
+            self.mesh.carry_all();
+            let bodies = self.read(member);
+            if bodies.is_empty() {
+                return numbers;
+            }
+            numbers.extend(bodies.iter().map(|it| it.parse::<usize>().unwrap()));
+        }
+    }
+
+    pub(super) fn read_numbers_for(&mut self, member: At, time: Time) -> Vec<usize> {
+        let (end, mut numbers) = (self.mesh.now + time, self.read_numbers(member));
+        while self.mesh.now < end {
+            self.mesh.pass(Time::from_millis(100));
+            numbers.extend(self.read_numbers(member));
+        }
+        numbers
+    }
+
+    /// Publishes without waiting for the links.
+    fn publish(&mut self, (node, client): At, numbers: Range<usize>) {
+        for number in numbers {
+            let frames = [prefix_of(number).to_owned(), number.to_string()];
+            (self.mesh).send_frames(node, client, &frames.each_ref().map(|it| it.as_bytes()));
+        }
+    }
+}
+
+/// The prefixes come in runs of different lengths.
+fn prefix_of(number: usize) -> &'static str {
+    PREFIXES[number * number / 7 % PREFIXES.len()]
+}
+
+fn with_backlog(count: usize) -> World {
+    let mut world = World::new(0);
+    world.found_group(&PREFIXES);
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 0..count);
+    world.mesh.pass(seconds(1));
+    world
+}
+
+#[test]
+fn each_publisher_keeps_its_order_across_prefixes() {
+    let mut world = World::new(0);
+    let member = world.member(&PREFIXES);
+    world.mesh.pass(seconds(1));
+    let nodes = world.mesh.ids().into_iter();
+    let publishers = Vec::from_iter(nodes.map(|it| world.open(it, ClientKind::Publisher)));
+    for step in (0..1000).step_by(50) {
+        for (index, publisher) in publishers.iter().enumerate() {
+            let first = 1000 * index + step;
+            world.publish(*publisher, first..first + 50);
+        }
+        (0..40).for_each(|_| _ = world.mesh.deliver());
+    }
+
+    let mut numbers = world.read_numbers_for(member, seconds(2));
+    numbers.sort_by_key(|it| it / 1000);
+    assert_eq!(numbers, Vec::from_iter(0..4000));
+}
+
+#[test]
+fn a_backlog_waits_for_the_prefixes_that_a_program_renews_one_by_one() {
+    let mut world = with_backlog(1000);
+    let (member, mut numbers) = (world.member(&[]), Vec::new());
+    for prefix in PREFIXES {
+        world.subscribe(member, prefix);
+        numbers.extend(world.read_numbers_for(member, seconds(1)));
+    }
+    assert_eq!(numbers, Vec::from_iter(0..1000));
+}
+
+#[test]
+fn a_start_that_fails_between_two_subscriptions_does_not_upset_the_order() {
+    let mut world = with_backlog(1000);
+    let (node, client) = world.member(&["cleared"]);
+    world.mesh.input(node, Input::ClientClosed(client));
+    world.mesh.pass(seconds(10));
+
+    let member = world.member(&PREFIXES);
+    let numbers = world.read_numbers_for(member, seconds(1));
+    assert_eq!(numbers, Vec::from_iter(0..1000));
+}
+
+#[test]
+fn a_prefix_that_was_given_up_delays_only_one_start() {
+    let mut world = with_backlog(100);
+    let wanted = |all: Range<usize>| Vec::from_iter(all.filter(|it| prefix_of(*it) != "raised"));
+    let member = world.member(&PREFIXES[1..]);
+    assert!(world.read_numbers_for(member, seconds(2)).is_empty());
+    assert_eq!(world.read_numbers_for(member, seconds(2)), wanted(0..100));
+    world.leave(member);
+
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 100..200);
+    let member = world.member(&PREFIXES[1..]);
+    let numbers = world.read_numbers_for(member, Time::from_millis(500));
+    assert_eq!(numbers, wanted(100..200));
+}
