@@ -120,7 +120,7 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
     ];
     // A worker is lost at the first check after its last unanswered PING.
     let worker_silence = (of("zmtp::heartbeat::UNANSWERED")? + 1)
-        * of("data::clients::session::alive::WORKER_PING_EVERY")?;
+        * of("core::connection::timers::WORKER_PING_EVERY")?;
     let uplink_silence = of("core::edges::pings::MISSED_PINGS")? * of("uplink-ping")?
         + of("core::edges::timers::PING_GRACE")?;
     let outbox = of("tasks-budget")? / of("core::queues::owner::admission::OUTBOX_SHARE")?;
