@@ -687,6 +687,13 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A worker fails tasks that other workers then do{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair or stop it: `zmesh connections` at its node shows its address.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkerbroken'
+      - alert: ZmeshConsumerRestarting
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="consumer_restarting"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        labels: { severity: ticket, finding: consumer_restarting, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A program without acks keeps taking from a backlog and ending{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: if it crashes at its start, stop it until it is repaired.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshconsumerrestarting'
       - alert: ZmeshStrayQueues
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="stray_queues"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
@@ -725,6 +732,13 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue is full{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start more workers or restart hung ones, or raise its `tasks`, `size` or tasks-budget.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuefillingup'
+      - alert: ZmeshGroupOverrun
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="group_overrun"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        labels: { severity: ticket, finding: group_overrun, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Messages for a group were dropped, because it was full or too slow{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start more consumers if it is full; otherwise publish with acks or through an XPUB socket.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupoverrun'
       - alert: ZmeshQueueBehind
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_behind"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m

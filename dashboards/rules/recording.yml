@@ -307,6 +307,9 @@ groups:
         labels: { finding: worker_broken, runbook: zmeshworkerbroken, title: 'A worker fails tasks that other workers then do', remedy: 'repair or stop it: `zmesh connections` at its node shows its address' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: consumer_restarting, runbook: zmeshconsumerrestarting, title: 'A program without acks keeps taking from a backlog and ending', remedy: 'if it crashes at its start, stop it until it is repaired' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: stray_queues, runbook: zmeshstrayqueues, title: 'A PUSH socket probably sends no queue name', remedy: 'add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -320,6 +323,9 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_full, runbook: zmeshqueuefillingup, title: 'A work queue is full', remedy: 'start more workers or restart hung ones, or raise its `tasks`, `size` or tasks-budget' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: group_overrun, runbook: zmeshgroupoverrun, title: 'Messages for a group were dropped, because it was full or too slow', remedy: 'start more consumers if it is full; otherwise publish with acks or through an XPUB socket' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_behind, runbook: zmeshqueuebehind, title: 'Tasks wait too long for a free worker', remedy: 'start more workers or restart hung ones, or raise `warn-after` of the queue' }

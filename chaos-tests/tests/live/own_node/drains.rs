@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
+use chaos_tests::live::options::zmesh;
 use chaos_tests::live::raw::Raw;
-use chaos_tests::live::zmesh;
 
 use super::{Host, PULL, REQ};
 
