@@ -68,13 +68,25 @@ pub fn run(drawn: Plan, tables: &mut Tables) -> Outcome {
     world.outcome(Time::ZERO, tables)
 }
 
+/// Restarts the node of a REQ socket whose requests take this long.
+pub fn run_slow_calls(drawn: Plan, work: Time, tables: &mut Tables) -> Outcome {
+    let mut world = World::new(plan_of(&drawn), std::mem::take(tables));
+    if world.start_mesh() {
+        world.play_slow_calls(work);
+    }
+    world.outcome(Time::ZERO, tables)
+}
+
 /// What the endpoint for this type of socket makes of it.
 pub(super) fn kind(socket_type: &[u8]) -> ClientKind {
     let name = Bytes::from(NAME);
     match socket_type {
         b"PULL" => ClientKind::Puller(name),
         b"SUB" => ClientKind::Member(name),
-        b"REP" => ClientKind::ReconnectingRep(name),
+        b"REP" => ClientKind::ReconnectingRep {
+            service: name,
+            has_ids: true,
+        },
         _ => ClientKind::Requester {
             service: name,
             errors: false,
@@ -126,6 +138,27 @@ impl World {
             self.start(own, false);
         }
         self.check_consumers(producer.sent);
+    }
+
+    fn play_slow_calls(&mut self, work: Time) {
+        let (own, other) = (HostId(0), HostId(1));
+        let mut server = Server::new(other, &mut self.dice);
+        server.work = work;
+        self.plain.servers.push(server);
+        let requester = Requester::new(own, &mut self.dice);
+        self.plain.requesters.push(requester);
+
+        let producer = &mut Producer {
+            host: other,
+            clients: None,
+            sent: 0,
+        };
+        for _ in 0..RESTARTS {
+            let time = self.dice.time(Time::from_secs(2), work);
+            self.run(time);
+            self.restart_together([own; 2], producer);
+            self.check_requesters(producer);
+        }
     }
 
     fn random_host(&mut self) -> HostId {

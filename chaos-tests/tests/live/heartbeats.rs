@@ -78,6 +78,27 @@ fn only_clients_that_wait_get_pings_and_none_with_a_time_to_live() {
     );
 }
 
+/// Its REP socket refuses a request whose envelope is not empty.
+#[test]
+fn chumak_gets_requests_without_an_id() {
+    let mesh = Mesh::start_with(1, &["--service", "echo:rep-port=0"]);
+    let node = &mesh.nodes[0];
+    let mut zeros = greeting(1);
+    zeros[8] = 0;
+    let address = node.worker_endpoint().replace("tcp://", "");
+    let mut chumak = Raw::with_greeting(&address, &zeros, "REP");
+    node.wait_workers("echo", 1);
+
+    let caller = connect(&zmq::Context::new(), zmq::REQ, &[node.endpoint()]);
+    caller.send_multipart(["echo", "question"], 0).unwrap();
+    assert_eq!(
+        [chumak.frame().1, chumak.frame().1],
+        [&b""[..], b"question"]
+    );
+    chumak.send(&[frame(b"", true), frame(b"answer", false)].concat());
+    assert_eq!(receive(&caller, TIMEOUT).unwrap().pop().unwrap(), b"answer");
+}
+
 #[test]
 fn the_request_of_a_hung_worker_goes_to_another() {
     let mesh = Mesh::start_with(2, &["--service", "twice:idempotent=yes:deadline=2m"]);

@@ -57,9 +57,15 @@ pub enum ClientKind {
     /// A REP socket that answers the requests of this service. The client chooses the service by
     /// the port that it connects to, or by `ZMQ_PLAIN_USERNAME`.
     Rep(Bytes),
-    /// A REP socket that has connected with ZeroMQ, and would send a late reply over its next
-    /// connection. So the envelope of each request has its id.
-    ReconnectingRep(Bytes),
+    /// A REP socket that has connected to this node, and may send a late reply over its next
+    /// connection.
+    ReconnectingRep {
+        /// The name of the service.
+        service: Bytes,
+        /// Whether the envelope of each request has its id. libzmq and its ports return any
+        /// envelope, but chumak accepts only an empty one.
+        has_ids: bool,
+    },
     /// A REQ or DEALER socket at an endpoint. All its messages are requests to one service.
     Requester {
         /// The name of the service.
@@ -116,7 +122,7 @@ impl ClientKind {
         matches!(
             self,
             Self::Rep(_)
-                | Self::ReconnectingRep(_)
+                | Self::ReconnectingRep { .. }
                 | Self::Router { .. }
                 | Self::DialedRouter { .. }
         )
@@ -314,8 +320,9 @@ impl Clients {
             ClientKind::Rep(service) => {
                 services.open_worker(client, out(), Socket::Rep, service, 1, now);
             }
-            ClientKind::ReconnectingRep(service) => {
-                services.open_worker(client, out(), Socket::ReconnectingRep, service, 1, now);
+            ClientKind::ReconnectingRep { service, has_ids } => {
+                let socket = Socket::ReconnectingRep { has_ids };
+                services.open_worker(client, out(), socket, service, 1, now);
             }
             ClientKind::Requester { service, errors } => {
                 services.open_requester(client, out(), service, errors);
@@ -368,7 +375,7 @@ impl Clients {
             ClientKind::Dealer
             | ClientKind::Req
             | ClientKind::Rep(_)
-            | ClientKind::ReconnectingRep(_)
+            | ClientKind::ReconnectingRep { .. }
             | ClientKind::Requester { .. }
             | ClientKind::Router { .. }
             | ClientKind::DialedRouter { .. } => {
@@ -417,7 +424,7 @@ impl Clients {
             // replies, even if a payload looks like a command.
             Some(
                 ClientKind::Rep(_)
-                | ClientKind::ReconnectingRep(_)
+                | ClientKind::ReconnectingRep { .. }
                 | ClientKind::Requester { .. }
                 | ClientKind::Router { .. }
                 | ClientKind::DialedRouter { .. },

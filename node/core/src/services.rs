@@ -455,9 +455,10 @@ impl Services {
         self.asks.last.get() + 1
     }
 
-    /// Number of requests that wait here for a worker or for its reply.
+    /// Number of requests that wait here for a worker or for its reply. A request of this node's
+    /// own clients can also be at its pools or workers, and must not count twice.
     pub fn unfinished(&self) -> usize {
         let answers = self.workers.count_awaited(&self.context);
-        self.asks.open.len().max(answers) + self.pools.waiting()
+        self.asks.open.len().max(answers + self.pools.waiting())
     }
 }

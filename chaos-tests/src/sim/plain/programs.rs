@@ -37,7 +37,7 @@ pub(super) struct Requester {
 /// A REP socket that returns each request, with some padding.
 pub(super) struct Server {
     socket: Socket,
-    work: Time,
+    pub(super) work: Time,
     padding: Vec<u8>,
     request: Option<(Time, Vec<Bytes>)>,
 }
@@ -83,7 +83,7 @@ impl Requester {
             socket: Socket::new("REQ", host, 1000),
             name: dice.number(),
             ask_at: Some(Time::ZERO),
-            pause: Time::from_millis(dice.pick(&[0, 0, 100]).unwrap_or(0)),
+            pause: Time::from_millis(dice.pick(&[0, 0, 100, 700]).unwrap_or(0)),
             replies: 0,
             answered_at: Time::ZERO,
         }
@@ -100,6 +100,7 @@ impl Requester {
                 (self.answered_at, self.ask_at) = (outside.now, Some(outside.now + self.pause));
             }
             if self.ask_at.take_if(|at| outside.now >= *at).is_some() {
+                outside.watch.trace(|| self.request());
                 self.socket.send(&[b"", self.request().as_bytes()]);
             }
             if !self.socket.poll(outside) {

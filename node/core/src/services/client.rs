@@ -87,7 +87,11 @@ impl Client {
     /// Whether a late reply of this worker would count as the first reply on its next connection.
     pub(super) fn must_reply_here(&self) -> bool {
         let socket = self.offer.as_ref().map(|it| it.socket);
-        self.sender == Sender::Rep && socket == Some(Socket::Router)
+        self.sender == Sender::Rep
+            && matches!(
+                socket,
+                Some(Socket::Router | Socket::ReconnectingRep { .. })
+            )
     }
 
     /// Whether the client waits for a reply.

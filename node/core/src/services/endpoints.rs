@@ -53,7 +53,11 @@ impl Services {
     ) {
         let (context, workers) = (&mut self.context, &mut self.workers);
         context.now = now;
-        let has_ids = socket == Socket::ReconnectingRep || socket == Socket::Router && credit > 1;
+        let has_ids = match socket {
+            Socket::ReconnectingRep { has_ids } => has_ids,
+            Socket::Router => credit > 1,
+            Socket::Rep | Socket::Dialed(_) => false,
+        };
         let mut state = Client::new(if has_ids { Sender::Router } else { Sender::Rep }, out);
         state.offer = Some(Offer {
             service: service.clone(),

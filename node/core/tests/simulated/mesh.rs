@@ -30,7 +30,7 @@ mod machine;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(crate) use driven::Driven;
-use machine::Edge;
+pub(crate) use machine::Edge;
 pub(crate) use machine::Machine;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};

@@ -367,7 +367,6 @@ async fn answer(
     let decide = |socket_type: &str, username: Option<&[u8]>| {
         let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
         kind = Some(match admitted {
-            ClientKind::Rep(service) if !is_uplink => ClientKind::ReconnectingRep(service),
             _ if !is_uplink => admitted,
             _ if driver.is_own_uplink(&ClientKind::Uplink) => return Err(NO_HUB.into()),
             ClientKind::Dealer => ClientKind::Uplink,
@@ -377,7 +376,14 @@ async fn answer(
     };
     let limits = Some(frame_limits(&driver.limits));
     let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
-    Ok((remote, cipher, kind.expect("it was admitted")))
+    let kind = match kind.expect("it was admitted") {
+        ClientKind::Rep(service) => ClientKind::ReconnectingRep {
+            service,
+            has_ids: remote.answers_pings,
+        },
+        other => other,
+    };
+    Ok((remote, cipher, kind))
 }
 
 /// The topic or queue in a client's READY command, if it has no permission for it.
@@ -428,7 +434,7 @@ pub(crate) fn denied_work<'a>(
 pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
     match kind {
         ClientKind::Rep(service)
-        | ClientKind::ReconnectingRep(service)
+        | ClientKind::ReconnectingRep { service, .. }
         | ClientKind::Router { service, .. } => Some((Right::Serve, service)),
         ClientKind::Puller(queue) => Some((Right::Work, queue)),
         _ => None,

@@ -23,7 +23,9 @@ pub(in crate::services) struct Offer {
 pub(crate) enum Socket {
     Rep,
     /// A REP socket that can send a late reply over its next connection.
-    ReconnectingRep,
+    ReconnectingRep {
+        has_ids: bool,
+    },
     /// A worker's ROUTER socket that has connected to this node.
     Router,
     /// A worker's ROUTER socket that this node dials. All connections to the socket count as one
