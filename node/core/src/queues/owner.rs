@@ -291,6 +291,12 @@ impl QueueOwner {
         let Some(mut review) = self.groups.review(context, &self.queues, queue, needs_room) else {
             return;
         };
+        // Moved messages would lose their place in the order.
+        if !review.needs_room && self.awaits_consumer(context, queue) {
+            self.groups
+                .end_review(context, &self.queues.all()[queue], review);
+            return;
+        }
         if needs_room {
             self.admission.note_eviction(context, &self.queues);
         }

@@ -118,7 +118,10 @@ impl Export {
         if self.active.is_empty() {
             return self.former;
         }
-        let mut prefixes = self.former.filter(|_| is_starting).unwrap_or_default();
+        let mut prefixes = match is_starting {
+            true => self.former?,
+            false => BTreeSet::new(),
+        };
         prefixes.extend(self.active.into_keys());
         (prefixes.len() <= MOST_FORMER_PREFIXES).then_some(prefixes)
     }
@@ -319,7 +322,8 @@ mod tests {
         };
         use Interest::*;
 
-        let first = start(None, &["a", "b"]);
+        let failed = start(None, &["a"]);
+        let first = start(failed.end(true), &["a", "b"]);
         assert_eq!(interests(&first), [Wanted, Wanted, Expected, Unwanted]);
         let crashed = start(first.end(false), &["a"]);
         let changed = start(crashed.end(true), &["a"]);

@@ -66,6 +66,15 @@ impl QueueOwner {
         }
     }
 
+    /// Whether this queue without workers waits for the only consumer of its group's other queues.
+    pub(super) fn awaits_consumer(&mut self, context: &Context, queue: &Bytes) -> bool {
+        let consumer = self
+            .queues
+            .group_mut(queue)
+            .find_map(|it| it.only_consumer());
+        consumer.is_some_and(|it| self.queues_of(context, queue, it).contains(queue))
+    }
+
     fn give(&mut self, context: &mut Context, queue: &Bytes, most: usize) -> usize {
         let owned = self.queues.get_mut(queue);
         owned.map_or(0, |it| it.give_at_most(context, most))

@@ -27,6 +27,8 @@ impl Burst {
         let mut world = World::of(joined_with(0, 4, limits));
         let member = world.member(&["a"]);
         let publisher = world.open(world.near, ClientKind::Publisher);
+        // A node tells the others its policies with the first report of its load.
+        world.mesh.input(member.0, Input::Busy(false));
         world.mesh.pass(seconds(1));
         Self {
             world,

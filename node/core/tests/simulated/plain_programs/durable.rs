@@ -51,6 +51,17 @@ impl World {
         numbers
     }
 
+    /// Subscribes to one prefix a second, and returns all that arrives.
+    fn start_slowly(&mut self, prefixes: &[&str]) -> Vec<usize> {
+        let member = self.member(&[]);
+        let mut numbers = Vec::new();
+        for prefix in prefixes {
+            self.subscribe(member, prefix);
+            numbers.extend(self.read_numbers_for(member, seconds(1)));
+        }
+        numbers
+    }
+
     /// Publishes without waiting for the links.
     fn publish(&mut self, (node, client): At, numbers: Range<usize>) {
         for number in numbers {
@@ -97,24 +108,42 @@ fn each_publisher_keeps_its_order_across_prefixes() {
 #[test]
 fn a_backlog_waits_for_the_prefixes_that_a_program_renews_one_by_one() {
     let mut world = with_backlog(1000);
-    let (member, mut numbers) = (world.member(&[]), Vec::new());
-    for prefix in PREFIXES {
-        world.subscribe(member, prefix);
-        numbers.extend(world.read_numbers_for(member, seconds(1)));
-    }
-    assert_eq!(numbers, Vec::from_iter(0..1000));
+    assert_eq!(world.start_slowly(&PREFIXES), Vec::from_iter(0..1000));
 }
 
 #[test]
-fn a_start_that_fails_between_two_subscriptions_does_not_upset_the_order() {
+fn starts_that_fail_between_two_subscriptions_do_not_upset_the_order() {
     let mut world = with_backlog(1000);
-    let (node, client) = world.member(&["cleared"]);
-    world.mesh.input(node, Input::ClientClosed(client));
-    world.mesh.pass(seconds(10));
+    for _ in 0..5 {
+        let (node, client) = world.member(&["cleared"]);
+        world.mesh.pass(Time::from_millis(500));
+        world.mesh.input(node, Input::ClientClosed(client));
+        world.mesh.pass(seconds(10));
+    }
+    assert_eq!(world.start_slowly(&PREFIXES), Vec::from_iter(0..1000));
+}
 
-    let member = world.member(&PREFIXES);
-    let numbers = world.read_numbers_for(member, seconds(1));
-    assert_eq!(numbers, Vec::from_iter(0..1000));
+#[test]
+fn a_backlog_does_not_move_to_a_shorter_prefix_while_its_own_may_be_renewed() {
+    let mut world = World::new(0);
+    let prefixes = ["", "cleared"];
+    world.found_group(&prefixes);
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 0..1000);
+    world.mesh.pass(seconds(60));
+    assert_eq!(world.start_slowly(&prefixes), Vec::from_iter(0..1000));
+}
+
+#[test]
+fn a_short_program_gets_its_backlog_in_the_end_although_it_omits_a_prefix() {
+    let mut world = with_backlog(100);
+    let mut starts = (0..7).map(|_| {
+        let member = world.member(&PREFIXES[1..]);
+        let numbers = world.read_numbers_for(member, seconds(1));
+        world.leave(member);
+        numbers
+    });
+    assert_eq!(starts.position(|it| !it.is_empty()), Some(6));
 }
 
 #[test]

@@ -4,19 +4,29 @@ use crate::mesh::{Awake, WorkerId};
 use crate::names::groups::RENEWAL_TIMEOUT;
 use crate::queues::timers::SUBSCRIPTIONS_ARRIVE_WITHIN;
 
-/// **Invariant:** a queue without workers waits the whole time only once, because its prefix may be
-/// given up. A program that ends at a short silence would never get anything.
+/// A prefix counts as given up after so many starts that have ended within their wait. A program
+/// that ends at a short silence would otherwise never get anything. systemd gives up a program that
+/// crashes after five starts.
+const MOST_SHORT_STARTS: usize = 6;
+
+/// **Invariant:** a queue without workers waits until its prefix counts as given up. From then on,
+/// it waits only for the subscriptions that a program makes at once.
 #[derive(Debug, Default)]
 pub(super) struct Renewal {
     /// The worker that has joined last, and when.
     joined: Option<(WorkerId, Awake)>,
-    until: Option<Awake>,
+    /// The consumer for which the queue has waited last, and the number of all such consumers.
+    awaited: Option<WorkerId>,
+    starts: usize,
+    is_given_up: bool,
 }
 
 impl Renewal {
     pub(super) fn note_worker(&mut self, worker_id: WorkerId, now: Awake) {
-        self.joined = Some((worker_id, self.joined_at(worker_id).unwrap_or(now)));
-        self.until = None;
+        *self = Self {
+            joined: Some((worker_id, self.joined_at(worker_id).unwrap_or(now))),
+            ..Self::default()
+        };
     }
 
     pub(super) fn joined_at(&self, worker_id: WorkerId) -> Option<Awake> {
@@ -25,11 +35,14 @@ impl Renewal {
 
     /// Whether a consumer that has joined the group at `started_at` may still join this queue.
     pub(super) fn awaits(&mut self, worker_id: WorkerId, started_at: Awake, now: Awake) -> bool {
-        let until = started_at + RENEWAL_TIMEOUT;
         let has_left = self.joined_at(worker_id).is_some();
-        if has_left || now >= until {
+        if has_left {
             return false;
         }
-        now < *self.until.get_or_insert(until) || now < started_at + SUBSCRIPTIONS_ARRIVE_WITHIN
+        if self.awaited.replace(worker_id) != Some(worker_id) {
+            self.starts += 1;
+        }
+        self.is_given_up |= now >= started_at + RENEWAL_TIMEOUT || self.starts > MOST_SHORT_STARTS;
+        !self.is_given_up || now < started_at + SUBSCRIPTIONS_ARRIVE_WITHIN
     }
 }
