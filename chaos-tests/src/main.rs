@@ -75,7 +75,7 @@ struct Sim {
     /// Print the faults of the run, and what becomes of each task and value
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Also print the messages about queues and last values that arrive on links
+    /// Also print the messages about queues, last values and requests that arrive on links
     #[arg(long, requires = "trace")]
     links: bool,
     /// Run only the trial of each seed: a mesh with one bad node or link

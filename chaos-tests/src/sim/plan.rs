@@ -132,7 +132,7 @@ pub struct Plan {
     pub planted: Option<Planted>,
     /// Whether the faults, and what becomes of tasks and values, are printed.
     pub is_traced: bool,
-    /// Whether messages about queues and last values are printed, too.
+    /// Whether messages about queues, last values and requests are printed, too.
     pub traces_links: bool,
     /// Whether cuts drop only full packets, and firewalls only new connections.
     pub has_partial_faults: bool,

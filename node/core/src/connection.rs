@@ -272,6 +272,12 @@ impl Connection {
         self.is_half_closed() && self.caller.is_some()
     }
 
+    /// When a plain requester made its open request, unless that is already its last one.
+    fn open_call(&self, core: &Core) -> Option<Time> {
+        let asked_at = self.caller.as_ref()?.asked_at()?;
+        core.services().asks(self.client.id).then_some(asked_at)
+    }
+
     /// Whether the client sends PINGs, and closes the connection if they are not answered.
     pub fn sends_pings(&self) -> bool {
         self.client.sends_pings

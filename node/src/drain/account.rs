@@ -188,7 +188,7 @@ pub(super) fn log_result(report: &report::Drain) {
             requests = report.abandoned.requests,
             edges = report.abandoned.edges,
             "the drain has abandoned work: jobs may run twice, requests get no reply, and edges \
-             must reconnect. Raise drain-timeout to wait longer for jobs and requests"
+             must reconnect. If the time has run out, raise drain-timeout"
         );
     }
     if report.state == "cut_short" {

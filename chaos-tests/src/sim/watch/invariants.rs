@@ -94,9 +94,14 @@ impl Watch {
         self.report(Kind::Invariant, text);
     }
 
-    /// Prints a message about queues or last values that has arrived on a link.
+    /// Prints a message about queues, last values or requests that has arrived on a link.
     pub fn trace_link(&self, at: ProcessId, peer: Instance, message: &Carried) {
-        if self.traces_links && matches!(message, Carried::Queue(_) | Carried::Values(_)) {
+        if self.traces_links
+            && matches!(
+                message,
+                Carried::Queue(_) | Carried::Values(_) | Carried::Request(_)
+            )
+        {
             self.trace(|| format!("{:?} to {at:?}: {message:?}", self.process_of(peer)));
         }
     }

@@ -12,7 +12,7 @@ use super::{Host, REP, REQ, next};
 
 impl Host {
     /// A server of `echo` at the other node.
-    fn remote_server(&self) -> zmq::Socket {
+    pub(super) fn remote_server(&self) -> zmq::Socket {
         let server = self.context.socket(zmq::REP).unwrap();
         server.set_linger(0).unwrap();
         server.set_plain_username(Some("serve:echo")).unwrap();

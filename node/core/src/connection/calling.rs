@@ -8,7 +8,7 @@
 //! that libzmq reads together with the end of the reply.
 
 use super::context::{Context, plain_ping};
-use super::timers::{ACK_CHECK_EVERY, LAST_BYTE_AFTER, NEXT_CALL_WITHIN};
+use super::timers::{ACK_CHECK_EVERY, LAST_BYTE_AFTER, MAX_CALL_PAUSE, NEXT_CALL_WITHIN};
 use super::{DrainPhase, Output, Route};
 use crate::mesh::Time;
 
@@ -22,8 +22,12 @@ pub(super) struct Caller {
     asked_at: Option<Time>,
     /// When it got its last reply.
     answered_at: Option<Time>,
-    /// Until when the drain waits for its next one.
+    /// Its longest pause between a reply and a request, of those that a drain would wait for.
+    longest_pause: Time,
+    /// Until when the drain waits for its next request.
     expected_until: Option<Time>,
+    /// It is disconnected before the others, because the drain has no time for a further request.
+    is_stopped: bool,
     last_reply: LastReply,
 }
 
@@ -41,16 +45,35 @@ enum LastReply {
 
 impl Caller {
     pub(super) fn note_request(&mut self, now: Time) {
+        let pause = self.active_at().map(|at| now.saturating_sub(at));
+        if let Some(pause) = pause.filter(|it| *it < MAX_CALL_PAUSE) {
+            self.longest_pause = self.longest_pause.max(pause);
+        }
         self.asked_at = Some(now);
     }
 
-    /// Lets the drain wait for the next request, if the program is in the middle of its calls.
-    pub(super) fn expect_request(&mut self, now: Time) {
-        let active_at = self.asked_at.max(self.answered_at);
-        let is_active = active_at.is_some_and(|at| now < at + NEXT_CALL_WITHIN);
+    fn active_at(&self) -> Option<Time> {
+        self.asked_at.max(self.answered_at)
+    }
+
+    /// Lets the drain wait for the next request, if the program is in the middle of its calls. That
+    /// depends on its usual pauses, and takes `most` at most.
+    pub(super) fn expect_request(&mut self, most: Time, now: Time) {
+        let wait = (2 * self.longest_pause).clamp(NEXT_CALL_WITHIN, most);
+        let is_active = self.active_at().is_some_and(|at| now < at + wait);
         if is_active && !self.has_last_reply() {
-            self.expected_until.get_or_insert(now + NEXT_CALL_WITHIN);
+            self.expected_until.get_or_insert(now + wait);
         }
+    }
+
+    /// When it made its last request, unless it is already being disconnected.
+    pub(super) fn asked_at(&self) -> Option<Time> {
+        self.asked_at.filter(|_| !self.is_stopped)
+    }
+
+    /// Makes its next reply the last one.
+    pub(super) fn stop(&mut self) {
+        self.is_stopped = true;
     }
 
     /// Replies are queued, and not written yet.
@@ -80,7 +103,7 @@ impl Caller {
         let (core, phase) = (context.core, context.client.phase);
         // A worker of this node may have made the request, and need further ones to reply.
         let is_nested = || (core.services()).is_serving_since(self.asked_at.unwrap_or_default());
-        phase >= DrainPhase::Callers
+        (phase >= DrainPhase::Callers || self.is_stopped)
             && core.is_idle(context.client.id)
             && core.reply_stats(context.client.id).waiting.bytes == 0
             && (phase >= DrainPhase::Senders || !is_nested())
@@ -147,4 +170,31 @@ fn refuse_writes(context: &mut Context) {
     context.output(Output::RefuseWrites);
     context.send(plain_ping());
     context.send(plain_ping());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drain_waits_for_a_request_that_the_usual_pauses_let_expect() {
+        // The pause between two calls, the time since the second one, and the wait.
+        let cases = [
+            (10, 100, Some(300)),
+            (10, 400, None),
+            (700, 600, Some(1400)),
+            (700, 1500, None),
+            (1900, 1000, Some(2000)),
+            (5000, 1000, None),
+        ];
+        for (pause, idle, wait) in cases {
+            let mut caller = Caller::default();
+            caller.note_request(Time::ZERO);
+            caller.note_request(Time::from_millis(pause));
+            let now = Time::from_millis(pause + idle);
+            caller.expect_request(MAX_CALL_PAUSE, now);
+            let expected = wait.map(|it| now + Time::from_millis(it));
+            assert_eq!(caller.deadline(), expected, "{pause} {idle}");
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
 use super::calling::Caller;
-use super::timers::CLOSE_TIMEOUT;
+use super::timers::{CLOSE_TIMEOUT, MAX_CALL_PAUSE, NEXT_CALL_WITHIN, PORT_PAUSE};
 use super::{Connection, Entrance, Profile};
 use crate::core::{ClientKind, Core};
 use crate::life::{Act, Connections};
@@ -37,12 +37,12 @@ pub enum DrainPhase {
 pub struct Draining {
     phase: DrainPhase,
     since: Time,
-    /// Where the senders came in that were stopped early. They would reconnect at once.
+    /// Where the clients came in that were stopped early. They would reconnect at once.
     stopped: BTreeSet<Entrance>,
     /// The whole mesh stops, so no sender may come in anywhere.
     are_all_stopped: bool,
-    /// Requesters on the client port are being disconnected.
-    has_own_callers: bool,
+    /// Until when the client port is closed.
+    closed_until: Time,
 }
 
 impl Draining {
@@ -72,10 +72,13 @@ impl Draining {
             || self.stopped.contains(entrance)
     }
 
-    /// Whether the client port must be closed, so that a client that reconnects at once finds no
+    /// Until when the client port must be closed, so that a client that reconnects at once finds no
     /// handshake that the node breaks off.
-    pub fn closes_client_port(&self) -> bool {
-        self.phase >= DrainPhase::Senders || self.has_own_callers
+    pub fn client_port_closed_until(&self) -> Time {
+        match self.phase >= DrainPhase::Senders {
+            true => Time::MAX,
+            false => self.closed_until,
+        }
     }
 
     /// Begins the drain.
@@ -103,6 +106,10 @@ impl Draining {
                 self.stop(all.filter(|it| it.client.kind().only_sends()));
             }
             Act::StopPushers => self.stop(all.filter(|it| *it.client.kind() == ClientKind::Pusher)),
+            Act::StopCallers(time) => {
+                let is_due = |it: &Connection| it.open_call(core).is_some_and(|at| at <= time);
+                self.stop(all.filter(|it| is_due(it)));
+            }
             Act::CloseTunnels => self.enter(DrainPhase::Tunnels, all, now),
             Act::CloseCallers => self.enter(DrainPhase::Callers, all, now),
             Act::CloseSenders => self.enter(DrainPhase::Senders, all, now),
@@ -133,6 +140,11 @@ impl Draining {
             facts.has_throttled_senders |= connection.is_throttled_sender();
             facts.has_stopped_senders |= connection.closing.is_stopped();
             facts.has_callers |= connection.caller.as_ref().is_some_and(Caller::is_expected);
+            facts.oldest_call = (facts
+                .oldest_call
+                .into_iter()
+                .chain(connection.open_call(core)))
+            .min();
             facts.has_publishers |= connection.client.kind().only_sends();
             facts.are_flushed = facts.are_flushed && self.is_flushed(core, &connection, now);
         }
@@ -152,19 +164,26 @@ impl Draining {
             let reads = !kind.only_sends() && *kind != ClientKind::Uplink;
             match (phase, &mut connection.caller) {
                 (DrainPhase::Serving, _) if reads => connection.delivery.mark_backlog(),
-                (DrainPhase::Callers | DrainPhase::Senders, Some(caller)) => {
-                    caller.expect_request(now);
-                    self.has_own_callers |= connection.client.profile.entrance.endpoint.is_none();
+                // Publishers are disconnected by now, and must not wait for long.
+                (DrainPhase::Senders, Some(caller)) => caller.expect_request(NEXT_CALL_WITHIN, now),
+                (DrainPhase::Callers, Some(caller)) => {
+                    caller.expect_request(MAX_CALL_PAUSE, now);
+                    if connection.client.profile.entrance.endpoint.is_none() {
+                        self.closed_until = now + PORT_PAUSE;
+                    }
                 }
                 _ => {}
             }
         }
     }
 
-    fn stop(&mut self, senders: impl Iterator<Item: DerefMut<Target = Connection>>) {
-        for mut sender in senders {
-            self.stopped.insert(sender.client.profile.entrance.clone());
-            sender.closing.stop();
+    fn stop(&mut self, clients: impl Iterator<Item: DerefMut<Target = Connection>>) {
+        for mut client in clients {
+            self.stopped.insert(client.client.profile.entrance.clone());
+            match &mut client.caller {
+                Some(caller) => caller.stop(),
+                None => client.closing.stop(),
+            }
         }
     }
 

@@ -83,6 +83,14 @@ pub(super) const LAST_TASKS_TIMEOUT: Time = Time::from_millis(200);
 /// are disconnected while they are idle, because a request of theirs is unlikely in that instant.
 pub(super) const NEXT_CALL_WITHIN: Time = Time::from_millis(300);
 
+/// A program that has made longer pauses gets twice the longest of them instead, up to this limit.
+/// The requesters that are already disconnected wait meanwhile.
+pub(super) const MAX_CALL_PAUSE: Time = Time::from_secs(2);
+
+/// The client port closes for this long when the drain begins to disconnect its REQ sockets. Most
+/// drains are over by then. A longer one needs the port for HTTP, and for the calls of its workers.
+pub(super) const PORT_PAUSE: Time = Time::from_secs(1);
+
 /// The last byte of a requester's last reply follows this long after the rest has arrived, so that
 /// libzmq has read that rest by then.
 pub(super) const LAST_BYTE_AFTER: Time = Time::from_millis(30);

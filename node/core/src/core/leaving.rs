@@ -4,6 +4,7 @@
 use super::Core;
 use crate::mesh::{ClientId, Time};
 use crate::services::Pause;
+use crate::wire::Carried;
 
 impl Core {
     /// Whether a drain has nothing left to wait for in the patterns, the disk, the tunnels and the
@@ -52,6 +53,13 @@ impl Core {
             && self.values().is_drained()
             && !self.router().is_handing_off()
             && self.edges.is_drained(&self.base)
+    }
+
+    /// Whether a peer has yet to ack a message about requests. The news that this node has left
+    /// could overtake it, and the peer would take a reply or a returned request for lost.
+    pub(crate) fn has_requests_in_transit(&self) -> bool {
+        let mut unacked = self.sessions().in_transit();
+        !self.services().is_drained() || unacked.any(|it| matches!(it, Carried::Request(_)))
     }
 
     /// How many workers at this edge still run tasks of the hub, which alone knows their number.

@@ -29,6 +29,9 @@ pub struct Connections {
     /// Some REQ socket, or some requester at an endpoint, is expected to send one more request
     /// before the drain disconnects it.
     pub has_callers: bool,
+    /// When the oldest open request of a plain requester was made. Those that are already its last
+    /// request do not count.
+    pub oldest_call: Option<Time>,
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
     /// Every client has disconnected, or the drain has waited long enough for it.
@@ -149,6 +152,12 @@ impl Drain {
             core.base.patterns.router.refuse_values();
             return Some(Act::StopAllSenders);
         }
+        if let Some(time) = self.steps.slow_call_since(now)
+            && connections.oldest_call.is_some_and(|at| at <= time)
+        {
+            return Some(Act::StopCallers(time));
+        }
+
         self.hold = self.find_hold(core, now);
         match (self.pause, self.hold) {
             // The node of that worker may wait for a worker of this one in turn.
@@ -216,6 +225,7 @@ impl Drain {
             Act::StopSenders
             | Act::StopPushers
             | Act::StopAllSenders
+            | Act::StopCallers(_)
             | Act::CloseTunnels
             | Act::CloseSubscribers
             | Act::Leave => {}
@@ -243,7 +253,8 @@ impl Drain {
                 || connections.has_callers
                 || services.has_local_calls(),
             is_drained: core.is_drained(),
-            is_interest_known: core.router().is_withdrawn(core.sessions()),
+            is_interest_known: core.router().is_withdrawn(core.sessions())
+                && !core.has_requests_in_transit(),
             sent_away: connections.are_flushed,
         }
     }

@@ -45,7 +45,7 @@ pub struct Facts {
     /// The core has no unfinished work and no unacked messages.
     pub is_drained: bool,
     /// Every linked peer knows that this node has removed its subscriptions. The peers' last
-    /// messages for those subscriptions have arrived here.
+    /// messages for those subscriptions have arrived here, and this node's last replies there.
     pub is_interest_known: bool,
     /// Every client has disconnected, or the drain has waited long enough for it.
     pub sent_away: bool,
@@ -71,6 +71,9 @@ pub enum Act {
     /// Disconnect all publishers and pushers, because the whole mesh stops. The other nodes leave
     /// once this node has announced its hand-off, so later messages could not reach them.
     StopAllSenders,
+    /// Disconnect the plain requesters after their next reply, if they have waited for it since
+    /// this time. The drain would end before another such request.
+    StopCallers(Time),
     /// Tell the other nodes that this node has handed off its data and forwarded its clients'
     /// messages. Other draining nodes wait for this news.
     AnnounceHandOff,
@@ -97,7 +100,7 @@ pub enum Act {
 }
 
 /// The steps of a drain in order, each named after what the node waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     View,
     Copies,
@@ -230,6 +233,14 @@ impl Steps {
             Step::Others | Step::Callers | Step::Workers | Step::LastMessages
         );
         is_such && now < self.patience_ends
+    }
+
+    /// A request that is open since this time is too slow to be repeated before the drain ends,
+    /// with a fifth of the time to spare. `None` once all requesters are being disconnected.
+    pub(super) fn slow_call_since(&self, now: Time) -> Option<Time> {
+        let left = self.service_ends.checked_sub(now)?;
+        now.checked_sub(left / 5 * 4)
+            .filter(|_| self.step < Step::Callers)
     }
 
     /// Whether this is the last step in which the node serves all clients, and has time to spare.

@@ -6,6 +6,8 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use tokio::time::timeout;
+
 use super::listen;
 use crate::driver::Driver;
 use crate::listen::{self as sockets, Bound, Listener};
@@ -15,11 +17,14 @@ pub(crate) async fn serve_port(driver: Rc<Driver>, mut listener: Listener, addre
         driver.note_listening(true);
         tokio::select! {
             () = listen(Rc::clone(&driver), listener, None) => {}
-            () = driver.until_step(|| !driver.needs_client_port()) => {}
+            () = driver.until_step(|| !driver.client_port_pause().is_zero()) => {}
         }
         driver.note_listening(false);
 
-        driver.until_step(|| driver.needs_client_port()).await;
+        let is_over = || driver.client_port_pause().is_zero();
+        while !is_over() {
+            let _ = timeout(driver.client_port_pause(), driver.until_step(is_over)).await;
+        }
         match sockets::listen(address).and_then(|it| Bound::Tcp(it).register()) {
             Ok(again) => listener = again,
             Err(error) => {

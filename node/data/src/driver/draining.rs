@@ -48,9 +48,13 @@ impl Driver {
         }
     }
 
-    /// Whether the client port should listen.
-    pub(crate) fn needs_client_port(&self) -> bool {
-        self.draining.is_followed.get() || !self.draining.machine.borrow().closes_client_port()
+    /// For how much longer the client port must be closed. Zero if it should listen.
+    pub(crate) fn client_port_pause(&self) -> Time {
+        let until = self.draining.machine.borrow().client_port_closed_until();
+        match self.draining.is_followed.get() {
+            true => Time::ZERO,
+            false => until.saturating_sub(self.now()),
+        }
     }
 
     /// Says whether a program that follows the drain over HTTP is about to ask again. The result

@@ -1,6 +1,8 @@
 //! An edge moves from a node of the hub that leaves to another one.
 
 use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::life::Life;
+use zmesh_core::mesh::Time;
 
 use super::topics::GAP;
 use super::{A, Client, HUB, NOTHING, STEP, World, site_of, split};
@@ -171,4 +173,17 @@ fn a_worker_finishes_its_task_and_gets_others_within_its_credit() {
         world.cut(FORMER);
         assert_eq!(take(&mut world), NOTHING);
     }
+}
+
+#[test]
+fn a_drain_counts_an_edge_as_abandoned_until_it_has_moved() {
+    let (mut world, mut life) = (World::new(&[2, 1]), Life::new(false));
+    let timeout = Time::from_secs(30);
+    (world.mesh(HUB)).at(HUB, |core, now| life.leave(core, timeout, now));
+    world.pass(1);
+    assert_eq!(life.abandoned(world.core(HUB)).edges, 1);
+
+    world.connect_next();
+    world.pass(2);
+    assert_eq!(life.abandoned(world.core(HUB)).edges, 0);
 }

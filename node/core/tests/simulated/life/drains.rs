@@ -6,9 +6,9 @@ use zmesh_core::life::{Act, Connections, Event};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
 
-use super::Node;
+use super::{Node, beside_disk};
 use crate::mesh::Edge;
-use crate::support::{message, messages};
+use crate::support::{member, message, messages};
 
 const WORKER: ClientId = ClientId(1);
 
@@ -46,7 +46,11 @@ impl Node {
 
     fn sync(&mut self) {
         while let Some(output) = self.core.poll_output() {
-            if output == Output::Disk && self.core.take_batch(self.now).is_some() {
+            if output == Output::Disk {
+                self.is_writing = self.core.take_batch(self.now).is_some();
+            }
+            if self.is_writing && self.syncs {
+                self.is_writing = false;
                 self.core.handle_synced(self.now);
             }
         }
@@ -99,4 +103,30 @@ fn a_job_that_outlasts_the_drain_is_counted() {
     node.leave(1);
     assert!(node.drain(29).contains(&Act::Leave));
     assert_eq!(node.life.abandoned(&node.core).jobs, 1);
+}
+
+#[test]
+fn owners_that_stop_too_are_kept_for_the_outcome_of_a_job() {
+    let (mut node, id) = Node::with_job();
+    node.members.push(member(2));
+    node.leave(2);
+    assert!(!node.drain(10).contains(&Act::AnnounceHandOff));
+    node.send(WORKER, &[b"$zmesh.done", &id]);
+    assert!(node.drain(2).contains(&Act::AnnounceHandOff));
+}
+
+#[test]
+fn publishers_stay_connected_while_the_disk_is_busy() {
+    let mut node = beside_disk(false);
+    node.syncs = false;
+    while !node.is_writing {
+        node.pass(1);
+    }
+
+    node.leave(1);
+    assert!(!node.drain(1).contains(&Act::CloseSenders));
+    assert!(node.life.waits_for().contains("disk"));
+    node.core.handle_synced(node.now);
+    (node.syncs, node.is_writing) = (true, false);
+    assert!(node.drain(1).contains(&Act::CloseSenders));
 }
