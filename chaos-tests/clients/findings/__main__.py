@@ -20,6 +20,7 @@ MODULES = [
     "links",
     "clients",
     "work",
+    "backlogs",
     "storage",
     "settings",
     "edges",

@@ -22,6 +22,7 @@ CRITICAL = {
 }
 MINOR = {
     "clients_denied",
+    "consumer_restarting",
     "dead_letters",
     "link_backlog",
     "link_lossy",

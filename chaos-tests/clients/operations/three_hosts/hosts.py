@@ -10,6 +10,7 @@ NAMES = ("a", "b", "c")
 # The bridge is in the private network of the lab, and has no route to the outside.
 ADDRESSES = dict(zip(NAMES, ("10.0.0.5", "10.0.0.6", "10.0.0.7"), strict=True))
 PORTS = {"PUSH": 6001, "PULL": 6002, "REQ": 6003, "REP": 6004, "SUB": 6005}
+THREADED_PORTS, BURST_PORT = {"REQ": 6006, "REP": 6007}, 6008
 
 
 def before(host: str) -> str:
@@ -42,16 +43,17 @@ class Host(Node):
         self.process = self._node()
 
     def _node(self, *flags: str) -> Process:
-        keys = {
-            "PUSH": f"queue=task.{self.name}",
-            "PULL": f"queue=task.{before(self.name)}",
-            "REQ": f"service=request.{self.name}",
-            "REP": f"service=request.{before(self.name)}",
-            "SUB": "prefix=order" + f",group=orders-{self.name}" * self.has_group,
+        sockets = {
+            PORTS["PUSH"]: f"PUSH,queue=task.{self.name}",
+            PORTS["PULL"]: f"PULL,queue=task.{before(self.name)}",
+            PORTS["REQ"]: f"REQ,service=request.{self.name}",
+            PORTS["REP"]: f"REP,service=request.{before(self.name)}",
+            PORTS["SUB"]: "SUB,prefix=order" + f",group=orders-{self.name}" * self.has_group,
+            THREADED_PORTS["REQ"]: f"REQ,service=threaded.{self.name}",
+            THREADED_PORTS["REP"]: f"REP,service=threaded.{before(self.name)}",
+            BURST_PORT: "SUB" + ",group=archive" * self.has_group,
         }
-        endpoints = (
-            f"--endpoint=bind=tcp://127.0.0.1:{PORTS[it]},socket={it},{keys[it]}" for it in keys
-        )
+        endpoints = (f"--endpoint=bind=tcp://127.0.0.1:{k},socket={v}" for k, v in sockets.items())
         return self.run("node", self.lab.node, "node", f"--config={self.file}", *endpoints, *flags)
 
 

@@ -1,4 +1,4 @@
-"""What the programs have sent and received, and the verdict on one restart.
+"""What the programs have sent and received, and the verdict on one step.
 
 Programs print JSON lists of `[event, "KIND SENDER NUMBER", time]`. An event is `sent`, `failed`,
 `begun` or `finished`, or a key of ROUTES for an arrival.
@@ -8,6 +8,7 @@ import itertools
 import json
 import threading
 from collections import Counter, defaultdict
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from .hosts import NAMES, before
@@ -31,8 +32,11 @@ PROGRAMS = (
     SERVE,
 )
 # What a program may lose when its own node restarts. All others may lose nothing.
-MAY_LOSE = {PUB: 1, PUSH: 1, REQ: 1, SUB: float("inf"), SUBSCRIBE: float("inf")}
+MAY_LOSE = {PUB: 1, PUSH: 1, SUB: float("inf"), SUBSCRIBE: float("inf")}
 MAY_REPEAT = DURABLE, PULL
+# A drain can disconnect a REQ socket that has been idle for 0.3 s, and a request can cross that.
+# The program measures less than its node, by the ways of the reply and the request.
+IDLE_SECONDS = 0.25
 
 
 @dataclass(frozen=True)
@@ -74,6 +78,10 @@ class Flow:
 
     def lost(self, end: float) -> set[int]:
         return {it for it, moment in self.sent.items() if moment < end} - dict(self.arrivals).keys()
+
+    def follows_idleness(self, number: int) -> bool:
+        answered = dict(self.arrivals).get(number - 1)
+        return answered is not None and self.sent[number] - answered >= IDLE_SECONDS
 
     def pause(self) -> float:
         return max((b - a for (_, a), (_, b) in itertools.pairwise(self.arrivals)), default=0)
@@ -141,32 +149,49 @@ class Ledger:
                 it.sent = {number: moment for number, moment in it.sent.items() if moment >= end}
                 it.arrivals = [(number, moment) for number, moment in it.arrivals if moment >= end]
 
-    def judge(self, restarted: str, end: float) -> Verdict:
+    def judge(self, restarted: Collection[str], end: float) -> Verdict:
         """Judges what was sent before `end`."""
         with self._lock:
             verdict = Verdict(violations=list(self._failures))
-            # A sender has lost only what none of its receivers has got.
-            unsent: defaultdict[str, set[int]] = defaultdict(set)
-            own = [it for it in self._flows.values() if it.source == restarted]
-            for flow in own:
-                unsent[flow.route.sender] |= flow.lost(end)
-            for flow in own:
-                unsent[flow.route.sender] -= dict(flow.arrivals).keys()
-            for program, numbers in unsent.items():
-                verdict.own[program].lost = len(numbers)
-                if len(numbers) > MAY_LOSE.get(program, 0):
-                    verdict.violations.append(f"{program} at {restarted}: {_listed(numbers)}")
-            for flow in self._flows.values():
-                excused = unsent[flow.route.sender] if flow.source == restarted else set()
-                _judge_receiver(flow, flow.lost(end) - excused, restarted, verdict)
-                # After the race of a REQ socket, the pause is the time that this test has waited.
-                if not (flow.route.sender == REQ and excused):
-                    _note_pause(flow, restarted, verdict)
+            for host in NAMES:
+                flows = [it for it in self._flows.values() if it.source == host]
+                for program in dict.fromkeys(it.route.sender for it in flows):
+                    own = [it for it in flows if it.route.sender == program]
+                    _judge_sender(own, end, restarted, verdict)
             return verdict
 
 
-def _judge_receiver(flow: Flow, lost: set[int], restarted: str, verdict: Verdict) -> None:
-    program, is_own = flow.route.receiver, flow.target == restarted
+def _judge_sender(
+    flows: list[Flow], end: float, restarted: Collection[str], verdict: Verdict
+) -> None:
+    """Judges all flows of one program."""
+    program, host = flows[0].route.sender, flows[0].source
+    unsent = _unsent(flows, end, restarted) if host in restarted else set()
+    verdict.own[program].lost += len(unsent)
+    was_idle = program == REQ and any(map(flows[0].follows_idleness, unsent))
+    if len(unsent) > (1 if was_idle else MAY_LOSE.get(program, 0)):
+        verdict.violations.append(f"{program} at {host}: {_listed(unsent)}")
+
+    for flow in flows:
+        _judge_receiver(flow, flow.lost(end) - unsent, restarted, verdict)
+        # After the race of a REQ socket, the pause is the time that this test has waited.
+        if not (program == REQ and unsent):
+            _note_pause(flow, restarted, verdict)
+
+
+def _unsent(flows: list[Flow], end: float, restarted: Collection[str]) -> set[int]:
+    """A sender has lost what one of its receivers had to get, and none has got."""
+    reliable = (
+        it for it in flows if not (it.target in restarted and it.route.receiver in MAY_LOSE)
+    )
+    lost = {number for it in reliable for number in it.lost(end)}
+    return lost - {number for it in flows for number, _ in it.arrivals}
+
+
+def _judge_receiver(
+    flow: Flow, lost: set[int], restarted: Collection[str], verdict: Verdict
+) -> None:
+    program, is_own = flow.route.receiver, flow.target in restarted
     figures = (verdict.own if is_own else verdict.others)[program]
     repeated = len(flow.arrivals) - len(dict(flow.arrivals))
     figures.lost += len(lost)
@@ -177,11 +202,11 @@ def _judge_receiver(flow: Flow, lost: set[int], restarted: str, verdict: Verdict
         verdict.violations.append(f"{flow}: {repeated} repeated")
 
 
-def _note_pause(flow: Flow, restarted: str, verdict: Verdict) -> None:
+def _note_pause(flow: Flow, restarted: Collection[str], verdict: Verdict) -> None:
     """A flow to or from the restarted host shows the pause of the program there."""
-    if flow.target == restarted:
+    if flow.target in restarted:
         paused = [verdict.own[flow.route.receiver]]
-    elif flow.source == restarted:
+    elif flow.source in restarted:
         paused = [verdict.own[flow.route.sender]]
     else:
         paused = [verdict.others[flow.route.sender], verdict.others[flow.route.receiver]]

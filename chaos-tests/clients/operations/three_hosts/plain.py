@@ -3,7 +3,8 @@
     plain.py HOST SOURCE REQUEST_PAUSE PORTS
 
 It receives from the host SOURCE, and prints the events of ledger.py. On stdin, `reopen` replaces
-the REQ socket, `stall` fills a subscriber that never reads, and `unstall` closes that one.
+the REQ socket, `stall` fills a subscriber that never reads, and `unstall` closes that one. `slow`
+lowers the rate of the PUB socket, and `fast` restores it.
 """
 
 import itertools
@@ -21,6 +22,8 @@ PORTS = json.loads(sys.argv[4])
 TICK_SECONDS = 1 / 200
 # Ticks between two orders, tasks and reports. The other messages of the PUB socket are quotes.
 ORDER_TICKS, TASK_TICKS, REPORT_TICKS = 5, 4, 40
+# Ticks between two messages of the PUB socket. At the slow rate, its queue outlasts an outage.
+PUB_TICKS = {"fast": 1, "slow": 20}
 
 
 def connect(kind: int, port: int = 5555, **options: int) -> zmq.Socket[bytes]:
@@ -48,6 +51,7 @@ class Programs:
         durable.subscribe("order")
         self.receivers = {"sub": sub, "durable": durable, "pull": pull}
         self.stalled: zmq.Socket[bytes] | None = None
+        self.pub_ticks = PUB_TICKS["fast"]
         self.requests, self.poller = itertools.count(), zmq.Poller()
         self.poller.register(self.rep, zmq.POLLIN)
         self.poller.register(0, zmq.POLLIN)
@@ -65,7 +69,8 @@ class Programs:
         self.record("sent", message)
 
     def tick(self, number: int) -> None:
-        self.send(self.pub, "quote" if number % ORDER_TICKS else "order", number)
+        if number % self.pub_ticks == 0:
+            self.send(self.pub, "quote" if number % ORDER_TICKS else "order", number)
         if number % TASK_TICKS == 0:
             # A program of its own would block here.
             with suppress(zmq.Again):
@@ -98,6 +103,8 @@ class Programs:
             self.poller.unregister(self.req)
             self.req.close(0)
             self.open_requester()
+        elif line in PUB_TICKS:
+            self.pub_ticks = PUB_TICKS[line]
         elif line == "stall":
             if not self.stalled:
                 self.stalled = connect(zmq.SUB, rcvhwm=1, rcvbuf=4096)
