@@ -52,10 +52,12 @@ def wait_for_no_consumer(node: Node, queue: str) -> None:
     lab.until("the consumer's end", lambda: not node.find("queues", queue).get("workers"))
 
 
-def watch_starts(play: Play, node: Node, subject: str, start: Callable[[], None]) -> None:
-    with play.watch("consumer_restarting", node, beside=["queue_without_workers"]) as finding:
+def watch_starts(
+    play: Play, name: str, node: Node, subject: str, start: Callable[[], None]
+) -> None:
+    with play.watch(name, node, beside=["queue_without_workers"]) as finding:
         for _ in range(STARTS):
-            assert not node.metric("zmesh_finding", "consumer_restarting"), "it is reported early"
+            assert not node.metric("zmesh_finding", name), "it is reported early"
             start()
         finding.appears(subject, says=f"{STARTS} short connections")
         start_anew(node)
@@ -71,7 +73,7 @@ def a_pull_program_keeps_crashing_at_its_start(play: Play) -> None:
             play.run(a, "push", "jobs", "invoice", "--ack")
         fail_to_start(a, "jobs", play.socket(zmq.PULL), address)
 
-    watch_starts(play, a, "jobs", start)
+    watch_starts(play, "consumer_restarting", a, "jobs", start)
 
 
 @scene("consumer_restarting")
@@ -88,4 +90,4 @@ def a_durable_subscriber_keeps_crashing_at_its_start(play: Play) -> None:
             play.run(a, "pub", "sale", "invoice", "--ack")
         fail_to_start(a, queue, play.socket(zmq.SUB, subscribe=b"sale"), address)
 
-    watch_starts(play, a, "$group.billing", start)
+    watch_starts(play, "consumer_restarting", a, "$group.billing", start)

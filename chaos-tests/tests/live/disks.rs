@@ -78,6 +78,8 @@ fn a_mesh_stops_as_a_whole_and_returns_with_its_groups_and_dead_letters() {
         .send_multipart(["$zmesh.reject", &id, "why"], 0)
         .unwrap();
     ask(&["$zmesh.subscribe", "news", "desk", "1"]);
+    // The drains would wait for a member that has the message.
+    printed(node, &["queue", "pause", "$group.desk news"]);
     printed(node, &["pub", "news", "before", "--ack"]);
     assert!(printed(node, &["queues"]).contains("2 of 2"));
     wait::until_true("the dead letter", || {

@@ -152,9 +152,16 @@ fn the_reply_of_a_worker_that_was_paused_reaches_its_requester() {
     let mut paused = Raw::modern(site.address(0, 1).trim_start_matches("tcp://"), "REP");
     let requester = connected(REQ, &site.address(0, 0));
     send(&requester, &["request"]);
-    while paused.frame().1 != b"request" {}
+    let mut reply = Vec::new();
+    loop {
+        match paused.frame() {
+            (_, body) if body == b"request" => break,
+            (1, address) => reply.extend(frame(&address, true)),
+            _ping => {}
+        }
+    }
     site.node(0).logged("does not answer PINGs");
-    paused.send(&[frame(b"", true), frame(b"late", false)].concat());
+    paused.send(&[reply, frame(b"late", false)].concat());
     assert_eq!(next_text(&requester), ["late"]);
     site.node(0).wait_workers("resize", 1);
 }
