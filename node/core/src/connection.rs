@@ -112,6 +112,8 @@ pub enum Output {
     /// A program has taken from the backlog of this queue or group, and has ended soon after its
     /// start. Call [`EarlyEnds::note`].
     EndedEarly(Bytes),
+    /// A plain requester gets its last reply. Call [`Draining::note_dismissed`].
+    Dismissed(Entrance),
     /// End the node's side of the connection, and keep reading.
     HalfClose,
     /// Close the connection.

@@ -13,6 +13,7 @@ mod disk;
 mod draining;
 mod edges;
 mod endpoints;
+mod former_prefixes;
 mod handle;
 mod http;
 mod incomplete;
@@ -56,6 +57,7 @@ pub(crate) use self::disk::{Storage, store};
 use self::draining::DrainState;
 pub(crate) use self::draining::entrance;
 pub(crate) use self::endpoints::{EndpointState, State};
+pub(crate) use self::former_prefixes::FormerPrefixes;
 pub use self::handle::DataHandle;
 pub(crate) use self::handle::Query;
 pub use self::http::{

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use zmesh_core::connection::{
-    Acks, Connection, Facts, Host, Input, Interest, Output, Socket, Write,
+    Acks, Connection, Entrance, Facts, Host, Input, Interest, Output, Socket, Write,
 };
 use zmesh_core::core;
 use zmesh_core::mesh::ClientId;
@@ -25,6 +25,8 @@ const HEARTBEAT_TIMEOUT: Time = Time::from_millis(7500);
 pub(super) struct Session {
     pub(super) client: ClientId,
     pub(super) connection: Connection,
+    /// Set when it gets its last reply, until the drain has been told.
+    pub(super) dismissed: Option<Entrance>,
     pipe: Pipe,
     identity: Bytes,
     is_library: bool,
@@ -45,6 +47,7 @@ impl Session {
         Self {
             client: at.1,
             connection,
+            dismissed: None,
             pipe,
             is_library: !matches!(hello, Command::Plain(_)),
             identity: match hello {
@@ -240,6 +243,7 @@ impl Session {
             Output::Stalled(is_stalled) => {
                 node.core.handle_stalled(self.client, is_stalled, node.now);
             }
+            Output::Dismissed(entrance) => self.dismissed = Some(entrance),
             Output::HalfClose => {
                 self.queue(&Command::Fin.encode());
                 self.is_corked = false;

@@ -108,7 +108,11 @@ impl Data {
             now,
             outside,
         };
-        if session.serve(node).is_break() {
+        let flow = session.serve(node);
+        if let Some(entrance) = session.dismissed.take() {
+            self.sessions.draining.note_dismissed(entrance, now);
+        }
+        if flow.is_break() {
             self.close_session(client, now, outside);
         }
     }

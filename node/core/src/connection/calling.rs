@@ -59,10 +59,15 @@ impl Caller {
     /// Lets the drain wait for the next request, if the program is in the middle of its calls. That
     /// depends on its usual pauses, and takes `most` at most.
     pub(super) fn expect_request(&mut self, most: Time, now: Time) {
+        if let Some(until) = &mut self.expected_until {
+            *until = (now + most).min(*until);
+            return;
+        }
+
         let wait = (2 * self.longest_pause).clamp(NEXT_CALL_WITHIN, most);
         let is_active = self.active_at().is_some_and(|at| now < at + wait);
         if is_active && !self.has_last_reply() {
-            self.expected_until.get_or_insert(now + wait);
+            self.expected_until = Some(now + wait);
         }
     }
 
@@ -83,6 +88,8 @@ impl Caller {
             return;
         }
         (self.last_reply, self.expected_until) = (LastReply::Queued, None);
+        let entrance = context.client.profile.entrance.clone();
+        context.output(Output::Dismissed(entrance));
 
         let profile = &context.client.profile;
         let is_short = context.socket.unwritten <= SHORT_REPLY_BYTES;
@@ -196,5 +203,15 @@ mod tests {
             let expected = wait.map(|it| now + Time::from_millis(it));
             assert_eq!(caller.deadline(), expected, "{pause} {idle}");
         }
+    }
+
+    #[test]
+    fn a_drain_that_is_out_of_time_shortens_its_wait() {
+        let (mut caller, now) = (Caller::default(), Time::from_secs(1));
+        caller.note_request(Time::ZERO);
+        caller.note_request(now);
+        caller.expect_request(MAX_CALL_PAUSE, now);
+        caller.expect_request(NEXT_CALL_WITHIN, now);
+        assert_eq!(caller.deadline(), Some(now + NEXT_CALL_WITHIN));
     }
 }

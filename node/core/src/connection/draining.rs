@@ -81,6 +81,15 @@ impl Draining {
         }
     }
 
+    /// Closes the way by which a requester would return at once, because it gets its last reply.
+    /// Until then, other programs can still come in there.
+    pub fn note_dismissed(&mut self, entrance: Entrance, now: Time) {
+        if entrance.endpoint.is_none() {
+            self.closed_until = now + PORT_PAUSE;
+        }
+        self.stopped.insert(entrance);
+    }
+
     /// Begins the drain.
     pub fn begin(&mut self, all: impl Iterator<Item: DerefMut<Target = Connection>>, now: Time) {
         self.enter(DrainPhase::Serving, all, now);
@@ -179,10 +188,11 @@ impl Draining {
 
     fn stop(&mut self, clients: impl Iterator<Item: DerefMut<Target = Connection>>) {
         for mut client in clients {
-            self.stopped.insert(client.client.profile.entrance.clone());
-            match &mut client.caller {
-                Some(caller) => caller.stop(),
-                None => client.closing.stop(),
+            if let Some(caller) = &mut client.caller {
+                caller.stop();
+            } else {
+                self.stopped.insert(client.client.profile.entrance.clone());
+                client.closing.stop();
             }
         }
     }

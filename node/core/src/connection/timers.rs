@@ -87,8 +87,9 @@ pub(super) const NEXT_CALL_WITHIN: Time = Time::from_millis(300);
 /// The requesters that are already disconnected wait meanwhile.
 pub(super) const MAX_CALL_PAUSE: Time = Time::from_secs(2);
 
-/// The client port closes for this long when the drain begins to disconnect its REQ sockets. Most
-/// drains are over by then. A longer one needs the port for HTTP, and for the calls of its workers.
+/// The client port closes for this long when the drain begins to disconnect its REQ sockets, and
+/// again with each last reply. Most drains are over by then. A longer one needs the port for HTTP,
+/// and for the calls of its workers.
 pub(super) const PORT_PAUSE: Time = Time::from_secs(1);
 
 /// The last byte of a requester's last reply follows this long after the rest has arrived, so that

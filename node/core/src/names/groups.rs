@@ -8,6 +8,11 @@ pub(crate) use super::timers::RENEWAL_TIMEOUT;
 /// The prefix that marks a subscription, or the name of a work queue, as that of a group.
 pub const GROUP: &[u8] = b"$group.";
 
+/// A consumer's former prefix counts as given up after so many starts that have ended within their
+/// wait for it. A program that ends at a short silence would otherwise never get anything. systemd
+/// gives up a program that crashes after five starts.
+pub const MOST_SHORT_STARTS: usize = 6;
+
 /// Builds `$group.GROUP PREFIX`, which names a group's subscription to a topic prefix, and its work
 /// queue. All queues of a group have the same owner, because the partition depends only on the part
 /// before the first space.

@@ -1,6 +1,7 @@
 //! Unchanged programs that are slow, leave requests unanswered, or wait while other nodes die.
 
 mod bursts;
+mod callers;
 mod drains;
 mod durable;
 mod pullers;

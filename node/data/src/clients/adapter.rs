@@ -8,6 +8,7 @@ use zmesh_core::connection::Interest;
 use zmesh_core::names::MAX_PREFIX_BYTES;
 use zmesh_core::pubsub::SubscribeError;
 
+use crate::driver::FormerPrefixes;
 use crate::settings::{Endpoint, SocketType};
 use crate::zmtp::frames::{Item, Span, WIDEST, frames, item_at, put_header};
 
@@ -16,12 +17,6 @@ const COPIED_BYTES: usize = 4 << 10;
 
 /// The prefixes of one program may have this many bytes together.
 const MOST_PREFIX_BYTES: usize = 16 << 20;
-
-/// How many prefixes an endpoint remembers for its program's next start.
-const MOST_FORMER_PREFIXES: usize = 1000;
-
-/// The prefixes that a starting program may renew. `None` if they are unknown.
-type FormerPrefixes = Option<BTreeSet<Vec<u8>>>;
 
 /// For the messages of a publisher or pusher.
 #[derive(Debug)]
@@ -105,7 +100,7 @@ impl Export {
             asked_bytes: 0,
             active: BTreeMap::new(),
             longest: 0,
-            former: None,
+            former: FormerPrefixes::default(),
         })
     }
 
@@ -115,15 +110,8 @@ impl Export {
 
     /// The prefixes for the next connection. A program that `is_starting` has given none up.
     pub(super) fn end(self, is_starting: bool) -> FormerPrefixes {
-        if self.active.is_empty() {
-            return self.former;
-        }
-        let mut prefixes = match is_starting {
-            true => self.former?,
-            false => BTreeSet::new(),
-        };
-        prefixes.extend(self.active.into_keys());
-        (prefixes.len() <= MOST_FORMER_PREFIXES).then_some(prefixes)
+        self.former
+            .after_run(self.active.into_keys().collect(), is_starting)
     }
 
     /// The program subscribes. Returns the new subscriptions in the mesh.
@@ -215,13 +203,9 @@ impl Export {
         let (Some(_), Ok(Item::Message(span))) = (&self.topic, item_at(message, 0, WIDEST)) else {
             return Interest::Wanted;
         };
-        let was_subscribed = |topic: &[u8]| {
-            let former = self.former.as_ref();
-            former.is_none_or(|all| all.iter().any(|it| topic.starts_with(it)))
-        };
         match self.own_topic(message, &span) {
             Some(topic) if self.is_subscribed(topic) => Interest::Wanted,
-            Some(topic) if was_subscribed(topic) => Interest::Expected,
+            Some(topic) if self.former.may_cover(topic) => Interest::Expected,
             _ => Interest::Unwanted,
         }
     }
@@ -322,7 +306,7 @@ mod tests {
         };
         use Interest::*;
 
-        let failed = start(None, &["a"]);
+        let failed = start(FormerPrefixes::default(), &["a"]);
         let first = start(failed.end(true), &["a", "b"]);
         assert_eq!(interests(&first), [Wanted, Wanted, Expected, Unwanted]);
         let crashed = start(first.end(false), &["a"]);

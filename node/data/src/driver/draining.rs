@@ -85,6 +85,12 @@ impl Driver {
         self.draining.machine.borrow().open(id, profile, self.now())
     }
 
+    pub(crate) fn note_dismissed(&self, entrance: Entrance) {
+        let mut machine = self.draining.machine.borrow_mut();
+        machine.note_dismissed(entrance, self.now());
+        self.draining.changed.notify_waiters();
+    }
+
     pub(crate) fn count_crossed(&self, requests: usize) {
         if self.drain_phase() != DrainPhase::Running {
             self.draining.crossed.update(|it| it + requests);

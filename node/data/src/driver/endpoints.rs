@@ -1,13 +1,12 @@
 //! The state of the node's endpoints, which their tasks, their connections and the reports share.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Time};
 
-use super::{Driver, Handle};
+use super::{Driver, FormerPrefixes, Handle};
 use crate::report;
 use crate::settings::{Endpoint, Role, SocketType};
 use crate::zmtp::CloseReason;
@@ -24,7 +23,7 @@ pub struct EndpointState {
     pub(crate) is_removed: Cell<bool>,
     pub(crate) connections: Cell<u32>,
     /// Its subscriber's last prefixes. A connection takes them while it lasts, as it may add some.
-    pub(crate) former: RefCell<Option<BTreeSet<Vec<u8>>>>,
+    pub(crate) former: RefCell<FormerPrefixes>,
     state: Cell<(State, Time)>,
     last_error: RefCell<Option<(String, Time)>>,
 }

@@ -111,6 +111,7 @@ impl Session<'_> {
             Output::Renumber => self.renumber(),
             Output::DialAgain => self.ask_for_successor(),
             Output::EndedEarly(name) => self.report_early_end(&name),
+            Output::Dismissed(entrance) => self.driver.note_dismissed(entrance),
             Output::HalfClose => self.pipe.end(),
             Output::Close(Reason::Leaving) => return Err(CloseReason::Leaving),
             Output::Close(Reason::HeartbeatTimeout) => return Err(CloseReason::HeartbeatTimeout),

@@ -1,13 +1,8 @@
 //! Lets a group's queue wait for a starting consumer, which subscribes to one prefix after another.
 
 use crate::mesh::{Awake, WorkerId};
-use crate::names::groups::RENEWAL_TIMEOUT;
+use crate::names::groups::{MOST_SHORT_STARTS, RENEWAL_TIMEOUT};
 use crate::queues::timers::SUBSCRIPTIONS_ARRIVE_WITHIN;
-
-/// A prefix counts as given up after so many starts that have ended within their wait. A program
-/// that ends at a short silence would otherwise never get anything. systemd gives up a program that
-/// crashes after five starts.
-const MOST_SHORT_STARTS: usize = 6;
 
 /// **Invariant:** a queue without workers waits until its prefix counts as given up. From then on,
 /// it waits only for the subscriptions that a program makes at once.
