@@ -343,12 +343,15 @@ groups:
             zmesh:owner_bytes:after_loss{setting="kept-size"} / ignoring (edge, setting) group_left () zmesh_kept_limit_bytes
             unless on (job, cluster, node) (zmesh_finding_muted{finding="no_room_after_loss", subject="*"} or label_replace(zmesh_finding_muted{finding="no_room_after_loss"}, "node", "$1", "subject", "(.+)"))
             unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0)
+            or
+            zmesh:owner_bytes:disk_after_loss / ignoring (edge, setting) group_left () (zmesh_disk_free_bytes + zmesh_disk_file_bytes)
+            unless on (job, cluster, node) (zmesh_finding_muted{finding="no_room_after_loss", subject="*"} or label_replace(zmesh_finding_muted{finding="no_room_after_loss"}, "node", "$1", "subject", "(.+)"))
           ) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: after the loss of a node, another would need {{ $value | humanizePercentage }} of its {{ $labels.setting }}"
-          description: "The other nodes lack the room for its tasks or last values. Raise `{{ $labels.setting }}` on all nodes, or add a node."
+          description: "The other nodes lack the room for its tasks or last values. {{ if eq $labels.setting `data-dir` }}Enlarge their disks{{ else }}Raise `{{ $labels.setting }}` on all nodes{{ end }}, or add a node."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnoroomafterloss'
 
   # Generated from node/src/findings/catalogue by `cargo run -p chaos-tests -- alerts`. Do not edit below.
@@ -505,6 +508,21 @@ groups:
           summary: '{{ $labels.node }}: A node lacks the memory for last values that it should have{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: give it more memory, or add a node.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshvalueslackmemory'
+      - alert: ZmeshWritesSlowed
+        expr: zmesh_finding{finding="writes_slowed"} > 0
+        for: 5m
+        labels: { severity: ticket, finding: writes_slowed }
+        annotations:
+          summary: '{{ $labels.node }}: A node slows the acked writes of the mesh, because their keys fill its memory{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: give it more memory.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshwritesslowed'
+      - alert: ZmeshTombstonesDropped
+        expr: zmesh_finding{finding="tombstones_dropped"} > 0
+        labels: { severity: ticket, finding: tombstones_dropped }
+        annotations:
+          summary: '{{ $labels.node }}: A node forgets deletions of last values early{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: raise kept-size, or let values expire with keep-for instead of deleting them.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtombstonesdropped'
       - alert: ZmeshDataAtRisk
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="data_at_risk"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
@@ -655,6 +673,14 @@ groups:
           summary: '{{ $labels.node }}: An endpoint is down{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: `zmesh check` names its address and its last error.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshendpointdown'
+      - alert: ZmeshDeliveriesWait
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="deliveries_wait"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1m
+        labels: { severity: ticket, finding: deliveries_wait, node: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A node that was away delivers no tasks until a member has said which are finished{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: wait while that member loads its disk; otherwise check its link, or restart it.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdeliverieswait'
       - alert: ZmeshQueuePaused
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_paused"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1h

@@ -374,6 +374,25 @@ tests:
       - { series: 'zmesh_tasks_budget_bytes{cluster="lone", node="f", instance="f"}', values: "100x12" }
       - { series: 'zmesh_kept_bytes{cluster="lone", node="f", instance="f"}', values: "80x12" }
       - { series: 'zmesh_kept_limit_bytes{cluster="lone", node="f", instance="f"}', values: "100x12" }
+      # The disk of k cannot take the tasks of i.
+      - { series: 'zmesh_ready{cluster="disks", node="i", instance="i"}', values: "1x12" }
+      - { series: 'zmesh_partitions_owned{cluster="disks", node="i", instance="i"}', values: "1x12" }
+      - { series: 'zmesh_tasks_open_bytes{cluster="disks", node="i", instance="i"}', values: "50x12" }
+      - { series: 'zmesh_kept_bytes{cluster="disks", node="i", instance="i"}', values: "0x12" }
+      - { series: 'zmesh_disk_free_bytes{cluster="disks", node="i", instance="i"}', values: "1000x12" }
+      - { series: 'zmesh_disk_file_bytes{cluster="disks", node="i", instance="i"}', values: "10x12" }
+      - { series: 'zmesh_ready{cluster="disks", node="j", instance="j"}', values: "1x12" }
+      - { series: 'zmesh_partitions_owned{cluster="disks", node="j", instance="j"}', values: "1x12" }
+      - { series: 'zmesh_tasks_open_bytes{cluster="disks", node="j", instance="j"}', values: "0x12" }
+      - { series: 'zmesh_kept_bytes{cluster="disks", node="j", instance="j"}', values: "0x12" }
+      - { series: 'zmesh_disk_free_bytes{cluster="disks", node="j", instance="j"}', values: "1000x12" }
+      - { series: 'zmesh_disk_file_bytes{cluster="disks", node="j", instance="j"}', values: "10x12" }
+      - { series: 'zmesh_ready{cluster="disks", node="k", instance="k"}', values: "1x12" }
+      - { series: 'zmesh_partitions_owned{cluster="disks", node="k", instance="k"}', values: "1x12" }
+      - { series: 'zmesh_tasks_open_bytes{cluster="disks", node="k", instance="k"}', values: "0x12" }
+      - { series: 'zmesh_kept_bytes{cluster="disks", node="k", instance="k"}', values: "0x12" }
+      - { series: 'zmesh_disk_free_bytes{cluster="disks", node="k", instance="k"}', values: "70x12" }
+      - { series: 'zmesh_disk_file_bytes{cluster="disks", node="k", instance="k"}', values: "10x12" }
       # This mesh lacks room already.
       - { series: 'zmesh_ready{cluster="over", node="g", instance="g"}', values: "1x12" }
       - { series: 'zmesh_partitions_owned{cluster="over", node="g", instance="g"}', values: "1x12" }
@@ -393,6 +412,11 @@ tests:
             exp_annotations:
               summary: "cluster m: after the loss of a node, another would need 110% of its tasks-budget"
               description: "The other nodes lack the room for its tasks or last values. Raise `tasks-budget` on all nodes, or add a node."
+              runbook_url: "docs/runbook.md#zmeshnoroomafterloss"
+          - exp_labels: { severity: ticket, cluster: disks, setting: data-dir }
+            exp_annotations:
+              summary: "cluster disks: after the loss of a node, another would need 125% of its data-dir"
+              description: "The other nodes lack the room for its tasks or last values. Enlarge their disks, or add a node."
               runbook_url: "docs/runbook.md#zmeshnoroomafterloss"
           - exp_labels: { severity: ticket, cluster: m, setting: kept-size }
             exp_annotations:

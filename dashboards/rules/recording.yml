@@ -151,6 +151,18 @@ groups:
           or zmesh:owner_bytes{setting="kept-size"} / (1 - zmesh:owner_bytes:fullest_other
             / on (job, cluster, edge, setting) group_left () clamp_min(sum by (job, cluster, edge, setting) (zmesh:owner_bytes), 1))
             and on (job, cluster, edge, setting) count by (job, cluster, edge, setting) (zmesh:owner_bytes) > 2
+      # The tasks on its disk after that loss, if they spread evenly. Replicas count.
+      - record: zmesh:owner_bytes:even_after_loss
+        expr: |
+          0 * zmesh:owner_bytes{setting="tasks-budget"} + on (job, cluster, edge, setting) group_left ()
+            2 * sum by (job, cluster, edge, setting) (zmesh:owner_bytes) / (count by (job, cluster, edge, setting) (zmesh:owner_bytes) - 1)
+      # The space that its disk then needs. A large queue does not spread, and the database takes up to twice the size of its data.
+      - record: zmesh:owner_bytes:disk_after_loss
+        expr: |
+          label_replace(2 * (
+            (zmesh:owner_bytes + zmesh:owner_bytes:fullest_other > zmesh:owner_bytes:even_after_loss or zmesh:owner_bytes:even_after_loss)
+            + ignoring (setting) zmesh:owner_bytes:after_loss{setting="kept-size"}
+          ), "setting", "data-dir", "", "")
 
   # Generated from node/src/findings/catalogue by `cargo run -p chaos-tests -- alerts`. Do not edit below.
   - name: zmesh-finding-info
@@ -229,7 +241,13 @@ groups:
         labels: { finding: values_lack_memory, runbook: zmeshvalueslackmemory, title: 'A node lacks the memory for last values that it should have', remedy: 'give it more memory, or add a node' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: no_room_after_loss, runbook: zmeshnoroomafterloss, title: 'Tasks or last values would not fit after the loss of a node', remedy: 'raise tasks-budget or kept-size, or add a node' }
+        labels: { finding: writes_slowed, runbook: zmeshwritesslowed, title: 'A node slows the acked writes of the mesh, because their keys fill its memory', remedy: 'give it more memory' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: tombstones_dropped, runbook: zmeshtombstonesdropped, title: 'A node forgets deletions of last values early', remedy: 'raise kept-size, or let values expire with keep-for instead of deleting them' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: no_room_after_loss, runbook: zmeshnoroomafterloss, title: 'Tasks or last values would not fit after the loss of a node', remedy: 'raise tasks-budget or kept-size, enlarge the disk, or add a node' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks. Only if these are gone for good, restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
@@ -293,6 +311,9 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: endpoint_down, runbook: zmeshendpointdown, title: 'An endpoint is down', remedy: '`zmesh check` names its address and its last error' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: deliveries_wait, runbook: zmeshdeliverieswait, title: 'A node that was away delivers no tasks until a member has said which are finished', remedy: 'wait while that member loads its disk; otherwise check its link, or restart it' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_paused, runbook: zmeshqueuepaused, title: 'A work queue is paused', remedy: '`zmesh queue resume` ends that' }

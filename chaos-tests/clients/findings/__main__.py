@@ -22,6 +22,7 @@ MODULES = [
     "work",
     "backlogs",
     "storage",
+    "history",
     "settings",
     "edges",
     "losses",

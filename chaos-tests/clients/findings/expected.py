@@ -35,6 +35,7 @@ MINOR = {
     "service_unknown",
     "single_copy",
     "tasks_too_old",
+    "tombstones_dropped",
     "values_nearly_full",
 }
 PAGES = {

@@ -5,7 +5,7 @@ import zmq
 
 from .machines import GOSSIP_PORT, LINK_PORT
 from .scene import Play, scene
-from .work import push_later
+from .work import push_later, queue_of
 
 
 @scene("member_unreachable", seconds=15)
@@ -73,6 +73,22 @@ def messages_wait_for_a_slow_line(play: Play) -> None:
         for number in range(16):
             publisher.send("$zmesh.publish", str(number), "scans", "x" * 1_000_000)
         finding.appears(b)
+        b.fast_line()
+
+
+@scene("deliveries_wait", seconds=25)
+def a_node_returns_behind_a_slow_line(play: Play) -> None:
+    a, b = play.mesh(2, remote=True, link_compression="off", max_message="16MiB")
+    for node in [a, b]:
+        push_later(play, a, queue_of(node), 1)
+    with play.watch("deliveries_wait", a, beside=["link_lossy", "link_backlog"]) as finding:
+        b.slow_line()
+        # The answer to the node's barrier waits behind the replica of this task.
+        play.peer(a).send("$zmesh.push-later", "large", queue_of(a), "3600000", "x" * 12_000_000)
+        b.pause()
+        lab.until("a suspicion", lambda: a.metric("zmesh_finding", "member_suspect"))
+        b.resume()
+        finding.appears(a, says=f"{b.name} delivers no tasks")
         b.fast_line()
 
 

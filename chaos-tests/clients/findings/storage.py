@@ -174,3 +174,14 @@ def a_small_host_joins(play: Play) -> None:
         finding.appears(b)
         b.restart(memory_limit=None)
         lab.wait_for_mesh([a, b])
+
+
+@scene("no_room_after_loss", seconds=10)
+def a_disk_could_not_take_the_tasks_of_a_neighbour(play: Play) -> None:
+    a, _, c = play.mesh(3, disk=True)
+    push_later(play, a, "scans", 30, 500_000)
+    with play.watch("no_room_after_loss", a, beside=["disk_nearly_full"]) as finding:
+        used = (c.disk / "zmesh.redb").stat().st_size
+        (c.disk / "ballast").write_bytes(bytes(shutil.disk_usage(c.disk).free + used - (28 << 20)))
+        finding.appears(c, says="on its disk")
+        (c.disk / "ballast").unlink()

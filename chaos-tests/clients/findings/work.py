@@ -18,6 +18,13 @@ def serve(play: Play, node: Node, service: str, *how: str) -> lab.Process:
     return worker
 
 
+def queue_of(node: Node) -> str:
+    """The name of a queue that this node owns."""
+    names = (f"jobs{it}" for it in itertools.count())
+    owners = ((it, json.loads(node.http(f"/api/v1/owner?topic={it}"))["owner"]) for it in names)
+    return next(name for name, owner in owners if owner == node.name)
+
+
 def push_later(play: Play, node: Node, queue: str, count: int, size: int = 1) -> None:
     """Delayed tasks need no worker."""
     pusher = play.peer(node)
@@ -221,12 +228,6 @@ def tasks_keep_being_rejected(play: Play) -> None:
 @scene("no_room_after_loss", "tasks_over_budget", seconds=15)
 def one_node_cannot_hold_the_tasks_of_two(play: Play) -> None:
     a, b = play.mesh(2, tasks_budget="1MiB")
-    names = (f"jobs{it}" for it in itertools.count())
-
-    def queue_of(node: Node) -> str:
-        owners = ((it, json.loads(a.http(f"/api/v1/owner?topic={it}"))["owner"]) for it in names)
-        return next(name for name, owner in owners if owner == node.name)
-
     with (
         play.watch("no_room_after_loss", a) as in_advance,
         play.watch("tasks_over_budget", a, ["seeds_gone", "queue_full", "single_copy"]) as now,

@@ -75,6 +75,7 @@ impl Sources {
             Some(("size", source)) => size(self.value(source)?),
             Some(("time", source)) => time(self.value(source)?),
             Some(("count", source)) => count(self.value(source)?),
+            Some(("fraction", source)) => format!("1/{}", self.value(source)?),
             Some(("key", name)) if self.defaults.contains_key(name) => match name.split_once('.') {
                 Some((table, key)) => format!("`{key}` in `[[{table}]]`"),
                 None => format!("`{name}`"),

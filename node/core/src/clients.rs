@@ -6,9 +6,11 @@ pub(crate) mod cancelling;
 mod commands;
 mod members;
 mod notices;
+mod pacing;
 pub(crate) mod pushing;
 mod replies;
 mod rights;
+mod timers;
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -22,6 +24,7 @@ use zmesh_zmtp::parts::Parts;
 use self::answers::refuse;
 use self::members::Members;
 use self::notices::Notices;
+use self::pacing::Pacing;
 use self::pushing::Enveloped;
 use self::replies::Replies;
 use self::rights::Rights;
@@ -176,6 +179,7 @@ pub(crate) struct Clients {
     notified_at_edge: BTreeSet<ClientId>,
     notices: Notices,
     replies: Replies,
+    pub(crate) pacing: Pacing,
 }
 
 impl Clients {
@@ -189,6 +193,7 @@ impl Clients {
             notified_at_edge: BTreeSet::new(),
             notices: Notices::default(),
             replies: Replies::new(reply_bytes),
+            pacing: Pacing::default(),
         }
     }
 
@@ -254,8 +259,9 @@ impl Clients {
                 let has_tasks = patterns.queues.in_flight_of(client) > 0;
                 // Keep reading from a service's worker even if there is no room for its pushes,
                 // because requesters wait for its replies.
-                let may_push =
-                    || self.may_push(patterns, client) || patterns.services.serves(client);
+                let may_write =
+                    || self.may_push(patterns, client) && !self.pacing.is_paused(client);
+                let may_push = || may_write() || patterns.services.serves(client);
                 let has_room = || patterns.services.may_read(client) && may_push();
                 (has_tasks || has_room()) && patterns.router.may_read_dealer(client)
             }
@@ -364,6 +370,7 @@ impl Clients {
         patterns.queues.handle_share(client, None);
         self.members.close(client);
         self.replies.close(client);
+        self.pacing.forget(client);
         self.notified_at_edge.remove(&client);
         self.notices.handle_closed(client);
         match kind {

@@ -18,6 +18,7 @@ mod edges;
 mod leaving;
 mod links;
 mod members;
+mod memory;
 mod mesh;
 mod moves;
 mod output;
@@ -38,6 +39,7 @@ pub use crate::edges::{
     UplinkStatus,
 };
 pub use crate::endpoints::Endpoints;
+use crate::memory::Budgets;
 use crate::mesh::{ClientId, Coverage, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 pub use crate::patterns::{Limits, Turn};
@@ -63,6 +65,7 @@ pub struct Core {
     deletions: Deletions,
     tunnels: tunnels::State,
     barriers: Barriers,
+    budgets: Budgets,
     course: Option<moves::Course>,
     /// The value of `Absences::changes` when the driver was last told to send the peers news about
     /// absent members. A different value means that there is more news to send.
@@ -79,6 +82,7 @@ impl Core {
             tunnels: tunnels::State::default(),
             course: None,
             barriers: Barriers::default(),
+            budgets: Budgets::default(),
             announced: 0,
         }
     }
@@ -146,10 +150,7 @@ impl Core {
             }
             Input::Rules(rules) => self.base.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),
-            Input::Memory(limit) => {
-                patterns.values.handle_memory(limit);
-                self.tunnels.handle_memory(limit);
-            }
+            Input::Memory(limit) => self.take_memory(limit),
             Input::MinCopies(copies) => self.take_min_copies(copies),
             Input::Busy(is_busy) => router.handle_busy(is_busy),
             Input::Event { name, json } => router.handle_event(name, json, now),
@@ -400,6 +401,7 @@ impl Core {
                 .handle_timeout(&mut self.base.context.sessions, now);
             self.review_groups();
             self.review_rules();
+            self.review_keys();
             self.tunnels(now).handle_tick();
             self.edges.handle_tick(&mut self.base);
         }

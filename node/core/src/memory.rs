@@ -4,6 +4,7 @@
 //! buffer in memory: a hundred bytes that wait for a slow node or subscriber would occupy a quarter
 //! of a megabyte, and no budget would include it.
 
+mod budgets;
 mod partition_map;
 mod prefetch;
 mod shrink;
@@ -15,6 +16,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
+pub use self::budgets::Usage;
+pub(crate) use self::budgets::{Budgets, KEY_BYTES, RANGE_BYTES};
 pub(crate) use self::partition_map::{PartitionMap, RadixKey};
 pub(crate) use self::prefetch::prefetch;
 pub(crate) use self::shrink::Shrink;

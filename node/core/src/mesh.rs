@@ -11,6 +11,7 @@ mod disks;
 mod ids;
 mod min_copies;
 mod mix;
+mod news;
 mod placement;
 mod recovery;
 mod state;
@@ -31,6 +32,7 @@ use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance};
 pub(crate) use self::mix::mix;
+use self::news::News;
 use self::placement::Sites;
 use self::recovery::Recovery;
 pub(crate) use self::state::{PeerState, Standing};
@@ -85,6 +87,7 @@ pub struct Mesh {
     /// of the latest barrier.
     barriers: u64,
     recovery: Recovery,
+    news: News,
     pause: Option<Pause>,
     /// The total length of this node's pauses, by which `Awake` time lags.
     paused: Time,
@@ -95,6 +98,8 @@ pub struct Mesh {
     received_at: Time,
     coverage: Coverage,
     incomplete_since: Option<Time>,
+    /// Followers and watchers wait for absent members, although gets no longer do.
+    is_in_doubt: bool,
     /// For the latest process whose data counts as lost: a time, and how long it was away then.
     loss: Option<(Time, Time)>,
     has_own_disk: bool,
@@ -117,6 +122,7 @@ impl Mesh {
             contacts: BTreeMap::new(),
             barriers: 0,
             recovery: Recovery::at_start(),
+            news: News::default(),
             pause: None,
             paused: Time::ZERO,
             record: None,
@@ -124,6 +130,7 @@ impl Mesh {
             received_at: Time::ZERO,
             coverage: Coverage::Complete,
             incomplete_since: None,
+            is_in_doubt: false,
             loss: None,
             has_own_disk: false,
             is_disk_lost: false,
@@ -392,6 +399,19 @@ impl Mesh {
     /// Whether the live nodes have all data, as [`Absences`] has last judged it.
     pub fn coverage(&self) -> Coverage {
         self.coverage
+    }
+
+    /// The coverage for followers and watchers. A complete answer would make them delete state, or
+    /// void their cursors, so a node that is alone with `min-copies = 2` gives none.
+    pub(crate) fn strict_coverage(&self) -> Coverage {
+        match self.is_in_doubt {
+            true => Coverage::Partial,
+            false => self.coverage,
+        }
+    }
+
+    fn set_doubt(&mut self, is_in_doubt: bool) {
+        self.is_changed |= std::mem::replace(&mut self.is_in_doubt, is_in_doubt) != is_in_doubt;
     }
 
     /// Since when data may be missing at the live nodes; `None` while they have all data.

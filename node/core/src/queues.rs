@@ -64,6 +64,7 @@ use self::replica::Replicas;
 pub use self::stats::{Counts, DeadTask, FailingTasks, QueueStats, Stats};
 use self::timers::{EXPIRY_EVERY, SHORT_TASK_TIME};
 use self::worker::Workers;
+use crate::memory::Budgets;
 use crate::mesh::{Instance, Mesh, Time};
 pub use crate::output::DropReason;
 use crate::output::Output;
@@ -104,6 +105,10 @@ impl Queues {
     /// queued.
     pub fn handle_rules(&mut self, rules: &[WorkQueueRule]) {
         self.context.set_rules(rules);
+    }
+
+    pub(crate) fn handle_budgets(&mut self, budgets: Budgets) {
+        self.context.budgets = budgets;
     }
 
     /// The next output, oldest first. The driver must drain all outputs after each input.

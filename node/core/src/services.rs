@@ -32,6 +32,7 @@ mod leaving;
 mod links;
 mod majordomo;
 mod management;
+mod pages;
 mod pools;
 mod reads;
 mod reply;
@@ -60,6 +61,7 @@ pub(crate) use self::verbs::NO_PROXY;
 use self::verbs::Sender;
 use self::workers::Workers;
 pub(crate) use self::workers::{Pause, Socket};
+use crate::memory::Budgets;
 use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
@@ -115,6 +117,15 @@ impl Services {
     pub fn handle_page(&mut self, from: Instance, page: &Page, stale: &PartitionSet, now: Time) {
         self.context.now = now;
         self.gets.handle_page(&mut self.context, from, page, stale);
+    }
+
+    pub(crate) fn handle_budgets(&mut self, budgets: Budgets) {
+        self.context.budgets = budgets;
+    }
+
+    /// The bytes of the pages that followers have yet to read.
+    pub(crate) fn page_bytes(&self) -> usize {
+        self.reads.page_bytes()
     }
 
     /// Handles an owner's answer to the follower's read with this number.

@@ -369,6 +369,9 @@ impl Disk {
         let time = Time::from_millis(status.keeps_groups_ms);
         patterns.queues.keep_groups(time, now);
         context.mesh.handle_disk(from, status.has_disk, now);
+        context
+            .mesh
+            .handle_restoring(from, status.is_restoring, now);
         patterns.share_mesh(context);
         if let Some(storage) = &mut self.storage {
             storage.note_status(from, status.is_restoring, patterns.values.wall(now), now);

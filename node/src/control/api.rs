@@ -16,7 +16,7 @@ pub(super) mod queues;
 mod reach;
 mod requests;
 mod search;
-mod services;
+pub(super) mod services;
 mod summary;
 mod trace;
 mod values;

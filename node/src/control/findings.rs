@@ -14,6 +14,7 @@ use zmesh_core::text;
 use super::Shared;
 use super::api::list_members;
 use super::api::queues::describe;
+use super::api::services::name_in;
 use crate::driver::{Driver, Losses};
 use crate::findings::catalogue::KINDS;
 use crate::findings::{
@@ -45,6 +46,9 @@ pub(super) struct Sources {
     unreturned: Vec<String>,
     is_alone: bool,
     needs_replica: bool,
+    overdue_news: Vec<Instance>,
+    slows_writes: bool,
+    drops_tombstones: bool,
     differences: Vec<report::Difference>,
     values_without_rule: Vec<(String, Time)>,
     edges: report::Edges,
@@ -78,6 +82,9 @@ impl Sources {
             unreturned: core.absences().unreturned().iter().cloned().collect(),
             is_alone: !core.mesh().has_successor(),
             needs_replica: core.mesh().needs_replica(),
+            overdue_news: core.mesh().overdue_news(now),
+            slows_writes: core.slows_writes(),
+            drops_tombstones: core.values().tombstones().are_dropping,
             differences: core.rules().differences(now),
             values_without_rule: core.values_without_rule(now),
             edges,
@@ -136,6 +143,9 @@ impl Sources {
             unreturned: self.unreturned,
             is_alone: self.is_alone,
             needs_replica: self.needs_replica,
+            overdue_news: Vec::from_iter(self.overdue_news.iter().map(|it| name_in(&names, *it))),
+            slows_writes: self.slows_writes,
+            drops_tombstones: self.drops_tombstones,
             values_without_rule: self.values_without_rule,
         };
         findings::of_node(Facts {

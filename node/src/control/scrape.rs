@@ -11,6 +11,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
+use zmesh_core::memory::Usage;
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::pubsub::{DropReason, PeerStats, Stats, TopicStats};
 use zmesh_core::stats::Times;
@@ -41,6 +42,8 @@ struct Snapshot {
     queues: queues::Stats,
     kept: values::Stats,
     refused_values: u64,
+    dropped_tombstones: u64,
+    tables: [Usage; 4],
     disk: Option<Disk>,
     /// The busiest services and queues.
     asked: Vec<services::AskedStats>,
@@ -73,6 +76,8 @@ impl Snapshot {
             queues: core.queues().stats(),
             kept: core.values().stats(),
             refused_values: core.refused_values(),
+            dropped_tombstones: core.values().tombstones().dropped,
+            tables: core.tables(),
             disk: driver.disk_report(),
             asked: core.services().asked(NAMED, driver.now()),
             tasks: core.queues().busiest(NAMED),
@@ -120,6 +125,7 @@ pub(super) async fn metrics(
     copy_requests(metrics, &snapshot.services);
     copy_queues(metrics, &snapshot.queues);
     copy_kept(metrics, &snapshot.kept, snapshot.refused_values);
+    copy_tables(metrics, &snapshot);
     snapshot.disk.iter().for_each(|it| copy_disk(metrics, it));
     copy_clients(metrics, &snapshot);
     copy_links(&shared, &snapshot, &view);
@@ -299,6 +305,16 @@ fn copy_kept(metrics: &Metrics, stats: &values::Stats, refused: u64) {
     metrics.set(&catalogue::KEPT_BYTES, &[], stats.bytes as f64);
     metrics.set(&catalogue::KEPT_LIMIT, &[], stats.limit as f64);
     metrics.raise(&catalogue::KEPT_EVICTED, &[], stats.evicted as f64);
+}
+
+fn copy_tables(metrics: &Metrics, snapshot: &Snapshot) {
+    let dropped = snapshot.dropped_tombstones as f64;
+    metrics.raise(&catalogue::TOMBSTONES_DROPPED, &[], dropped);
+    for usage in snapshot.tables {
+        let labels = [usage.table];
+        metrics.set(&catalogue::TABLE_BYTES, &labels, usage.bytes as f64);
+        metrics.set(&catalogue::TABLE_BUDGET, &labels, usage.budget as f64);
+    }
 }
 
 fn copy_disk(metrics: &Metrics, disk: &Disk) {

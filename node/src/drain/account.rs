@@ -364,7 +364,7 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
     }
     if report.unsynced {
         left.push("changes that its disk has not synced".into());
-        remedies.push("repair the disk");
+        remedies.push("check the disk, which can also be erasing a backlog that has moved");
     }
     if !report.nodes.is_empty() {
         remedies.push("use `zmesh connections` to see why those nodes are slow");

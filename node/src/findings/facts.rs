@@ -48,6 +48,11 @@ pub(crate) struct Local {
     pub(crate) is_alone: bool,
     /// It has `min-copies = 2`.
     pub(crate) needs_replica: bool,
+    /// The members that its deliveries have awaited for long, since it was away.
+    pub(crate) overdue_news: Vec<String>,
+    /// Its idempotency keys nearly fill their budget.
+    pub(crate) slows_writes: bool,
+    pub(crate) drops_tombstones: bool,
     /// The queues that have dropped tasks lately, why, and how many.
     pub(crate) drops: Vec<(String, DropReason, u64)>,
     /// Some of the queues that it refuses, because it has too many.

@@ -8,6 +8,9 @@ use super::words::{bytes, some_of, tasks};
 use super::{Facts, Finding, Local, mute, of_node};
 use crate::report::current::{Mesh, Overview};
 
+/// The database rounds rows up to a power of two, and its file can double at once.
+const DISK_BYTES_PER_BYTE: u64 = 2;
+
 /// The findings that the answering node has united, or for one of 0.2.0, would have.
 pub fn shown(mesh: &Mesh) -> Vec<Finding> {
     mesh.findings.clone().unwrap_or_else(|| of_mesh(mesh))
@@ -178,9 +181,40 @@ fn no_room(mesh: &Mesh) -> Vec<Finding> {
         let tasks =
             limit.and_then(|limit| warn(tasks[index], later, limit, "tasks", "tasks-budget"));
         let (later, limit) = (values_after_a_loss(&values, index), it.kept.limit_bytes);
-        tasks.or_else(|| warn(values[index], later, limit, "last values", "kept-size"))
+        let values = warn(values[index], later, limit, "last values", "kept-size");
+        tasks.or(values).or_else(|| no_room_on_disk(&owners, index))
     });
     found.collect()
+}
+
+/// A restart also moves data, so the next one would fill such a disk. Of two owners, each has
+/// everything already.
+fn no_room_on_disk(owners: &[&Overview], index: usize) -> Option<Finding> {
+    let (name, disk) = (&owners[index].node.name, owners[index].disk.as_ref()?);
+    let room = disk.free_bytes?.saturating_add(disk.file_bytes);
+    if owners.len() <= 2 {
+        return None;
+    }
+
+    let tasks = Vec::from_iter(owners.iter().map(|it| it.tasks_bytes));
+    let values = Vec::from_iter(owners.iter().map(|it| it.kept.bytes));
+    let data = stored_tasks_after_a_loss(&tasks, index) + values_after_a_loss(&values, index);
+    let needed = data.saturating_mul(DISK_BYTES_PER_BYTE);
+    (needed > room).then(|| {
+        let (needed, room) = (bytes(needed), bytes(room));
+        let text = format!(
+            "after the loss or restart of a node, {name} would need about {needed} on its disk, \
+             which has room for {room}"
+        );
+        let finding = NO_ROOM_AFTER_LOSS.found(name, text);
+        finding.advise("free some space, enlarge the disk, or add a node")
+    })
+}
+
+/// Replicas count. A large queue does not spread, so one node can get all tasks of another.
+fn stored_tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
+    let even = 2 * sizes.iter().sum::<u64>() / (sizes.len() as u64 - 1);
+    even.max(sizes[index] + fullest_other(sizes, index))
 }
 
 fn fullest_other(sizes: &[u64], index: usize) -> u64 {
@@ -216,5 +250,12 @@ mod tests {
             assert!(values_after_a_loss(sizes, 0) <= 100, "{sizes:?}");
         }
         assert!(values_after_a_loss(&[80; 3], 0) > 100);
+    }
+
+    #[test]
+    fn a_disk_can_get_the_tasks_of_others_as_their_replica() {
+        assert_eq!(stored_tasks_after_a_loss(&[0, 100, 0], 0), 100);
+        assert_eq!(stored_tasks_after_a_loss(&[30; 3], 0), 90);
+        assert_eq!(stored_tasks_after_a_loss(&[0, 100, 0, 0, 0], 0), 100);
     }
 }

@@ -35,7 +35,10 @@ impl Clients {
             };
             let (replies, queues) = (&mut self.replies, &mut patterns.queues);
             match command.accept(context, replies, &self.rights, client, identity) {
-                Some(Accepted::Push(push)) => pushes.push(push),
+                Some(Accepted::Push(push)) => {
+                    self.pacing.note_write(client, now);
+                    pushes.push(push);
+                }
                 Some(Accepted::Cancel(id, it)) => {
                     queues.handle_cancel((client, id), it.queue, it.task, now);
                 }
@@ -95,6 +98,7 @@ impl Clients {
                     }
                 };
                 let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
+                self.pacing.note_write(client, now);
                 let router = &mut patterns.router;
                 router.handle_acked_publish(&mut context.sessions, client, id, key, parts, now);
             }

@@ -143,7 +143,7 @@ impl Core {
             Carried::Mesh(Message::CaughtUp { number, agrees }) => {
                 context.mesh.handle_answer(peer, number, agrees, now);
                 patterns.share_mesh(context);
-                if context.mesh.coverage() != Coverage::Complete {
+                if context.mesh.strict_coverage() != Coverage::Complete {
                     self.review_absences();
                 }
             }

@@ -187,7 +187,7 @@ impl Subscriber {
             removed
                 .iter()
                 .for_each(|it| context.enter().unsubscribe(self.client, it));
-            let is_complete = context.base.mesh().coverage() == Coverage::Complete;
+            let is_complete = context.base.mesh().strict_coverage() == Coverage::Complete;
             self.unplaced.insert(0, Frame::Subscribed(is_complete));
         }
         if !self.unplaced.is_empty() {

@@ -90,6 +90,11 @@ pub struct Absences {
     told: BTreeMap<Instance, u64>,
     /// The names of the members whose data may be missing. `review` renews this set.
     awaited: BTreeSet<String>,
+    /// The members that gets no longer wait for, but followers and watchers do.
+    doubted: BTreeSet<String>,
+    /// This node needs a replica, and has not met its peers since it was alone. It has acked
+    /// nothing, so the others probably run without it, and no time proves their data lost.
+    is_left_out: bool,
     unmerged: BTreeSet<String>,
     disks: BTreeSet<String>,
     emptied: BTreeSet<String>,
@@ -213,12 +218,14 @@ impl Absences {
     /// nodes have all data.
     pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
         self.observe(mesh, now);
+        self.is_left_out = mesh.needs_replica()
+            && (mesh.live().is_empty() || self.is_left_out && !self.has_met_all(mesh));
         self.assume(mesh);
         self.follow_cuts(mesh, now);
         self.forget(mesh, now);
         self.cover();
         self.review_replaced(now);
-        (self.awaited, self.unmerged, self.disks) = Default::default();
+        (self.awaited, self.doubted, self.unmerged, self.disks) = Default::default();
         let concerned = self.processes.iter();
         let concerned = concerned.filter(|(_, it)| it.away.is_some() || it.was_awaited);
         for process in Vec::from_iter(concerned.map(|it| *it.0)) {
@@ -233,8 +240,12 @@ impl Absences {
             None => self.own.statement().name.clone(),
         });
         self.awaited.extend(Vec::from_iter(overdue));
-        let seeds = self.seeds.iter().filter(|it| now < it.1);
-        self.awaited.extend(seeds.flat_map(|it| it.0.clone()));
+        match &self.seeds {
+            Some((seeds, until)) if now < *until => self.awaited.extend(seeds.clone()),
+            Some((seeds, _)) if self.is_left_out => self.doubted.extend(seeds.clone()),
+            _ => {}
+        }
+        mesh.set_doubt(!self.doubted.is_empty());
         mesh.set_coverage(
             match (self.awaited.is_empty(), self.unmerged.is_empty()) {
                 (false, _) => Coverage::Partial,
@@ -275,8 +286,11 @@ impl Absences {
         let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= DATA_LOST_AFTER;
         let is_given_up =
             has_last_copies && !is_back || fate.is_lost && !one.record.is_dispensable();
-        one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over;
-        if one.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
+        let is_doubted = is_over && is_given_up && self.is_left_out && !fate.is_accepted && !stops;
+        one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over || is_doubted;
+        if is_doubted {
+            self.doubted.insert(name());
+        } else if one.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
             self.unmerged.insert(name());
         } else if one.was_awaited {
             self.awaited.insert(name());
@@ -339,7 +353,8 @@ impl Absences {
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
         self.processes.retain(|id, it| {
-            let is_needed = it.age(now) < ABSENCE_REPORTED_FOR && it.had_last_copies
+            let is_needed = (it.age(now) < ABSENCE_REPORTED_FOR || it.was_awaited)
+                && it.had_last_copies
                 || (it.age(now) < DATA_LOST_AFTER || it.cut != Cut::None) && !is_full;
             is_needed || it.record.is_loss_open() || mesh.state_of(*id).standing().is_current()
         });

@@ -11,6 +11,8 @@ use super::{Awake, LinkEvent};
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     pub(super) has_disk: bool,
+    /// The peer has yet to load its disk.
+    pub(super) is_restoring: bool,
     pub(super) barrier: Barrier,
     state: PeerState,
     /// Since when at least one of the two links between this node and the peer has been down.
@@ -31,6 +33,7 @@ impl Contact {
     pub(super) fn new(now: Awake) -> Self {
         Self {
             has_disk: false,
+            is_restoring: false,
             barrier: Barrier::default(),
             state: PeerState::default(),
             down_since: Some(now),

@@ -224,6 +224,7 @@ impl Mesh {
             },
         };
         self.is_changed |= self.recovery.answers() != before.answers();
+        self.review_news(now);
     }
 
     /// Whether all live peers that are not flapping have answered the barrier and agreed, and there

@@ -38,11 +38,15 @@ pub(super) const PEER_UNLINKED_AFTER: Time = Time::from_secs(2);
 /// both have been silent for this long. This node then moves its replicas from that peer to others.
 pub(super) const PEER_UNREACHABLE_AFTER: Time = Time::from_secs(5);
 
-// The timer for catching up with the peers
+// The timers for catching up with the peers
 
 /// After a pause, a cut or a change of owners, a node waits this long for its peers to answer its
 /// barriers and agree. Then it serves clients without the missing answers, because a peer may hang.
+/// Only the deliveries of tasks at a node that was away wait longer.
 pub(crate) const AGREEMENT_TIMEOUT: Time = Time::from_secs(2);
+
+/// When those deliveries have waited this long, a finding names the peers that they wait for.
+pub(super) const NEWS_OVERDUE_AFTER: Time = Time::from_secs(5);
 
 // The timers for absent members whose data may be missing
 

@@ -31,6 +31,7 @@ use super::disk::{Journal, Parked, Stored};
 use super::sequences::ChangeSeq;
 use super::timers::TICK;
 use super::{DropReason, Limits};
+use crate::memory::Budgets;
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
@@ -48,6 +49,7 @@ use crate::wire::{PartitionId, PartitionSet, Trailing};
 pub(super) struct Context {
     pub(super) me: Instance,
     pub(super) limits: Limits,
+    pub(super) budgets: Budgets,
     /// The time of the current input.
     pub(super) now: Time,
     pub(super) mesh: Mesh,
@@ -96,6 +98,7 @@ impl Context {
         Self {
             me,
             limits,
+            budgets: Budgets::default(),
             now: Time::ZERO,
             mesh: Mesh::new(me),
             rules: RuleSet::new([], WorkQueueRule::named("")),
@@ -182,6 +185,7 @@ impl Context {
         let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
         is_starting
             || self.mesh.is_catching_up()
+            || self.mesh.awaits_news()
             || self.is_new_owner(queue)
             || self.is_merging(queue)
     }

@@ -28,20 +28,17 @@ pub(super) use self::held::{Held, MAX_HELD};
 pub(super) use self::notes::{Notes, TaskNotes, millis_until};
 pub(super) use self::order::Order;
 use self::order::Part;
-pub(super) use self::reader::Reader;
+pub(super) use self::reader::{Read, Reader};
 pub(super) use self::store::Store;
 pub(super) use self::task::{Entered, OVERHEAD_BYTES, State, Task};
 pub(super) use self::topics::{Bucket, Lane, Topics, topic_of};
 use super::context::Context;
 use crate::copies::MOST_KEYS;
+use crate::memory::{KEY_BYTES, RANGE_BYTES};
 use crate::mesh::Time;
 use crate::wire::queues::{Change, MessageId, Note, Piece, ReportedTask, Standing, TaskId};
 
-/// How many ranges of finished task ids a node keeps at most, over all its copies of queues. Each
-/// range takes about 32 bytes.
-const MAX_RANGES: usize = 1_000_000;
-
-/// The estimated memory for remembering one idempotency key.
+/// What an idempotency key counts for in the size of a copy.
 const MESSAGE_ID_BYTES: usize = 100;
 
 #[derive(Debug, Default)]
@@ -73,6 +70,14 @@ impl QueueCopy {
     /// The approximate memory that the copy takes.
     pub(super) fn bytes(&self) -> usize {
         self.store.bytes() + self.deduplication.len() * MESSAGE_ID_BYTES
+    }
+
+    pub(super) fn key_bytes(&self) -> usize {
+        self.deduplication.len() * KEY_BYTES
+    }
+
+    pub(super) fn finished_bytes(&self) -> usize {
+        self.finished.len() * RANGE_BYTES
     }
 
     pub(super) fn apply(&mut self, change: &Change, now: Time) {
@@ -231,7 +236,9 @@ impl QueueCopy {
 pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>)>) {
     let now = context.now;
     let ids: usize = copies.iter().map(|it| it.1.messages.len()).sum();
-    let holds = context.mesh.may_hide_clients() && ids <= deduplication::MOST_HELD;
+    // The other half of the room for expired keys is left to last values.
+    let most_held = deduplication::MOST_HELD.min(context.budgets.held_key_bytes() / 2 / KEY_BYTES);
+    let holds = context.mesh.may_hide_clients() && ids <= most_held;
     for (queue, copy) in &mut copies {
         if holds {
             copy.messages.hold(now);
@@ -241,7 +248,8 @@ pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>
         }
         copy.messages.expire(now);
     }
-    let ranges = fair_share(copies.iter().map(|it| it.1.finished.len()), MAX_RANGES);
+    let ranges = copies.iter().map(|it| it.1.finished.len());
+    let ranges = fair_share(ranges, context.budgets.ranges());
     let ids = copies.iter().map(|it| it.1.messages.len());
     let ids = fair_share(ids, MOST_KEYS);
     for (queue, copy) in copies {
@@ -279,8 +287,9 @@ mod tests {
     #[test]
     fn a_copy_with_too_many_ids_forgets_its_oldest_and_the_others_keep_theirs() {
         let task = |number| TaskId { origin: 1, number };
+        let most_ranges = crate::memory::Budgets::default().ranges();
         let mut copies = [QueueCopy::default(), QueueCopy::default()];
-        for (copy, count) in copies.iter_mut().zip([10, MAX_RANGES as u64]) {
+        for (copy, count) in copies.iter_mut().zip([10, most_ranges as u64]) {
             for number in 1..=count {
                 let (id, now) = (task(2 * number), Time::from_micros(number));
                 copy.finished.insert(id.number, id, now);
@@ -294,7 +303,7 @@ mod tests {
         forget_old(&mut context, all.map(|it| (&name, it.ids())).collect());
         let sizes = copies.each_ref();
         let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
-        assert_eq!(sizes, [(10, 10), (MAX_RANGES - 10, MOST_KEYS - 10)]);
+        assert_eq!(sizes, [(10, 10), (most_ranges - 10, MOST_KEYS - 10)]);
         assert!(!copies[1].has_message(10) && copies[1].has_message(11));
     }
 }

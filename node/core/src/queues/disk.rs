@@ -1,6 +1,7 @@
 //! The queues on this node's disk. The disk has one copy of each queue: the union of the queue's
 //! copies in memory.
 
+mod erasures;
 mod journal;
 mod parked;
 mod replaced;

@@ -135,7 +135,11 @@ impl Queues {
                 queue,
                 tasks,
                 bytes,
-            } => self.handle_announce(from, &queue, tasks, bytes),
+                has_sent_due,
+            } => {
+                self.handle_announce(from, &queue, tasks, bytes);
+                self.handle_due(from, &queue, !has_sent_due.is_empty());
+            }
             Message::Has { queue, ids } => owner.handle_has(from, &queue, ids),
             Message::AskPieces { queue } => owner.handle_ask(context, from, &queue),
             _ => {}

@@ -64,6 +64,12 @@ impl Limits {
         (self.window_bytes / 16).max(1)
     }
 
+    /// How many bytes of dead letters are retried in one step. Two disks write them again, and all
+    /// acks wait meanwhile.
+    pub(super) fn retry_bytes(&self) -> usize {
+        (self.window_bytes / 8).max(1)
+    }
+
     /// How many tasks are merged, marked as redelivered or dropped in one go, before the node turns
     /// to other work. By default, that takes a few milliseconds.
     pub(super) fn step_tasks(&self) -> usize {

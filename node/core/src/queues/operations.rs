@@ -61,8 +61,8 @@ pub struct Retried {
 }
 
 impl Retried {
-    /// How many dead letters are retried at a time, so that the node's other work is held up only
-    /// for a moment.
+    /// The most dead letters that are retried at a time, so that the node's other work is held up
+    /// only for a moment. Their bytes have a limit, too.
     pub const MAX_TASKS: usize = 10_000;
 }
 
@@ -134,6 +134,12 @@ impl Queues {
     pub fn is_replicated(&self, queue: &[u8], change: u64) -> bool {
         self.owner
             .is_replicated(&self.context, queue, ChangeSeq(change))
+    }
+
+    /// Whether the changes up to the number `change` no longer keep the replica and the disks busy.
+    /// Unlike [`Self::is_replicated`], this does not wait for a new replica to be complete.
+    pub fn is_acked(&self, queue: &[u8], change: u64) -> bool {
+        self.owner.is_acked(&self.context, queue, ChangeSeq(change))
     }
 
     /// The first `max` tasks of a queue that wait for a worker or for the end of a delay.

@@ -31,6 +31,15 @@ impl Queues {
         self.tell_held(from, queue);
     }
 
+    /// A former owner says whether it has sent all due tasks of a queue. The rest of its hand-off
+    /// then holds no other task back.
+    pub(super) fn handle_due(&mut self, from: Instance, queue: &Bytes, has_sent_due: bool) {
+        self.context.incoming.note_due(queue, from, has_sent_due);
+        if has_sent_due {
+            self.owner.advance(&mut self.context, queue);
+        }
+    }
+
     /// Merges a piece of a queue that its former owner `from` hands off. If the piece omits a task
     /// body that this node lacks, it is ignored and gets no ack, so the former owner resends it.
     pub(super) fn handle_piece(

@@ -74,6 +74,10 @@ impl Replicas {
         current.chain(former).sum::<usize>() + self.spares.bytes()
     }
 
+    pub(super) fn copies(&self) -> impl Iterator<Item = &QueueCopy> {
+        self.queues.values().map(|it| &it.copy)
+    }
+
     pub(super) fn amount(&self) -> Amount {
         self.queues.values().map(Replica::amount).sum()
     }

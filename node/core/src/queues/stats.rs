@@ -274,6 +274,18 @@ impl Queues {
         self.owner.copies().map(|it| it.store.len()).sum()
     }
 
+    pub(crate) fn key_bytes(&self) -> usize {
+        self.copies().map(QueueCopy::key_bytes).sum()
+    }
+
+    pub(crate) fn finished_bytes(&self) -> usize {
+        self.copies().map(QueueCopy::finished_bytes).sum()
+    }
+
+    fn copies(&self) -> impl Iterator<Item = &QueueCopy> {
+        self.owner.copies().chain(self.replicas.copies())
+    }
+
     /// The approximate memory of all queues and replicas at a node.
     pub(crate) fn held_bytes(&self) -> usize {
         self.owner.copies().map(QueueCopy::bytes).sum::<usize>() + self.replicas.bytes()

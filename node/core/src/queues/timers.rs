@@ -43,7 +43,7 @@
 //! - When gossip declares a node dead, its replicas take over its queues, and the owners redeliver
 //!   the tasks of its workers, or reserve them for [`RECLAIM_TIMEOUT`].
 //! - `AGREEMENT_TIMEOUT` in `mesh` (2 s) limits how long a new owner delivers nothing, while it
-//!   waits for the members to agree on the ring.
+//!   waits for the members to agree on the ring. A node that was away waits without a limit.
 //! - `KEY_LIFETIME` in `copies` (2 min) starts with an acked push. After it, a resend is a new
 //!   task. Idempotency keys and finished ids are forgotten earlier if there are too many.
 //! - The driver disconnects a worker that acks if it misses three pings, 2.5 s apart. Its tasks are
@@ -239,6 +239,10 @@ pub(super) const GROUP_RETURN_TIMEOUT: Time = Time::from_secs(600);
 /// this plus twice the fastest round trip, the window of unacked pieces shrinks. If the ack is
 /// faster, the window grows.
 pub(super) const WINDOW_TARGET_DELAY: Time = Time::from_millis(100);
+
+/// A hand-off sends a task after the due ones if it is delayed for longer than this. One that is
+/// due sooner keeps its place, because it would otherwise be late by the time of the whole move.
+pub(super) const HANDOFF_DUE_WITHIN: Time = Time::from_secs(10);
 
 /// If no piece of a hand-off was sent or acked for this long, the former owner repeats the unacked
 /// pieces. The time doubles with each repetition, because the links may be slow.

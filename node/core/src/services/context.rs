@@ -14,6 +14,7 @@ use super::client::Client;
 use super::links::Links;
 use super::workers::Socket;
 use super::{Forwarding, Step};
+use crate::memory::Budgets;
 use crate::mesh::{ClientId, Instance, Mesh, Time, WorkerId};
 use crate::output::Output;
 use crate::settings::{RuleSet, ServiceRule};
@@ -59,6 +60,7 @@ pub(super) struct Context {
     /// The time of the current input.
     pub(super) now: Time,
     pub(super) limits: Limits,
+    pub(super) budgets: Budgets,
     rules: RuleSet<ServiceRule>,
     pub(super) mesh: Mesh,
     /// Caches the last service whose owner was looked up, and that owner, because consecutive
@@ -87,6 +89,7 @@ impl Context {
             me,
             now: Time::ZERO,
             limits,
+            budgets: Budgets::default(),
             rules: RuleSet::new([], ServiceRule::named("")),
             mesh: Mesh::new(me),
             last_owner: None,

@@ -25,7 +25,7 @@ use crate::wire::{PartitionId, PartitionSet};
 /// nodes.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
-pub(super) const MISSING: &str = "some values may be missing, because their nodes are down or cut \
+const MISSING: &str = "some values may be missing, because their nodes are down or cut \
      off: bring them back, run `zmesh accept-loss`, or wait for up to ten minutes";
 
 /// How many `$zmesh.get` commands can be unfinished at this node. This limits memory, because each

@@ -1,26 +1,33 @@
 //! Passes a follower's `$zmesh.read` to the topic's owner, and the answer back.
 //!
 //! A read first asks for a short answer. If there are more messages, it waits for its turn to fetch
-//! a page. So the memory for pages does not grow with the number of followers that catch up.
+//! a page. Reads from the same cursor share that page, and all unread pages have one budget. So the
+//! memory for pages does not grow with the number of followers.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod open;
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{FrameLimits, Item, WIDEST, item_at, last_frame};
 use zmesh_zmtp::parts::Parts;
 
+use self::open::{Open, OpenReads, Step};
 use super::context::Context;
-use super::gets::{MISSING, READ_AHEAD_BYTES};
+use super::gets::READ_AHEAD_BYTES;
+use super::pages::Pages;
 use super::reply::{Form, Reply};
 use super::timers::{READ_TIMEOUT, READ_WAIT};
 use super::verbs::Wrong;
 use crate::command::MAX_NAME_BYTES;
-use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK};
+use crate::settings::ClientRule;
 use crate::wire::services::Code;
 use crate::wire::values::{self, CursorText, Found, Start};
 
@@ -41,6 +48,10 @@ const REMOVED: &str = "the rule with `keep` for this topic was removed: add it a
 const NOT_LOCAL: &str = "an edge reads only its `local` topics from a cursor: follow this topic \
                          at the hub, or subscribe to it here";
 const STOPPING: &str = "this node is about to stop: ask another one";
+const MISSING: &str = "messages may be missing, because their nodes are down or cut off: bring \
+                       them back, or run `zmesh accept-loss`";
+const NO_SHARE: &str = "the clients with this key have their share of this node's open reads: ask \
+                        later, or ask another node";
 const LATE: &str = "the topic's owner has not answered within 9 s: ask again with the same cursor";
 
 /// A follower's request for the messages after a cursor.
@@ -83,6 +94,25 @@ impl Read {
         Err(Wrong { reply, text })
     }
 
+    /// A hash of the topic and the cursor.
+    fn place(&self) -> u64 {
+        let cursor = match self.start {
+            Start::At(cursor) => Some((cursor.epoch.0, cursor.seen.0)),
+            Start::Oldest | Start::End => None,
+        };
+        FixedState::default().hash_one((&self.topic, cursor))
+    }
+
+    fn has_place_of(&self, other: &Self) -> bool {
+        self.topic == other.topic && self.start == other.start
+    }
+
+    fn answer(&self, context: &mut Context, client: ClientId, page: &Bytes) {
+        let mut head = self.reply.envelope();
+        head.extend([b"$zmesh.messages", &self.id[..]].map(Into::into));
+        context.push(client, &head, page);
+    }
+
     /// Answers the read with an error. It does not count as a failed request, because each planned
     /// stop ends the waiting reads in this way.
     fn fail(&self, context: &mut Context, client: ClientId, code: Code, text: &str) {
@@ -92,41 +122,11 @@ impl Read {
     }
 }
 
-#[derive(Debug)]
-struct Open {
-    client: ClientId,
-    read: Read,
-    partition: Partition,
-    since: Time,
-    /// Whether the unread messages need a page, instead of a short answer.
-    is_large: bool,
-    step: Step,
-}
-
-/// What a follower's read waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
-    /// For a short answer from this owner.
-    Answer(Instance),
-    /// For a page from this owner.
-    Page(Instance),
-    /// For its turn to fetch a page from this owner.
-    Turn(Instance),
-    /// For this client to read its earlier answers.
-    Room(ClientId),
-    /// For the next tick, because the asked node has refused the read.
-    Tick,
-}
-
 /// The unanswered reads of this node's followers.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    /// The reads by number. A read gets a new number with each step, so that a late answer of a
-    /// former owner is ignored.
-    open: BTreeMap<u64, Open>,
-    by_step: BTreeSet<(Step, u64)>,
-    of_client: BTreeMap<ClientId, BTreeSet<u64>>,
-    last: u64,
+    open: OpenReads,
+    pages: Pages,
     next_tick: Option<Time>,
     is_withdrawn: bool,
 }
@@ -134,6 +134,10 @@ pub(super) struct Reads {
 impl Reads {
     pub(super) fn next_deadline(&self) -> Option<Time> {
         self.next_tick
+    }
+
+    pub(super) fn page_bytes(&self) -> usize {
+        self.pages.bytes()
     }
 
     /// Passes a client's read to the topic's owner, or refuses it with an error.
@@ -144,12 +148,15 @@ impl Reads {
         client: ClientId,
         read: Read,
     ) {
+        // A follower asks again when it has read its page, whose memory is then free.
+        self.give_turns(context);
         if let Some((code, text)) = self.refusal(context, rules, client, &read.topic) {
             return read.fail(context, client, code, text);
         }
         self.next_tick.get_or_insert(context.now + READ_TICK);
         let open = Open {
             client,
+            rule: rule_of(context, client).cloned(),
             partition: Partition::of_topic(&read.topic),
             read,
             since: context.now,
@@ -175,7 +182,7 @@ impl Reads {
             Some((Code::Busy, REMOVED))
         } else if self.is_withdrawn {
             Some((Code::Busy, STOPPING))
-        } else if self.of_client.get(&client).map(BTreeSet::len) >= Some(MOST_OF_CLIENT) {
+        } else if self.open.count_of(client) >= MOST_OF_CLIENT {
             let text = "this client has 1000 open reads: ask later, or use another connection";
             Some((Code::Busy, text))
         } else if self.open.len() >= MOST_OPEN {
@@ -183,9 +190,17 @@ impl Reads {
                 Code::Busy,
                 "this node has 10,000 open reads: ask another one",
             ))
+        } else if rule_of(context, client).is_some_and(|it| !self.has_share(it)) {
+            Some((Code::Busy, NO_SHARE))
         } else {
             None
         }
+    }
+
+    /// The clients of a rule may have as many reads as they leave free. So there is room for
+    /// others, however many rules use their shares.
+    fn has_share(&self, rule: &ClientRule) -> bool {
+        self.open.count_with(rule) < MOST_OPEN - self.open.len()
     }
 
     /// Sends a read to the present owner of its topic, or lets it wait for room.
@@ -195,7 +210,9 @@ impl Reads {
             Step::Room(open.client)
         } else if !open.is_large {
             Step::Answer(owner)
-        } else if self.at(Step::Page(owner)).count() < MOST_PAGES {
+        } else if self.open.is_fetching(open.read.place()) {
+            Step::Shared(open.read.place())
+        } else if self.may_fetch(context, owner) {
             Step::Page(owner)
         } else {
             Step::Turn(owner)
@@ -203,7 +220,7 @@ impl Reads {
         if let Step::Answer(_) | Step::Page(_) = step {
             let wait = (open.since + READ_WAIT).saturating_sub(context.now);
             let read = values::Read {
-                id: self.last + 1,
+                id: self.open.next_number(),
                 topic: open.read.topic.to_vec(),
                 start: open.read.start,
                 // A read that has room for a page never waits, because others need its turn.
@@ -218,84 +235,92 @@ impl Reads {
                 .outputs
                 .push_back(Output::Inner(Inner::Read(owner, Box::new(read))));
         }
-        self.insert(Open { step, ..open });
-    }
-
-    fn insert(&mut self, open: Open) {
-        self.last += 1;
-        self.by_step.insert((open.step, self.last));
-        self.of_client
-            .entry(open.client)
-            .or_default()
-            .insert(self.last);
-        self.open.insert(self.last, open);
-        invariant("each open read is at one step", || {
-            self.open.len() == self.by_step.len()
-        });
-    }
-
-    fn remove(&mut self, number: u64) -> Option<Open> {
-        let open = self.open.remove(&number)?;
-        self.by_step.remove(&(open.step, number));
-        self.of_client
-            .entry(open.client)
-            .and_modify(|it| _ = it.remove(&number));
-        Some(open)
-    }
-
-    fn remove_where(&mut self, selects: impl Fn(&Open) -> bool) -> Vec<Open> {
-        let numbers = Vec::from_iter(self.open.iter().filter(|it| selects(it.1)).map(|it| *it.0));
-        numbers
-            .into_iter()
-            .filter_map(|it| self.remove(it))
-            .collect()
-    }
-
-    /// The numbers of the reads that are at `step`, oldest first.
-    fn at(&self, step: Step) -> impl Iterator<Item = u64> {
-        self.by_step
-            .range((step, 0)..=(step, u64::MAX))
-            .map(|it| it.1)
-    }
-
-    fn pop(&mut self, step: Step) -> Option<Open> {
-        let number = self.at(step).next()?;
-        self.remove(number)
+        self.open.insert(Open { step, ..open });
     }
 
     /// Handles an owner's answer to the read with this number.
     pub(super) fn handle_found(&mut self, context: &mut Context, number: u64, found: Found) {
-        let Some(mut open) = self.remove(number) else {
+        let Some(mut open) = self.open.remove(number) else {
             return;
         };
         let step = open.step;
         open.is_large = found == Found::Large;
         match found {
-            Found::Page(page) if is_message(&page) => {
-                let mut head = open.read.reply.envelope();
-                head.extend([b"$zmesh.messages", &open.read.id[..]].map(Into::into));
-                context.push(open.client, &head, &page);
-            }
+            Found::Page(page) if is_message(&page) => match step {
+                Step::Page(_) => self.share(context, open, &page),
+                _ => open.read.answer(context, open.client, &page),
+            },
             Found::Missing => open.read.fail(context, open.client, Code::Timeout, MISSING),
             Found::Large => self.ask(context, open),
-            Found::Elsewhere | Found::Page(_) => self.insert(Open {
+            Found::Elsewhere | Found::Page(_) => self.open.insert(Open {
                 step: Step::Tick,
                 ..open
             }),
         }
-        while let Step::Page(owner) = step
-            && self.at(step).count() < MOST_PAGES
-            && let Some(next) = self.pop(Step::Turn(owner))
-        {
-            self.ask(context, next);
+        if let Step::Page(_) = step {
+            self.give_turns(context);
+        }
+    }
+
+    /// Answers a read, and the other reads that wait for the same page.
+    fn share(&mut self, context: &mut Context, first: Open, page: &Bytes) {
+        let mut all = vec![first];
+        let step = Step::Shared(all[0].read.place());
+        let waiting = Vec::from_iter(std::iter::from_fn(|| self.open.pop(step)));
+        let (same, others): (Vec<_>, Vec<_>) =
+            (waiting.into_iter()).partition(|it| it.read.has_place_of(&all[0].read));
+        all.extend(same);
+
+        let readers = all.iter().map(|it| it.client);
+        let pages = self.pages.share(page, readers, context.now);
+        let mut full = Vec::new();
+        for (index, (open, page)) in all.into_iter().zip(pages).enumerate() {
+            match index == 0 || has_room(context, open.client) {
+                true => open.read.answer(context, open.client, &page),
+                false => full.push(open),
+            }
+        }
+        for open in full.into_iter().chain(others) {
+            self.ask(context, open);
+        }
+    }
+
+    /// Fetches pages for the reads that wait for their turn, as far as there is room.
+    fn give_turns(&mut self, context: &mut Context) {
+        let (owners, budget) = (self.open.owners_with_turns(), context.budgets.page_bytes());
+        if !owners.is_empty() && !self.pages.has_room(budget) {
+            self.pages.release();
+        }
+        for owner in owners {
+            while self.may_fetch(context, owner)
+                && let Some(next) = self.open.pop(Step::Turn(owner))
+            {
+                self.ask(context, next);
+            }
+        }
+    }
+
+    fn may_fetch(&self, context: &Context, owner: Instance) -> bool {
+        self.open.at(Step::Page(owner)).count() < MOST_PAGES
+            && self.pages.has_room(context.budgets.page_bytes())
+    }
+
+    /// Disconnects followers that do not read their pages, if other reads wait for that memory.
+    fn make_room(&mut self, context: &mut Context) {
+        let budget = context.budgets.page_bytes();
+        self.pages.release();
+        if !self.pages.has_room(budget) && !self.open.owners_with_turns().is_empty() {
+            let stalled = self.pages.evict_stalled(budget, context.now);
+            let outputs = stalled.into_iter().map(Output::CloseClient);
+            context.outputs.extend(outputs);
         }
     }
 
     /// Continues a client's reads, because it has read some of its earlier answers.
     pub(super) fn handle_room(&mut self, context: &mut Context, client: ClientId) {
-        while !self.open.is_empty()
+        while self.open.len() > 0
             && has_room(context, client)
-            && let Some(open) = self.pop(Step::Room(client))
+            && let Some(open) = self.open.pop(Step::Room(client))
         {
             self.ask(context, open);
         }
@@ -308,9 +333,9 @@ impl Reads {
             Step::Answer(node) | Step::Page(node) => {
                 Some(node) == interrupted || node != context.mesh.live_owner_of(it.partition)
             }
-            Step::Turn(_) | Step::Room(_) | Step::Tick => true,
+            Step::Turn(_) | Step::Shared(_) | Step::Room(_) | Step::Tick => true,
         };
-        for open in self.remove_where(is_stuck) {
+        for open in self.open.remove_where(is_stuck) {
             self.ask(context, open);
         }
     }
@@ -320,31 +345,38 @@ impl Reads {
         if self.next_tick.is_none_or(|at| at > now) {
             return;
         }
-        for open in self.remove_where(|it| it.since + READ_TIMEOUT <= now) {
+        for open in self.open.remove_where(|it| it.since + READ_TIMEOUT <= now) {
             let text = match open.step {
                 Step::Room(_) => "earlier answers were not read for 9 s: read them, and ask again",
+                Step::Turn(_) | Step::Shared(_) => {
+                    "this node has had no room for the page for 9 s: ask again with the same cursor"
+                }
                 _ => LATE,
             };
             open.read.fail(context, open.client, Code::Timeout, text);
         }
+        self.make_room(context);
         self.reroute(context, None);
-        self.next_tick = (!self.open.is_empty()).then_some(now + READ_TICK);
+        let is_busy = self.open.len() > 0 || self.pages.bytes() > 0;
+        self.next_tick = is_busy.then_some(now + READ_TICK);
     }
 
     /// Ends all reads and refuses new ones, because the node is about to disconnect its clients.
     pub(super) fn handle_withdrawal(&mut self, context: &mut Context) {
         self.is_withdrawn = true;
-        for open in self.remove_where(|_| true) {
+        for open in self.open.remove_where(|_| true) {
             open.read.fail(context, open.client, Code::Busy, STOPPING);
         }
     }
 
     /// Drops the reads of a client that has disconnected.
     pub(super) fn forget(&mut self, client: ClientId) {
-        for number in self.of_client.remove(&client).unwrap_or_default() {
-            self.remove(number);
-        }
+        self.open.forget(client);
     }
+}
+
+fn rule_of(context: &Context, client: ClientId) -> Option<&Arc<ClientRule>> {
+    context.clients.get(&client)?.rule.as_ref()
 }
 
 fn has_room(context: &Context, client: ClientId) -> bool {

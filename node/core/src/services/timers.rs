@@ -118,6 +118,10 @@ pub(super) const GET_TIMEOUT: Time = Time::from_secs(5);
 /// without one. So a follower can tell a quiet topic from a silent node.
 pub(super) const READ_WAIT: Time = Time::from_secs(4);
 
+/// A follower that has left a page unread for this long is disconnected, if other reads wait for
+/// that memory. These are then served before their [`READ_TIMEOUT`].
+pub(super) const PAGE_STALLED_AFTER: Time = Time::from_secs(3);
+
 /// A follower's read fails with `timeout` if the topic's owner has not served it in this time. A
 /// read that a node has refused is repeated at the next `READ_TICK` (250 ms).
 pub(super) const READ_TIMEOUT: Time = READ_WAIT.saturating_add(GET_TIMEOUT);

@@ -11,6 +11,10 @@ use crate::invariants::invariant;
 /// keep in memory.
 const MAX_RECENT_IDS: usize = 2_000_000;
 
+/// At a node's start, a row takes as much memory as this many keys. Quiet nodes write a row for
+/// each key.
+const KEYS_PER_ROW: usize = 3;
+
 /// An index of the disk's rows of idempotency keys, used to erase each row when its keys expire.
 ///
 /// Invariant: `rows` is sorted oldest first, and `ids` is the number of keys in all rows.
@@ -30,14 +34,18 @@ impl Recent {
         Self { rows, ids }
     }
 
+    fn weight(&self) -> usize {
+        self.ids + KEYS_PER_ROW * self.rows.len()
+    }
+
     /// Adds a row with the new idempotency keys `ids` to a batch, and makes the batch erase the
-    /// rows of expired keys. `are_held` suspends the expiry, because nodes are or were recently cut
-    /// off from each other. The oldest keys beyond [`MAX_RECENT_IDS`] are always erased.
-    pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, are_held: bool) {
+    /// rows of expired keys. These stay while all rows take no more memory than `most_held` keys,
+    /// so that the node can load them. The oldest keys beyond [`MAX_RECENT_IDS`] are always erased.
+    pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, most_held: usize) {
         ids.written_at = batch.header.clocks.elapsed;
         let is_old = |at: u64| at.saturating_add(millis(KEY_LIFETIME)) < ids.written_at;
         while let Some((number, at, count)) = self.rows.front().copied()
-            && (is_old(at) && !are_held || self.ids > MAX_RECENT_IDS)
+            && (is_old(at) && self.weight() > most_held || self.ids > MAX_RECENT_IDS)
         {
             self.rows.pop_front();
             (self.ids, batch.recent_from) = (self.ids - count, Some(number + 1));

@@ -252,7 +252,7 @@ impl Storage {
             extension.evidence = self.members.take_evidence(!patterns.values.has_left_rows());
         }
         self.recent
-            .add(&mut rows, recent, patterns.values.holds_keys());
+            .add(&mut rows, recent, patterns.values.most_held_keys());
         rows.groups = self.groups.take_changed();
         invariant("no row number is used twice", || {
             rows.header.sequence >= self.sequence

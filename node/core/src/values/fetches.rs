@@ -127,8 +127,8 @@ impl Fetches {
         // Warn a get or a watcher's snapshot if values may be missing. An ordinary subscriber needs
         // no warning, because it gets the missing values later.
         let is_snapshot = fetch.id.kind() == FetchKind::Snapshot;
-        let coverage = context.mesh.coverage();
-        if is_get && coverage == Coverage::Partial || is_snapshot && coverage != Coverage::Complete
+        if is_get && context.mesh.coverage() == Coverage::Partial
+            || is_snapshot && context.mesh.strict_coverage() != Coverage::Complete
         {
             let warning = Box::new(Page::warning(context.me, fetch.id));
             context.output(Inner::Page(from, warning));

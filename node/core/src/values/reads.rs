@@ -106,7 +106,7 @@ impl LastValues {
             return false;
         }
         let mesh = &context.mesh;
-        if self.is_restoring || mesh.was_away() || mesh.coverage() != Coverage::Complete {
+        if self.is_restoring || mesh.was_away() || mesh.strict_coverage() != Coverage::Complete {
             return false;
         }
         let is_lacking = copies.ownership().lacking().contains(partition);
@@ -135,7 +135,7 @@ impl LastValues {
             let has_news = unread.is_gap || unread.messages.clone().next().is_some();
             let waits = may_wait && !has_news && matches!(read.start, Start::At(_));
             (!waits).then(|| answer(read, unread))
-        } else if context.mesh.coverage() == Coverage::Partial {
+        } else if context.mesh.strict_coverage() == Coverage::Partial {
             (!may_wait).then_some(Found::Missing)
         } else {
             (!may_wait || !context.mine.contains(partition)).then_some(Found::Elsewhere)

@@ -71,6 +71,7 @@ pub(super) struct Store {
     run: Vec<Span>,
     /// How many topics were evicted to stay within the memory limit.
     evicted: u64,
+    early_drops: forgetting::EarlyDrops,
     /// For each partition, the time of the latest write to a topic whose tombstone has since been
     /// dropped. Merging a disk from before that time could bring an older value of the topic back.
     forgotten_at: BTreeMap<PartitionId, Time>,

@@ -121,12 +121,6 @@ impl LastValues {
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
     }
 
-    /// Whether expired idempotency keys must stay on the disk. During and shortly after a network
-    /// partition, they are needed to recognize messages that were published on both sides.
-    pub(crate) fn holds_keys(&self) -> bool {
-        self.copies.values().holds_keys()
-    }
-
     /// Notes that a batch has gone to the disk, so that the acks held back so far wait for its
     /// sync. The previous batch must already be synced.
     pub(crate) fn note_batch(&mut self) {

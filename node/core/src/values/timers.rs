@@ -61,6 +61,9 @@ pub(super) const LONGEST_STEP: Time = Time::from_millis(50);
 /// limit, they can go after 2 minutes, unless nodes were recently cut off from each other.
 pub(super) const DELETION_LIFETIME: Time = Time::from_secs(7 * 24 * 3600);
 
+/// After a tombstone was dropped early for lack of memory, a finding reports that for this long.
+pub(super) const EARLY_DROP_REPORTED_FOR: Time = Time::from_secs(600);
+
 /// The grace period before stored messages are erased because of the topic rules. If the topic has
 /// no rule with `keep`, it counts from their arrival, because the node with the rule may be absent.
 /// If `keep` was lowered, it counts from that change, which may be a mistake.

@@ -341,6 +341,9 @@ pub enum Message {
         /// The size of the unfinished tasks in the queue that is handed off, as counted against the
         /// queue's size limit.
         bytes: u64,
+        /// An optional flag, encoded as a list. It has one entry if all due tasks have been sent,
+        /// so that only delayed tasks and dead letters follow.
+        has_sent_due: Trailing<bool>,
     },
     /// New owner or replica → node that is sending it a queue: lists tasks that it already has or
     /// knows to be finished, so that their bodies need not be sent.

@@ -5,6 +5,7 @@ mod absences;
 mod ages;
 mod backlogs;
 mod broken_workers;
+mod bulk;
 mod cancelling;
 mod control;
 mod crashes;

@@ -67,6 +67,8 @@ pub(crate) struct Mesh<M: Machine> {
     pub(crate) tick: Time,
     /// Pairs of nodes whose messages wait in [`Mesh::carry`].
     pub(crate) separated: BTreeSet<Ends>,
+    /// Pairs of nodes whose pings get no answer in [`Mesh::pass`].
+    pub(crate) unheard: BTreeSet<Ends>,
     /// Links that cannot be established, and until when.
     pub(crate) cuts: BTreeMap<Ends, Time>,
     /// Whether all acks are lost.
@@ -94,6 +96,7 @@ impl<M: Machine> Mesh<M> {
             outputs: Vec::new(),
             tick: Time::from_millis(100),
             separated: BTreeSet::new(),
+            unheard: BTreeSet::new(),
             cuts: BTreeMap::new(),
             loses_acks: false,
             intercept: |_, _, _| {},
@@ -214,6 +217,16 @@ impl<M: Machine> Mesh<M> {
         count
     }
 
+    /// Lets the nodes answer barriers on those links that have nothing left to deliver.
+    pub(crate) fn answer_barriers(&mut self) {
+        for (from, to) in self.pairs() {
+            let link = self.links.get(&(from, to));
+            if link.is_some_and(|it| !it.is_woken && it.messages.is_empty()) {
+                self.answer_barrier(from, to);
+            }
+        }
+    }
+
     fn answer_barrier(&mut self, from: u64, to: u64) -> bool {
         let [own, other] = [from, to].map(|it| self.nodes.get(&it).and_then(M::view));
         let Some((own, other)) = own.zip(other) else {
@@ -249,7 +262,9 @@ impl<M: Machine> Mesh<M> {
         while self.now < end {
             self.now += self.tick;
             for (from, to) in self.pairs() {
-                self.at(from, |it, now| it.handle_pong(Instance(to), now));
+                if !self.unheard.contains(&(from, to)) {
+                    self.at(from, |it, now| it.handle_pong(Instance(to), now));
+                }
             }
             self.wait(Time::ZERO);
             self.carry_all();

@@ -36,6 +36,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-15-orders.txt"),
     include_str!("recorded/links-15-cursors.txt"),
     include_str!("recorded/links-15-starts.txt"),
+    include_str!("recorded/links-15-due-tasks.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

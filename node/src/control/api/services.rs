@@ -120,7 +120,7 @@ pub(super) fn by_code(failed: &[u64; Code::ALL.len()]) -> BTreeMap<String, u64> 
     counts.filter(|(_, count)| *count > 0).collect()
 }
 
-pub(super) fn name_in(names: &HashMap<u64, &str>, node: Instance) -> String {
+pub(in crate::control) fn name_in(names: &HashMap<u64, &str>, node: Instance) -> String {
     names
         .get(&node.0)
         .map_or_else(String::new, |it| (*it).into())

@@ -22,11 +22,23 @@ pub const VALUES_LACK_MEMORY: Kind = Kind::new("values_lack_memory", Critical, "
         "give it more memory, or add a node",
     )
     .pages("ZmeshValuesLackMemory", 60);
+pub const WRITES_SLOWED: Kind = Kind::new("writes_slowed", Warning, "slow")
+    .says(
+        "A node slows the acked writes of the mesh, because their keys fill its memory",
+        "give it more memory",
+    )
+    .ticket("ZmeshWritesSlowed", 300);
+pub const TOMBSTONES_DROPPED: Kind = Kind::new("tombstones_dropped", Minor, "values")
+    .says(
+        "A node forgets deletions of last values early",
+        "raise kept-size, or let values expire with keep-for instead of deleting them",
+    )
+    .ticket("ZmeshTombstonesDropped", 0);
 pub const NO_ROOM_AFTER_LOSS: Kind = Kind::new("no_room_after_loss", Warning, "copies")
     .about(About::Member)
     .says(
         "Tasks or last values would not fit after the loss of a node",
-        "raise tasks-budget or kept-size, or add a node",
+        "raise tasks-budget or kept-size, enlarge the disk, or add a node",
     )
     .in_promql("ZmeshNoRoomAfterLoss");
 pub const DATA_MISSING: Kind = Kind::new("data_missing", Critical, "copies")

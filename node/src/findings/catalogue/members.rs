@@ -101,6 +101,13 @@ pub const MEMBER_FLAPPING: Kind = Kind::new("member_flapping", Warning, "members
     )
     .ticket("ZmeshStandby", 60)
     .reason("flapping");
+pub const DELIVERIES_WAIT: Kind = Kind::new("deliveries_wait", Warning, "workers")
+    .about(About::Member)
+    .says(
+        "A node that was away delivers no tasks until a member has said which are finished",
+        "wait while that member loads its disk; otherwise check its link, or restart it",
+    )
+    .ticket("ZmeshDeliveriesWait", 60);
 pub const VIEWS_DIFFER: Kind = Kind::new("views_differ", Critical, "views")
     .about(About::Mesh)
     .says(

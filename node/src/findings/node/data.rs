@@ -27,6 +27,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let mut found = Vec::from_iter(absences(facts).into_iter().chain(values(overview)));
     found.extend(without_replica(facts));
     found.extend(moving(facts));
+    found.extend(history(facts));
     match &overview.disk {
         Some(disk) => found.extend(of_disk(name, disk)),
         None if facts.local.has_peer_with_disk => {
@@ -61,6 +62,19 @@ fn values(overview: &Overview) -> Option<Finding> {
     } else {
         return None;
     })
+}
+
+fn history(facts: Facts) -> Vec<Finding> {
+    let (name, mut found) = (facts.name(), Vec::new());
+    if facts.local.slows_writes {
+        let text = format!("idempotency keys fill their memory at {name}: acked writes are slowed");
+        found.push(WRITES_SLOWED.found(name, text));
+    }
+    if facts.local.drops_tombstones {
+        let text = format!("{name} lacks the memory to remember deleted last values for a week");
+        found.push(TOMBSTONES_DROPPED.found(name, text));
+    }
+    found
 }
 
 fn moving(facts: Facts) -> Option<Finding> {

@@ -17,8 +17,21 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.push(NODE_JOINING.found(name, format!("{name} is joining")));
     }
     found.extend(alone(facts).or_else(|| seeds_gone(facts)));
+    found.extend(awaited(facts));
     found.extend(facts.local.drain.as_ref().and_then(slow_drain));
     found
+}
+
+fn awaited(facts: Facts) -> Vec<Finding> {
+    if facts.queues.is_empty() {
+        return Vec::new();
+    }
+    let name = facts.name();
+    let found = facts.local.overdue_news.iter().map(|peer| {
+        let text = format!("{name} delivers no tasks until {peer} has said which are finished");
+        DELIVERIES_WAIT.found(peer, text)
+    });
+    found.collect()
 }
 
 fn of_member(member: &Member) -> Option<Finding> {

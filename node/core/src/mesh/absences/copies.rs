@@ -59,7 +59,7 @@ impl Absences {
     pub(crate) fn accept_loss(&mut self, mesh: &Mesh) -> Vec<String> {
         self.accepted = mesh.current().filter(|it| !mesh.is_live(*it)).collect();
         let mut names = self.awaited.clone();
-        names.extend(self.emptied.iter().cloned());
+        names.extend(self.doubted.iter().chain(&self.emptied).cloned());
         names.extend(self.replaced.accept_loss());
         for it in self.processes.values_mut() {
             let record = &it.record;

@@ -253,7 +253,7 @@ fn take_skipped_value(context: &mut Context, client: ClientId) -> bool {
 }
 
 fn may_complete(context: &Context, client: ClientId) -> bool {
-    context.mesh.coverage() == Coverage::Complete
+    context.mesh.strict_coverage() == Coverage::Complete
         && !context.clients.is_withdrawn()
         && !context.snapshots.awaiting_hub.contains(&client)
 }

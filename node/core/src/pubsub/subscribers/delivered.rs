@@ -13,6 +13,9 @@ use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::wire::keys;
 
+/// The memory of one key.
+const KEY_BYTES: usize = 75;
+
 /// The idempotency keys of the acked messages that this node has recently delivered to its
 /// subscribers.
 #[derive(Debug, Default)]
@@ -25,12 +28,20 @@ pub(crate) struct Delivered {
 }
 
 impl Delivered {
-    /// Returns whether this node has not recently delivered a message with this idempotency key,
-    /// and remembers the key.
-    pub(crate) fn is_new(&mut self, key: u128, now: Time) -> bool {
+    pub(crate) fn bytes(&self) -> usize {
+        self.keys.len() * KEY_BYTES
+    }
+
+    pub(crate) fn expire(&mut self, now: Time) {
         for class in 0..2 {
             while self.forget_oldest(class, now) {}
         }
+    }
+
+    /// Returns whether this node has not recently delivered a message with this idempotency key,
+    /// and remembers the key.
+    pub(crate) fn is_new(&mut self, key: u128, now: Time) -> bool {
+        self.expire(now);
         if self.keys.len() >= MOST_KEYS {
             self.forget_oldest(usize::from(self.order[1].len() > MOST_KEYS / 2), Time::MAX);
         }

@@ -44,7 +44,7 @@ pub(crate) type ClientLane = (ClientId, LaneId);
 pub(crate) struct Receiver {
     /// The last sequence number received from each origin in each stream, to skip duplicates.
     received: Received,
-    delivered: Delivered,
+    pub(in crate::pubsub) delivered: Delivered,
     pub(crate) blocked: Blocked,
     local_run: Option<LocalRun>,
     /// The internal client of the uplink that the record being delivered came from. That client

@@ -32,6 +32,8 @@ pub(in crate::queues) struct Progress {
     pub(in crate::queues) reserved: Amount,
     /// For each origin, the highest task number that has arrived.
     arrived: BTreeMap<u64, u64>,
+    /// All due tasks have arrived. Only delayed tasks and dead letters follow.
+    has_due: bool,
 }
 
 impl Incoming {
@@ -67,6 +69,12 @@ impl Incoming {
                 let highest = progress.arrived.entry(id.origin).or_default();
                 *highest = id.number.max(*highest);
             }
+        }
+    }
+
+    pub(in crate::queues) fn note_due(&mut self, queue: &[u8], from: Instance, has_due: bool) {
+        if let Some(progress) = self.queues.get_mut(queue).and_then(|it| it.get_mut(&from)) {
+            progress.has_due = has_due;
         }
     }
 
@@ -131,16 +139,23 @@ impl Incoming {
     }
 
     /// Whether the delivery of task `id` must wait, because a copy of the queue that is still
-    /// arriving may bring earlier tasks from the same origin.
+    /// arriving may bring earlier tasks from the same origin that are due.
     pub(in crate::queues) fn holds_back(&self, queue: &[u8], id: TaskId) -> bool {
         self.preceding(queue)
-            .any(|it| it.arrived.get(&id.origin) < Some(&id.number))
+            .any(|it| !it.has_due && it.arrived.get(&id.origin) < Some(&id.number))
+    }
+
+    /// Whether tasks of the queue are arriving, but only such as their senders have postponed.
+    pub(in crate::queues) fn is_postponed(&self, queue: &[u8]) -> bool {
+        let senders = self.queues.get(queue);
+        senders.is_some_and(|all| all.values().all(|it| it.has_due))
     }
 
     /// Whether an arriving copy of the queue may still bring finished ids or idempotency keys.
     /// These are sent first, so they count as complete once a task of that copy has arrived.
     pub(in crate::queues) fn lacks_ids(&self, queue: &[u8]) -> bool {
-        self.preceding(queue).any(|it| it.arrived.is_empty())
+        self.preceding(queue)
+            .any(|it| !it.has_due && it.arrived.is_empty())
     }
 
     /// The room that a queue keeps free for tasks that are still being handed off to this node. If

@@ -15,6 +15,9 @@ const TASK_BYTES: usize = 512;
 const KEY_BYTES: usize = 256;
 const RANGE_BYTES: usize = 64;
 
+/// A task that is left out counts for the sender's work of looking at it.
+const SKIPPED_BYTES: usize = 16;
+
 /// A piece of a copy counts as at least this many bytes in the send window, because even an empty
 /// piece may make its receiver create a queue.
 const PIECE_BYTES: usize = 4096;
@@ -52,6 +55,42 @@ pub(in crate::queues) struct Read {
     /// How many bytes the piece counts for in the window that limits unacked pieces.
     pub(in crate::queues) weight: usize,
     pub(in crate::queues) is_last: bool,
+}
+
+impl Read {
+    /// Reads a piece of about `bytes` with the first of `tasks`, and their idempotency keys.
+    /// Returns it with the number of ids that it has used, also of tasks that are gone.
+    pub(in crate::queues) fn of_listed(
+        copy: &QueueCopy,
+        tasks: &[TaskId],
+        bytes: usize,
+        now: Time,
+    ) -> (Self, usize) {
+        let (mut piece, mut amount) = (Piece::default(), Amount::default());
+        let (mut weight, mut count) = (0, 0);
+        while weight < bytes
+            && let Some(&id) = tasks.get(count)
+        {
+            count += 1;
+            let Some(task) = copy.store.get(id) else {
+                weight += SKIPPED_BYTES;
+                continue;
+            };
+            copy.export(id, task, &mut piece, now);
+            piece.message_ids.extend(copy.message_id_of(id, now));
+            amount.items += 1;
+            amount.bytes += task.cost();
+            weight += TASK_BYTES + task.body.len();
+        }
+
+        let read = Self {
+            piece,
+            amount,
+            weight: weight.max(PIECE_BYTES.min(bytes)),
+            is_last: count == tasks.len(),
+        };
+        (read, count)
+    }
 }
 
 impl Reader {
@@ -129,6 +168,17 @@ impl Reader {
     /// Reads the next piece of `copy`, of about `bytes`. The piece exceeds that size by at most one
     /// item, such as a task.
     pub(in crate::queues) fn read(&mut self, copy: &QueueCopy, bytes: usize, now: Time) -> Read {
+        self.read_except(copy, bytes, |_| false, now)
+    }
+
+    /// The same without the tasks that the caller `skips`. These count as read.
+    pub(in crate::queues) fn read_except(
+        &mut self,
+        copy: &QueueCopy,
+        bytes: usize,
+        mut skips: impl FnMut(TaskId) -> bool,
+        now: Time,
+    ) -> Read {
         let (mut piece, mut amount, mut weight) = (Piece::default(), Amount::default(), 0);
         if let Some(from) = self.finished {
             let most = bytes.div_ceil(RANGE_BYTES);
@@ -157,15 +207,19 @@ impl Reader {
         let pushed = copy.store.after(self.pushed).take_while(is_unread);
         let mut tasks = merged.take_while(is_unread).chain(pushed).peekable();
         while let Some((id, task)) = tasks.next_if(|_| weight < bytes) {
-            copy.export(id, task, &mut piece, now);
-            if task.position() > self.keyed {
-                piece.message_ids.extend(copy.message_id_of(id, now));
-            }
             *if task.is_merged() {
                 &mut self.merged
             } else {
                 &mut self.pushed
             } = task.order;
+            if skips(id) {
+                weight += SKIPPED_BYTES;
+                continue;
+            }
+            copy.export(id, task, &mut piece, now);
+            if task.position() > self.keyed {
+                piece.message_ids.extend(copy.message_id_of(id, now));
+            }
             (amount.items, amount.bytes) = (amount.items + 1, amount.bytes + task.cost());
             weight += TASK_BYTES + task.body.len();
         }

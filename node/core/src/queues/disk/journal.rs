@@ -5,21 +5,22 @@
 //! when the disk is ready for the next batch, so no rows pile up behind a slow disk. No ack waits
 //! for a row to be erased, so erasing a whole backlog is spread over many batches.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use super::erasures::Erasures;
 use super::rewrites::Rewrites;
 use super::stored::is_disputed;
 use super::{Replaced, Stored, rows};
-use crate::copies::SyncWaiters;
+use crate::copies::{Amount, SyncWaiters};
 use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::{Acks, PeerQueue};
-use crate::queues::copy::{Finished, QueueCopy, Store};
+use crate::queues::copy::{Finished, OVERHEAD_BYTES, QueueCopy, Store};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Note, Piece, TaskId};
 
@@ -28,10 +29,6 @@ use crate::wire::queues::{Change, Note, Piece, TaskId};
 /// in the queue.
 const MIN_FINISHED_ROWS: usize = 32;
 const RANGES_PER_ROW: usize = 256;
-
-/// A disk batch may erase this many tasks, and one more for each task that it writes, so that
-/// erasures keep up with new tasks.
-const MIN_ERASURES: usize = 4096;
 
 /// Each task's row on the disk has a position, which orders the queue after a restart. A queue
 /// reserves this many positions at a time for tasks that arrive from another copy, so that they
@@ -53,9 +50,7 @@ pub(in crate::queues) struct Journal {
     /// While a piece of a queue's copy is being merged: those of its tasks and idempotency keys
     /// that the disk already has, and that need not be written again.
     stored: Stored,
-    /// For each queue, the tasks that were removed from one of its copies at this node. Their disk
-    /// rows will be erased, unless another copy at this node still has the tasks.
-    removed: BTreeMap<Bytes, VecDeque<TaskId>>,
+    erasures: Erasures,
     /// Queues whose finished ids on the disk must be rewritten, for example because some have
     /// expired. The rewrite waits until the rows of the queue's removed tasks are erased.
     forgetful: HashSet<Bytes, FixedState>,
@@ -93,8 +88,9 @@ struct Changed {
     /// The tasks whose rows must be written or erased, in the order of their first change.
     tasks: Vec<TaskId>,
     listed: HashSet<TaskId, FixedState>,
+    /// The bytes of the new tasks among them.
+    bytes: usize,
     finished: Finished,
-
     message_ids: HashSet<u128, FixedState>,
 }
 
@@ -137,10 +133,10 @@ impl Journal {
                     let first = store.get(*id).map_or(id.number, |task| task.first());
                     changed.finished.insert(first, *id, now);
                 }
-                self.note_removed(queue, tasks);
+                self.note_removed(queue, tasks, |id| store.cost(id));
             }
             Change::Gone(tasks) | Change::HandedOff(tasks) => {
-                self.note_removed(queue, tasks);
+                self.note_removed(queue, tasks, |id| store.cost(id));
             }
             Change::Attempt { id, .. } => self.rewrites.add(queue, *id),
             Change::Reset => drop(self.positions.insert(queue.clone(), 0..0)),
@@ -156,6 +152,8 @@ impl Journal {
         changed.listed.reserve(piece.tasks.len());
         changed.message_ids.reserve(piece.message_ids.len());
         changed.note_tasks(ids);
+        let bodies = piece.tasks.iter().map(|it| it.task.body.len());
+        changed.bytes += bodies.map(|it| it + OVERHEAD_BYTES).sum::<usize>();
         if !piece.notes.is_empty() {
             // The piece may change the state of tasks that it does not contain, such as their delay
             // or progress. Schedule a rewrite of these tasks' disk rows.
@@ -181,21 +179,17 @@ impl Journal {
 
     /// Notes that tasks are removed from a copy of the queue. A later batch erases their disk rows,
     /// unless another copy at this node still has the tasks.
-    pub(in crate::queues) fn note_removed(&mut self, queue: &Bytes, tasks: &[TaskId]) {
-        let listed = &self
-            .batches
-            .next_mut()
-            .queues
-            .entry(queue.clone())
-            .or_default()
-            .listed;
-        let mut others = tasks.iter().filter(|id| !listed.contains(id)).peekable();
-        if others.peek().is_some() {
-            self.removed
-                .entry(queue.clone())
-                .or_default()
-                .extend(others);
-        }
+    pub(in crate::queues) fn note_removed(
+        &mut self,
+        queue: &Bytes,
+        tasks: &[TaskId],
+        bytes_of: impl Fn(TaskId) -> usize,
+    ) {
+        let queues = &mut self.batches.next_mut().queues;
+        let listed = &queues.entry(queue.clone()).or_default().listed;
+        let others = tasks.iter().filter(|id| !listed.contains(id));
+        let sizes = others.map(|id| (*id, bytes_of(*id)));
+        self.erasures.add(queue, sizes);
     }
 
     /// Reserves sort positions on the disk for the tasks of a queue's copy that is arriving. So
@@ -306,7 +300,7 @@ impl Journal {
                 .extend((!ids.is_empty()).then(|| (queue.clone(), ids)));
             batch.queues.insert(queue.clone(), rows);
         }
-        self.is_behind = !self.removed.is_empty() || !self.rewrites.is_empty();
+        self.is_behind = !self.erasures.is_empty() || !self.rewrites.is_empty();
         *self.batches.next_mut() = next;
     }
 
@@ -321,18 +315,13 @@ impl Journal {
     /// Takes as many of the tasks that wait to be erased from the disk as one batch may erase.
     /// Returns them by queue, and lists these queues in `batch` as changed.
     fn take_removed(&mut self, batch: &mut Unsynced) -> BTreeMap<Bytes, Vec<TaskId>> {
-        let written: usize = batch.queues.values().map(|it| it.tasks.len()).sum();
-        let (mut left, mut taken) = (MIN_ERASURES + written, BTreeMap::new());
-        while left > 0
-            && let Some(mut entry) = self.removed.first_entry()
-        {
-            let (queue, count) = (entry.key().clone(), left.min(entry.get().len()));
+        let written = batch.queues.values().map(|it| Amount {
+            items: it.tasks.len(),
+            bytes: it.bytes,
+        });
+        let taken = self.erasures.take(written.sum());
+        for queue in taken.keys() {
             batch.queues.entry(queue.clone()).or_default();
-            taken.insert(queue, entry.get_mut().drain(..count).collect());
-            left -= count;
-            if entry.get().is_empty() {
-                entry.remove();
-            }
         }
         taken
     }
@@ -373,7 +362,7 @@ impl Journal {
         // Do not rewrite the queue's finished ids on the disk while rows of removed tasks wait to
         // be erased. A rewrite could drop their ids, and a restart would then bring these tasks
         // back.
-        let may_replace = !self.removed.contains_key(queue);
+        let may_replace = !self.erasures.contains(queue);
         let has_forgotten = may_replace && self.forgetful.remove(queue);
         if changed.finished.is_empty() && !has_forgotten {
             return;

@@ -126,6 +126,8 @@ impl QueueOwner {
     ) {
         piece.mark();
         let mut tasks = Vec::from_iter(piece.ids());
+        let bytes: usize = piece.tasks.iter().map(|it| it.task.body.len()).sum();
+        let mean_bytes = bytes / tasks.len().max(1);
         let stored = context
             .journal
             .as_ref()
@@ -136,7 +138,7 @@ impl QueueOwner {
         });
         if let Some(journal) = &mut context.journal {
             tasks.retain(|id| !owned.store().contains(*id));
-            journal.note_removed(queue, &tasks);
+            journal.note_removed(queue, &tasks, |_| mean_bytes);
         }
     }
 

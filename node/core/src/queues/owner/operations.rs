@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::{OwnedQueue, running, waiting};
+use super::queue::{OwnedQueue, Selection, running, waiting};
+use crate::copies::Amount;
 use crate::mesh::{Awake, Time};
 use crate::queues::sequences::ChangeSeq;
 
@@ -51,6 +52,17 @@ impl QueueOwner {
     ) -> bool {
         let owned = self.queues.get(queue);
         owned.is_none_or(|it| it.feeds().is_replicated(context, change))
+    }
+
+    /// The same, although the replica may still lack older tasks.
+    pub(in crate::queues) fn is_acked(
+        &self,
+        context: &Context,
+        queue: &[u8],
+        change: ChangeSeq,
+    ) -> bool {
+        let owned = self.queues.get(queue);
+        owned.is_none_or(|it| it.feeds().acked_change(context) >= change)
     }
 
     /// The first `max` tasks of a queue that wait for a worker or for the end of a delay.
@@ -116,13 +128,15 @@ impl QueueOwner {
         let Some(owned) = self.queues.get_mut(queue) else {
             return Retried::default();
         };
-        let dead = owned.store().dead_tasks();
-        let mut dead = dead
-            .filter(|it| it.1.order > after)
-            .map(|it| (it.0, it.1.order));
-        let (ids, orders): (Vec<_>, Vec<_>) = dead.by_ref().take(Retried::MAX_TASKS).unzip();
-        let next = dead.next().and(orders.last().copied()).map(Order::key);
-        drop(dead);
+        let dead = owned.store().dead_tasks().filter(|it| it.1.order > after);
+        let most = Amount {
+            items: Retried::MAX_TASKS,
+            bytes: context.limits.retry_bytes(),
+        };
+        let Selection { ids, has_more } = Selection::of(dead, most);
+        let last = ids.last().and_then(|id| owned.store().get(*id));
+        let next = last.filter(|_| has_more).map(|it| it.order.key());
+
         context.drops.acknowledge(queue, &[DropReason::NoRoom]);
         owned.revive(context, &ids);
         let tasks = ids.len();

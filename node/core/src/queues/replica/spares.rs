@@ -246,7 +246,7 @@ impl Spare {
                 let moved = Vec::from_iter(moved.copied());
                 if let Some(journal) = &mut context.journal {
                     journal.note_gone(*owner, queue, ids, &moved);
-                    journal.note_removed(queue, &tasks);
+                    journal.note_removed(queue, &tasks, |id| copy.store.cost(id));
                 }
                 if *parks {
                     context.park(queue, (&copy.store, &ids.deduplication), &moved);

@@ -15,8 +15,9 @@ use crate::mesh::{Instance, Time};
 use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
 use crate::settings::Shares;
+use crate::values::Tombstones;
 use crate::values::budget::Budget;
-use crate::values::timers::{DELETION_LIFETIME, ORIGIN_LISTED_FOR};
+use crate::values::timers::{DELETION_LIFETIME, EARLY_DROP_REPORTED_FOR, ORIGIN_LISTED_FOR};
 use crate::values::topic::Topic;
 use crate::wire::PartitionId;
 use crate::wire::values::Record;
@@ -28,6 +29,22 @@ const LEAST_BYTES: usize = 1 << 20;
 
 /// A partition remembers the highest stored sequence number of at most this many origins.
 const MOST_ORIGINS: usize = 1024;
+
+/// The tombstones that were dropped early, to stay within their memory.
+#[derive(Debug, Default)]
+pub(super) struct EarlyDrops {
+    count: u64,
+    reviewed: u64,
+    reported_until: Time,
+}
+
+impl EarlyDrops {
+    fn review(&mut self, now: Time) {
+        if std::mem::replace(&mut self.reviewed, self.count) != self.count {
+            self.reported_until = now + EARLY_DROP_REPORTED_FOR;
+        }
+    }
+}
 
 pub(super) fn has_keep(rules: &mut Orders, name: &[u8]) -> bool {
     rules.rule_of(name).is_some_and(|rule| rule.keep > 0)
@@ -113,7 +130,7 @@ impl Store {
         while self.index.ended.bytes.saturating_sub(room) > self.history_limit()
             && let Some((_, name)) = self.index.ended.oldest()
         {
-            self.remove_ended(&name);
+            self.remove_ended(&name, true);
         }
     }
 
@@ -132,8 +149,8 @@ impl Store {
     }
 
     /// Removes the tombstone of a deleted, evicted or expired topic, so that even its name is
-    /// forgotten.
-    fn remove_ended(&mut self, name: &[u8]) {
+    /// forgotten. One that `is_early` is counted, unless no older value could return.
+    fn remove_ended(&mut self, name: &[u8], is_early: bool) {
         let partition = PartitionId::of_topic(name);
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
@@ -151,6 +168,7 @@ impl Store {
         if let Some(written) = written {
             let at = self.forgotten_at.entry(partition).or_default();
             *at = written.max(*at);
+            self.early_drops.count += u64::from(is_early);
         }
         let stamp = self.index.remove(partition, &mut copy.topics, name);
         copy.forgotten = copy.forgotten.max(stamp);
@@ -162,10 +180,30 @@ impl Store {
         self.keys.hold(clock(now));
     }
 
-    /// Whether the expiry of idempotency keys is suspended, because nodes are or were recently cut
-    /// off from each other.
-    pub(crate) fn holds_keys(&self) -> bool {
-        self.keys.are_held()
+    /// Up to how many idempotency keys the expired ones stay. It is 0 unless nodes are or were
+    /// recently cut off from each other.
+    pub(crate) fn most_held_keys(&self) -> usize {
+        match self.keys.are_held() {
+            true => self.keys.most_held.unwrap_or(usize::MAX),
+            false => 0,
+        }
+    }
+
+    pub(crate) fn limit_held_keys(&mut self, most: usize) {
+        self.keys.most_held = Some(most);
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub(crate) fn tombstones(&self, now: Time) -> Tombstones {
+        Tombstones {
+            bytes: self.index.ended.bytes,
+            budget: self.history_limit(),
+            dropped: self.early_drops.count,
+            are_dropping: now < self.early_drops.reported_until,
+        }
     }
 
     /// Forgets old tombstones of topics. Unless nodes are or were recently apart, also forgets old
@@ -176,7 +214,7 @@ impl Store {
             // Forget tombstones sooner if they exceed their share of memory. They still stay for
             // `KEY_LIFETIME`, so that a node that was cut off or has restarted learns of the
             // deletions.
-            let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
+            let is_excess = self.index.ended.bytes > self.history_limit() && !self.keys.are_held();
             let end = since
                 + if is_excess {
                     KEY_LIFETIME
@@ -187,8 +225,9 @@ impl Store {
                 break;
             }
             budget.spend(1);
-            self.remove_ended(&name);
+            self.remove_ended(&name, clock(now) < since + DELETION_LIFETIME);
         }
+        self.early_drops.review(now);
         self.keys.expire(budget, now);
         while !self.keys.are_held()
             && let Some(name) = self.index.hiding.first().cloned()

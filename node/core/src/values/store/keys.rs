@@ -33,6 +33,8 @@ pub(super) struct Keys {
     /// No idempotency key expires before this time. The keys are needed to recognize resent
     /// messages in the copies of nodes that were cut off.
     held_until: Option<Time>,
+    /// Expired keys are held only while there are at most this many keys, if memory is limited.
+    pub(super) most_held: Option<usize>,
     /// The idempotency keys that are not yet written to the disk; `None` if this node has no disk.
     pub(super) new: Option<BTreeSet<(PartitionId, u128)>>,
 }
@@ -125,12 +127,23 @@ impl Keys {
         self.are_held() && self.attempts.contains_key(&partition)
     }
 
-    /// Forgets expired idempotency keys, unless their expiry is suspended. Stops when the work
-    /// `budget` is used up.
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    fn holds_expired(&self) -> bool {
+        self.are_held() && self.most_held.is_none_or(|most| self.len() <= most)
+    }
+
+    /// Forgets expired idempotency keys, unless their expiry is suspended and they fit into memory.
+    /// Stops when the work `budget` is used up.
     pub(super) fn expire(&mut self, budget: &mut Budget, now: Time) {
         let clock = super::clock(now);
         self.held_until.take_if(|at| *at <= clock);
-        while !self.are_held() && budget.allows(now) && self.forget_oldest(clock - KEY_LIFETIME) {
+        while !self.holds_expired()
+            && budget.allows(now)
+            && self.forget_oldest(clock - KEY_LIFETIME)
+        {
             budget.spend(1);
         }
     }

@@ -155,3 +155,18 @@ fn the_failures_of_a_whole_backlog_reach_the_disk_in_small_batches() {
     stored.pass(10);
     assert_eq!(stored.mesh.nodes[&node].queues().stats().dead, TASKS);
 }
+
+#[test]
+fn large_tasks_are_erased_in_small_batches() {
+    let (mut stored, body) = (Stored::new(1), "x".repeat(500_000));
+    for id in (0..40).map(|it| it.to_string()) {
+        stored.send(1, &["$zmesh.push", &id, "jobs", &body]);
+    }
+    stored.task_rows.clear();
+    let purge = |it: &mut Core, now| it.operate(&"jobs".into(), Operation::Purge, now);
+    assert_eq!(stored.mesh.at(1, purge).tasks, 40);
+    stored.pass(5);
+    let erasing = stored.task_rows.iter().filter(|it| it[1] > 0);
+    assert_eq!(erasing.count(), 5);
+    assert!(stored.kill(1).keys().all(|it| it[0] != 4));
+}

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Reads the topic `v` from `cursor`, and advances it. Returns `gap`, or `ok` and the values.
-fn follow(stored: &mut Stored, node: u64, cursor: &mut String) -> String {
+pub(super) fn follow(stored: &mut Stored, node: u64, cursor: &mut String) -> String {
     let mut answers = stored.send(node, &["$zmesh.read", "id", "v", cursor]);
     answers.extend(stored.read(node));
     let frames = Vec::from_iter(answers[0].split(' '));
@@ -15,13 +15,13 @@ fn follow(stored: &mut Stored, node: u64, cursor: &mut String) -> String {
     Vec::from_iter([frames[2]].into_iter().chain(values)).join(" ")
 }
 
-fn first_cursor(stored: &mut Stored) -> String {
+pub(super) fn first_cursor(stored: &mut Stored) -> String {
     let mut cursor = "now".to_string();
     assert_eq!(follow(stored, 1, &mut cursor), "ok");
     cursor
 }
 
-fn set(stored: &mut Stored, node: u64, value: &str) {
+pub(super) fn set(stored: &mut Stored, node: u64, value: &str) {
     let acks = stored.send(node, &["$zmesh.publish", &format!("id{value}"), "v", value]);
     assert!(acks[0].starts_with("$zmesh.published"), "{acks:?}");
 }

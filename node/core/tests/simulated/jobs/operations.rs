@@ -21,7 +21,7 @@ impl Jobs {
         jobs
     }
 
-    fn operate(&mut self, node: u64, operation: Operation) -> Operated {
+    pub(super) fn operate(&mut self, node: u64, operation: Operation) -> Operated {
         let queue = QUEUE.into();
         self.mesh
             .at(node, |it, now| it.operate(&queue, operation, now))

@@ -125,7 +125,7 @@ fn dead_letters_beyond_the_allowance_have_short_reasons_and_are_retried_in_parts
             parts.push(retried.tasks);
         });
     }
-    assert_eq!((parts, dead(&net).0), (vec![count - 1, 1], 0));
+    assert_eq!((parts, dead(&net).0), (vec![4003, 4003, 1995], 0));
 }
 
 #[test]

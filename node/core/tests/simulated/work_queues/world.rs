@@ -241,6 +241,7 @@ impl World {
     }
 
     fn pass(&mut self, time: Time) {
+        self.mesh.answer_barriers();
         self.mesh.wait(time);
         self.read_all();
         self.remove_drained();

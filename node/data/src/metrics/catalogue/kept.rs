@@ -35,3 +35,9 @@ pub const KEPT_SUPERSEDED: Metric = counter(
     "Last values that arrived late and were not delivered, because this node's subscribers already \
      had a newer value.",
 );
+pub const TOMBSTONES_DROPPED: Metric = counter(
+    "zmesh_kept_tombstones_dropped_total",
+    &[],
+    "Deletions and evictions of last values that this node has forgotten in less than a week, \
+     because their tombstones did not fit into memory.",
+);

@@ -1,7 +1,19 @@
-//! Metrics of the process: dropped log lines and missing file descriptors.
+//! Metrics of the process: the memory of its tables, dropped log lines and missing file
+//! descriptors.
 
-use crate::metrics::metric::{Metric, counter};
+use crate::metrics::metric::{Metric, counter, gauge};
 
+pub const TABLE_BYTES: Metric = gauge(
+    "zmesh_table_bytes",
+    &["table"],
+    "Estimated memory of the tables that have no setting: keys (idempotency keys), tombstones (of \
+     last values), finished_ids (of tasks) and pages (that followers have yet to read).",
+);
+pub const TABLE_BUDGET: Metric = gauge(
+    "zmesh_table_budget_bytes",
+    &["table"],
+    "Memory that these tables may take. It follows the node's memory limit.",
+);
 pub const LOG_LINES_DROPPED: Metric = counter(
     "zmesh_log_lines_dropped_total",
     &[],

@@ -24,6 +24,8 @@ pub(super) struct Chores {
     finished: VecDeque<IdRange>,
     /// For each origin, the task number from which its tasks may be out of order in the queue.
     misplaced: BTreeMap<u64, u64>,
+    /// The same, but only for tasks that could overtake a due task.
+    overtaking: BTreeMap<u64, u64>,
     /// Whether the index of a group's messages by topic is still being built. It is needed once a
     /// client wants all messages of a topic to go to the same client.
     is_indexing: bool,
@@ -54,13 +56,20 @@ impl Chores {
 
     /// Notes that task `id` stands in the queue before a lower-numbered task of the same origin. A
     /// later step sorts that origin's tasks from `id` on.
-    pub(super) fn note_misplaced(&mut self, id: TaskId) {
-        let first = self.misplaced.entry(id.origin).or_insert(id.number);
-        *first = id.number.min(*first);
+    /// Until then, these tasks wait, unless a postponed task has upset the order.
+    pub(super) fn note_misplaced(&mut self, id: TaskId, is_due: bool) {
+        let lower = |firsts: &mut BTreeMap<u64, u64>| {
+            let first = firsts.entry(id.origin).or_insert(id.number);
+            *first = id.number.min(*first);
+        };
+        lower(&mut self.misplaced);
+        if is_due {
+            lower(&mut self.overtaking);
+        }
     }
 
-    pub(super) fn is_misplaced(&self, id: TaskId) -> bool {
-        self.misplaced
+    pub(super) fn would_overtake(&self, id: TaskId) -> bool {
+        self.overtaking
             .get(&id.origin)
             .is_some_and(|first| *first <= id.number)
     }
@@ -146,6 +155,9 @@ impl Chores {
                 .into_iter()
                 .for_each(|id| copy.move_behind_previous(id));
             self.misplaced.extend(rest.map(|it| (origin, it.first)));
+            if rest.is_none() {
+                self.overtaking.remove(&origin);
+            }
         }
     }
 }

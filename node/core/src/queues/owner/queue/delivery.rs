@@ -116,7 +116,7 @@ fn send(
 /// still being merged into this queue from another copy.
 fn must_wait(context: &Context, copy: &ReplicatedCopy, chores: &Chores, id: TaskId) -> bool {
     let is_fresh = copy.store().get(id).is_some_and(|it| it.tried.is_none());
-    is_fresh && (context.incoming.holds_back(copy.name(), id) || chores.is_misplaced(id))
+    is_fresh && (context.incoming.holds_back(copy.name(), id) || chores.would_overtake(id))
 }
 
 /// Chooses the next task to deliver, and the worker that gets it. `attempts` is how often a task

@@ -250,7 +250,7 @@ impl Feeds {
     /// The sequence number up to which the queue's changes are both acked by the replica and synced
     /// to this node's disk. If there is no replica or no disk, only the other counts. With neither,
     /// the result is `MAX`.
-    pub(super) fn acked_change(&self, context: &Context) -> ChangeSeq {
+    pub(in crate::queues::owner) fn acked_change(&self, context: &Context) -> ChangeSeq {
         let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |it| it.acked);
         acked.min(context.synced())
     }

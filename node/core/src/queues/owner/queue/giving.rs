@@ -35,7 +35,9 @@ impl OwnedQueue {
 
     /// Whether the queue need not wait for other copies, or for bulk work on its tasks.
     pub(in crate::queues::owner) fn is_settled(&self, context: &Context) -> bool {
-        !context.is_arriving(self.name()) && !self.has_chores(context)
+        !context.is_arriving(self.name())
+            && !context.incoming.lacks_ids(self.name())
+            && !self.has_chores(context)
     }
 
     /// The worker that gets all messages of this group's queue in their order. A sticky queue has

@@ -95,7 +95,8 @@ fn take_over_all(
     let holders = holders(workers, copy.content(), arrived);
     for task in arrived {
         if let Some(misplaced) = copy.states().move_forward(task.id) {
-            chores.note_misplaced(misplaced);
+            let is_due = !context.incoming.is_postponed(copy.name());
+            chores.note_misplaced(misplaced, is_due);
         }
         take_over(
             context,

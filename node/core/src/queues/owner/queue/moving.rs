@@ -159,10 +159,10 @@ impl OwnedQueue {
         }
     }
 
-    /// Whether node `to` owns the queue, but may not know that tasks from this node are still to
-    /// come, because the hand-off has not begun.
+    /// Whether node `to` owns the queue, but may not know that tasks or finished ids from this node
+    /// are still to come, because the hand-off has not begun.
     pub(in crate::queues::owner) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
-        (self.arrival.has_unacked() || self.store().len() > 0)
+        (self.arrival.has_unacked() || !self.copy().is_empty())
             && self.handoff.is_staying()
             && context.owner_of(self.name()) == to
     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use super::OwnedQueue;
 use super::replicated::ReplicatedCopy;
+use crate::copies::Amount;
 use crate::mesh::{Awake, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store, Task};
@@ -12,7 +13,36 @@ use crate::wire::queues::{Attempts, Change, Note, Piece, TaskId};
 
 /// The most tasks that one call of a purge or a deletion removes from a queue, so that the call
 /// blocks the node's other work only briefly.
-const MAX_REMOVED: usize = 20_000;
+const MAX_REMOVED: Amount = Amount {
+    items: 20_000,
+    bytes: 32 << 20,
+};
+
+/// The tasks for one step of a command.
+#[derive(Default)]
+pub(in crate::queues::owner) struct Selection {
+    pub(in crate::queues::owner) ids: Vec<TaskId>,
+    pub(in crate::queues::owner) has_more: bool,
+}
+
+impl Selection {
+    /// The first of `tasks`, until they reach the number or the bytes of `most`.
+    pub(in crate::queues::owner) fn of<'a>(
+        tasks: impl Iterator<Item = (TaskId, &'a Task)>,
+        most: Amount,
+    ) -> Self {
+        let (mut selection, mut bytes) = (Self::default(), 0);
+        for (id, task) in tasks {
+            if selection.ids.len() >= most.items || bytes >= most.bytes {
+                selection.has_more = true;
+                break;
+            }
+            selection.ids.push(id);
+            bytes += task.cost();
+        }
+        selection
+    }
+}
 
 impl OwnedQueue {
     pub(in crate::queues::owner) fn operate(
@@ -20,18 +50,18 @@ impl OwnedQueue {
         context: &mut Context,
         operation: Operation,
     ) -> Operated {
-        let (tasks, exists) = (select(self.store(), operation), !self.activity.is_dormant());
-        let count = tasks.len();
+        let Selection { ids, has_more } = select(self.store(), operation);
+        let (count, exists) = (ids.len(), !self.activity.is_dormant());
         if matches!(operation, Operation::Retry(_)) {
-            self.revive(context, &tasks);
+            self.revive(context, &ids);
         } else {
             self.counts.purged += count as u64;
-            self.copy.finish(context, tasks);
+            self.copy.finish(context, ids);
         }
         match operation {
             Operation::Pause(wall) if exists => self.switch(context, true, wall),
             Operation::Resume(wall) if exists => self.switch(context, false, wall),
-            Operation::Delete if self.is_paused() && count < MAX_REMOVED => {
+            Operation::Delete if self.is_paused() && !has_more => {
                 self.switch(context, false, Time::ZERO)
             }
             _ => {}
@@ -39,7 +69,7 @@ impl OwnedQueue {
         Operated {
             tasks: count,
             exists,
-            is_partial: count == MAX_REMOVED || !self.is_whole(context),
+            is_partial: has_more || !self.is_whole(context),
             owner: Some(context.me),
             change: self.feeds().last_change().0,
         }
@@ -63,19 +93,20 @@ impl OwnedQueue {
     }
 }
 
-/// The tasks that an operator's `operation` removes or retries, at most [`MAX_REMOVED`] of them.
-fn select(store: &Store, operation: Operation) -> Vec<TaskId> {
-    let those = |is_meant: fn(State) -> bool| -> Vec<TaskId> {
+/// The tasks that an operator's `operation` removes or retries, up to [`MAX_REMOVED`].
+fn select(store: &Store, operation: Operation) -> Selection {
+    let those = |is_meant: fn(State) -> bool| {
         let tasks = store.iter().filter(|(_, task)| is_meant(task.state()));
-        tasks.map(|(id, _)| id).take(MAX_REMOVED).collect()
+        Selection::of(tasks, MAX_REMOVED)
     };
     match operation {
-        Operation::Pause(_) | Operation::Resume(_) => Vec::new(),
+        Operation::Pause(_) | Operation::Resume(_) => Selection::default(),
         Operation::Purge => those(is_waiting),
         Operation::Delete => those(|state| state != State::Uncommitted),
-        Operation::Discard(id) | Operation::Retry(id) => {
-            Vec::from_iter((store.state(id) == Some(State::Dead)).then_some(id))
-        }
+        Operation::Discard(id) | Operation::Retry(id) => Selection {
+            ids: Vec::from_iter((store.state(id) == Some(State::Dead)).then_some(id)),
+            has_more: false,
+        },
     }
 }
 

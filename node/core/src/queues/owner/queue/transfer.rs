@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::pieces::{Pieces, Place};
 use super::replicated::ReplicatedCopy;
 use crate::copies::Amount;
 use crate::invariants::invariant;
@@ -12,6 +13,7 @@ use crate::queues::sequences::PieceSeq;
 use crate::queues::timers::{
     HANDOFF_ASK_FINISHED_EVERY, HANDOFF_REPEAT_AFTER, MAX_HANDOFF_REPEAT_AFTER,
 };
+use crate::wire::Trailing;
 use crate::wire::queues::{Change, Message};
 
 /// How many pieces of a hand-off are sent in spite of a full send window, each time the next owner
@@ -25,7 +27,7 @@ const ASKED_PIECES: usize = 4;
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Instance,
-    reader: Reader,
+    pieces: Pieces,
     /// Whether all pieces of the hand-off have been sent, though not necessarily acked.
     is_sent: bool,
     is_announced: bool,
@@ -47,8 +49,7 @@ pub(super) struct Transfer {
 
 #[derive(Debug)]
 struct UnackedPiece {
-    /// The reader as it was before this piece, so that the piece can be repeated.
-    start: Reader,
+    start: Place,
     amount: Amount,
     permit: Permit,
 }
@@ -57,7 +58,7 @@ impl Transfer {
     pub(super) fn new(to: Instance, reader: Reader, now: Time) -> Self {
         Self {
             to,
-            reader,
+            pieces: Pieces::new(reader),
             is_sent: false,
             is_announced: false,
             unacked: BTreeMap::new(),
@@ -85,7 +86,7 @@ impl Transfer {
     /// Whether the hand-off is still at the start of the queue, so that all its pieces have yet to
     /// be sent.
     pub(super) fn is_unread(&self) -> bool {
-        self.reader.is_at_start()
+        self.pieces.reader().is_at_start()
     }
 
     pub(super) fn set_held(&mut self, held: Held) {
@@ -118,12 +119,11 @@ impl Transfer {
     }
 
     fn send_piece(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
-        let (start, seq, now) = (self.reader.clone(), context.next_seq(), context.now);
-        let mut read = self
-            .reader
-            .read(copy.content(), context.limits.piece_bytes(), now);
-        if !read.is_last {
-            self.announce(context, copy);
+        let (start, seq, now) = (self.pieces.place(), context.next_seq(), context.now);
+        let had_sent_due = self.pieces.has_read_due();
+        let mut read = self.pieces.read(context, copy);
+        if !read.is_last && !self.is_announced {
+            self.send_announcement(context, copy, had_sent_due);
         }
         // Mark the sent tasks as redelivered in this node's copy. The next owner may deliver them
         // from now on, so a delivery from here after an aborted hand-off could be a duplicate.
@@ -148,14 +148,25 @@ impl Transfer {
             piece: read.piece,
         };
         context.send(self.to, message);
+        if self.pieces.has_read_due() && !had_sent_due {
+            self.send_announcement(context, copy, true);
+        }
     }
 
     /// Tells the next owner how many tasks and bytes this hand-off brings. That owner then reserves
     /// room for them, and keeps newly pushed tasks from overtaking them.
     pub(super) fn announce(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
-        if self.is_sent || self.is_announced {
-            return;
+        if !self.is_sent && !self.is_announced {
+            self.send_announcement(context, copy, self.pieces.has_read_due());
         }
+    }
+
+    fn send_announcement(
+        &mut self,
+        context: &mut Context,
+        copy: &ReplicatedCopy,
+        has_sent_due: bool,
+    ) {
         self.is_announced = true;
         let queue = copy.name().clone();
         let all = copy.store().open() + context.incoming.reserved(&queue);
@@ -166,6 +177,7 @@ impl Transfer {
                 queue,
                 tasks,
                 bytes,
+                has_sent_due: Trailing(Vec::from_iter(has_sent_due.then_some(true))),
             },
         );
     }
@@ -223,7 +235,8 @@ impl Transfer {
         (self.is_announced, self.held) = (false, Held::default());
         while let Some((_, piece)) = self.unacked.pop_last() {
             context.windows.release(piece.permit);
-            (self.reader, self.is_sent) = (piece.start, false);
+            self.pieces.rewind(piece.start);
+            self.is_sent = false;
         }
     }
 
@@ -232,10 +245,8 @@ impl Transfer {
     pub(super) fn forget_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> bool {
         assert!(!context.owns(copy.name()), "an owner forgets no task");
         invariant("tasks stay until all pieces are acked", || self.is_acked());
-        let tasks = self
-            .reader
-            .behind(copy.store())
-            .take(context.steps.allowance());
+        let reader = self.pieces.reader();
+        let tasks = reader.behind(copy.store()).take(context.steps.allowance());
         let (tasks, before) = (Vec::from_iter(tasks), copy.store().amount());
         context.steps.spend(tasks.len());
         if self.must_park {
@@ -249,6 +260,6 @@ impl Transfer {
             copy.change(context, Change::HandedOff(tasks));
         }
         self.acked = self.acked.less(before.less(copy.store().amount()));
-        self.reader.behind(copy.store()).next().is_none()
+        reader.behind(copy.store()).next().is_none()
     }
 }

@@ -1,0 +1,66 @@
+//! Keeps the tables without a setting within their budgets, and reports their memory.
+
+use super::Core;
+use crate::copies::MOST_KEYS;
+use crate::memory::{Budgets, KEY_BYTES, RANGE_BYTES, Usage};
+use crate::output::Output;
+
+/// Tasks, values and delivered messages each have a limit on their number of keys.
+const MOST_KEY_BYTES: usize = 3 * MOST_KEYS * KEY_BYTES;
+
+impl Core {
+    /// The memory of the tables whose budgets no setting names.
+    pub fn tables(&self) -> [Usage; 4] {
+        let (budgets, tombstones) = (self.budgets, self.values().tombstones());
+        let usage = |table, bytes, budget| Usage {
+            table,
+            bytes,
+            budget,
+        };
+        let keys = self.values().key_bytes() + self.other_key_bytes();
+        let (finished, pages) = (self.queues().finished_bytes(), self.services().page_bytes());
+        [
+            usage("keys", keys, budgets.key_bytes().min(MOST_KEY_BYTES)),
+            usage("tombstones", tombstones.bytes, tombstones.budget),
+            usage("finished_ids", finished, budgets.ranges() * RANGE_BYTES),
+            usage("pages", pages, budgets.page_bytes()),
+        ]
+    }
+
+    /// Whether this node slows the acked writes of the mesh, because their idempotency keys nearly
+    /// fill their budget.
+    pub fn slows_writes(&self) -> bool {
+        self.base.clients.pacing.is_short()
+    }
+
+    pub(super) fn take_memory(&mut self, limit: Option<usize>) {
+        self.budgets = Budgets::of(limit);
+        let patterns = &mut self.base.patterns;
+        patterns.values.handle_memory(limit);
+        patterns.queues.handle_budgets(self.budgets);
+        patterns.services.handle_budgets(self.budgets);
+        self.tunnels.handle_memory(limit);
+    }
+
+    /// Gives up expired idempotency keys if they do not fit, and slows acked writes if the others
+    /// do not.
+    pub(super) fn review_keys(&mut self) {
+        let now = self.base.context.now;
+        self.base.patterns.router.expire_keys(now);
+        let (budgets, others) = (self.budgets, self.other_key_bytes());
+        let (patterns, pacing) = (&mut self.base.patterns, &mut self.base.clients.pacing);
+        let room = budgets.held_key_bytes().saturating_sub(others);
+        patterns.values.limit_held_keys(room);
+
+        let bytes = patterns.values.key_bytes() + others;
+        pacing.announce(&mut patterns.router, bytes, budgets.key_bytes());
+        let context = &mut self.base.context;
+        let resumed = pacing.review(&patterns.router, &context.mesh, now);
+        let outputs = resumed.into_iter().map(Output::Client);
+        context.outputs.extend(outputs);
+    }
+
+    fn other_key_bytes(&self) -> usize {
+        self.queues().key_bytes() + self.router().key_bytes()
+    }
+}

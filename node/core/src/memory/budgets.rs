@@ -1,0 +1,65 @@
+//! The budgets of the tables that have no setting. They follow the memory limit of the process.
+
+/// The memory of the idempotency key of a task or a value, with its indexes.
+pub(crate) const KEY_BYTES: usize = 150;
+
+/// The memory of a range of finished task ids.
+pub(crate) const RANGE_BYTES: usize = 32;
+
+/// How many ranges of finished task ids a node keeps at most, over all its copies of queues.
+const MOST_RANGES: usize = 1_000_000;
+
+/// The most bytes of pages that wait for a node's followers to read them.
+const MOST_PAGE_BYTES: usize = 256 << 20;
+
+/// The fractions of the memory limit for idempotency keys, finished ids and pages.
+const KEYS_FRACTION: usize = 4;
+const RANGES_FRACTION: usize = 32;
+const PAGES_FRACTION: usize = 32;
+
+/// The budgets of a node with a certain memory limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budgets {
+    memory: Option<usize>,
+}
+
+/// The memory that a table takes, and the memory that it may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// The name of the table in metrics.
+    pub table: &'static str,
+    /// Its estimated memory.
+    pub bytes: usize,
+    /// Its budget.
+    pub budget: usize,
+}
+
+impl Budgets {
+    pub(crate) fn of(memory: Option<usize>) -> Self {
+        Self { memory }
+    }
+
+    /// The bytes of all idempotency keys together. Without a memory limit, only their number is
+    /// limited.
+    pub(crate) fn key_bytes(self) -> usize {
+        self.part(KEYS_FRACTION)
+    }
+
+    /// Expired idempotency keys stay only while all keys take fewer bytes than this.
+    pub(crate) fn held_key_bytes(self) -> usize {
+        self.key_bytes() / 2
+    }
+
+    pub(crate) fn ranges(self) -> usize {
+        MOST_RANGES.min(self.part(RANGES_FRACTION) / RANGE_BYTES)
+    }
+
+    pub(crate) fn page_bytes(self) -> usize {
+        MOST_PAGE_BYTES.min(self.part(PAGES_FRACTION))
+    }
+
+    fn part(self, fraction: usize) -> usize {
+        self.memory.map_or(usize::MAX, |it| it / fraction)
+    }
+}

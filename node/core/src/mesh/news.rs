@@ -1,0 +1,76 @@
+//! Decides whether a node that was away has heard what its peers have finished meanwhile.
+//!
+//! Its queues may have tasks that were done, purged or cancelled since, and may lack a pause. A
+//! redelivery mark makes none of that safe, so this wait has no time limit. A peer that agrees has
+//! announced its copies, and each queue then waits for the finished ids of its own.
+
+use super::contact::Contact;
+use super::timers::NEWS_OVERDUE_AFTER;
+use super::{Instance, Mesh, Time};
+
+/// Invariant: a node waits only while it is outdated and in the ring.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct News {
+    /// This node has heard from its peers since it was last away, or outside the ring.
+    is_current: bool,
+    awaited_since: Option<Time>,
+}
+
+impl Mesh {
+    /// Whether this node was away, and a member that it reaches has yet to tell it the news.
+    pub(crate) fn awaits_news(&self) -> bool {
+        self.news.awaited_since.is_some()
+    }
+
+    /// The members whose news this node has awaited for unusually long.
+    pub fn overdue_news(&self, now: Time) -> Vec<Instance> {
+        let since = self.news.awaited_since;
+        match since.is_some_and(|at| now >= at + NEWS_OVERDUE_AFTER) {
+            true => self.peers_with_news().collect(),
+            false => Vec::new(),
+        }
+    }
+
+    /// Notes whether `peer` has yet to load its disk. It cannot tell what that disk knows until
+    /// then, so its earlier agreement does not count.
+    pub(crate) fn handle_restoring(&mut self, peer: Instance, is_restoring: bool, now: Time) {
+        let Some(contact) = self.contacts.get_mut(&peer) else {
+            return;
+        };
+        if std::mem::replace(&mut contact.is_restoring, is_restoring) == is_restoring {
+            return;
+        }
+        if !is_restoring && !self.news.is_current {
+            contact.barrier.raise(None);
+            self.is_changed = true;
+        }
+        self.review(now);
+    }
+
+    pub(super) fn review_news(&mut self, now: Time) {
+        let (was_awaiting, is_in_ring) = (self.awaits_news(), self.is_in_ring());
+        let is_away = self.was_away() || !is_in_ring;
+        if self.news.is_current && !is_away {
+            return;
+        }
+
+        let awaits = is_in_ring && self.peers_with_news().next().is_some();
+        self.news = News {
+            is_current: !is_away && !awaits && !self.live.is_empty(),
+            awaited_since: awaits.then(|| self.news.awaited_since.unwrap_or(now)),
+        };
+        self.is_changed |= awaits != was_awaiting;
+    }
+
+    /// The peers that this node reaches, and that may know more than they have told it. A flapping
+    /// peer owns nothing, and may never get that far.
+    fn peers_with_news(&self) -> impl Iterator<Item = Instance> {
+        let has_news = |peer: Instance, contact: &Contact| {
+            let is_loading = contact.is_restoring && !self.is_peer_draining(peer);
+            let is_reached = contact.state().is_reachable() && !contact.state().is_lost();
+            (is_loading || !contact.barrier.is_agreed()) && is_reached && !self.is_flapping(peer)
+        };
+        let peers = self.contacts.iter();
+        peers.filter_map(move |(peer, contact)| has_news(*peer, contact).then_some(*peer))
+    }
+}

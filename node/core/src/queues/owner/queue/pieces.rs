@@ -1,0 +1,92 @@
+//! Cuts a hand-off into pieces. The due tasks come first, because the next owner delivers no new
+//! task before them. Delayed tasks and dead letters follow.
+
+use super::replicated::ReplicatedCopy;
+use crate::names::groups::GROUP;
+use crate::queues::context::Context;
+use crate::queues::copy::{Read, Reader, State};
+use crate::queues::timers::HANDOFF_DUE_WITHIN;
+use crate::wire::queues::TaskId;
+
+/// **Invariant:** each task behind the reader is in an earlier piece, or in `postponed`. The last
+/// piece follows all postponed tasks.
+#[derive(Debug)]
+pub(super) struct Pieces {
+    reader: Reader,
+    postponed: Vec<TaskId>,
+    /// The index of the next postponed task, once the reader has ended.
+    next: Option<usize>,
+}
+
+/// A place in a hand-off, from which its pieces can be repeated.
+#[derive(Debug)]
+pub(super) struct Place {
+    reader: Reader,
+    postponed: usize,
+    next: Option<usize>,
+}
+
+impl Pieces {
+    pub(super) fn new(reader: Reader) -> Self {
+        Self {
+            reader,
+            postponed: Vec::new(),
+            next: None,
+        }
+    }
+
+    pub(super) fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    /// Whether only postponed tasks are left.
+    pub(super) fn has_read_due(&self) -> bool {
+        self.next.is_some()
+    }
+
+    pub(super) fn place(&self) -> Place {
+        Place {
+            reader: self.reader.clone(),
+            postponed: self.postponed.len(),
+            next: self.next,
+        }
+    }
+
+    pub(super) fn rewind(&mut self, place: Place) {
+        self.reader = place.reader;
+        self.postponed.truncate(place.postponed);
+        self.next = place.next;
+    }
+
+    pub(super) fn read(&mut self, context: &Context, copy: &ReplicatedCopy) -> Read {
+        let (content, bytes, now) = (copy.content(), context.limits.piece_bytes(), context.now);
+        if let Some(next) = &mut self.next {
+            let (read, count) = Read::of_listed(content, &self.postponed[*next..], bytes, now);
+            *next += count;
+            return read;
+        }
+
+        let is_large = copy.store().bytes() > bytes;
+        let postpones = |id| {
+            let waits = is_large && can_wait(context, copy, id);
+            self.postponed.extend(waits.then_some(id));
+            waits
+        };
+        let mut read = self.reader.read_except(content, bytes, postpones, now);
+        if read.is_last && !self.postponed.is_empty() {
+            self.next = Some(0);
+            read.is_last = false;
+        }
+        read
+    }
+}
+
+/// Whether later tasks may overtake this one, because it is dead or not due soon. The messages of
+/// groups and the tasks of edges keep their places, because their order has further rules.
+fn can_wait(context: &Context, copy: &ReplicatedCopy, id: TaskId) -> bool {
+    if copy.name().starts_with(GROUP) || context.local.is_some() {
+        return false;
+    }
+    let due_at = copy.store().notes().of(id).due_at;
+    due_at > Some(context.now + HANDOFF_DUE_WITHIN) || copy.store().state(id) == Some(State::Dead)
+}

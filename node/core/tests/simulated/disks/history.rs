@@ -1,0 +1,90 @@
+//! Idempotency keys and tombstones fit into a node's memory.
+
+use std::ops::Range;
+
+use super::*;
+
+const KEY_BYTES: usize = 150;
+
+/// The memory limit of a node whose budget holds this many keys.
+fn memory_for(keys: usize) -> Input<'static> {
+    Input::Memory(Some(4 * keys * KEY_BYTES))
+}
+
+impl Stored {
+    fn write_values(&mut self, ids: Range<usize>) {
+        for id in ids.map(|it| it.to_string()) {
+            let frames = ["$zmesh.publish", &id, "v", &id].map(str::as_bytes);
+            self.mesh.send_frames(1, CLIENT, &frames);
+        }
+    }
+
+    fn keys(&self, node: u64) -> usize {
+        self.table_bytes(node, "keys") / KEY_BYTES
+    }
+}
+
+#[test]
+fn expired_keys_are_held_for_a_dead_host_only_while_they_fit() {
+    let mut stored = Stored::new(3);
+    stored.mesh.input(2, memory_for(2000));
+    stored.kill(3);
+    let mut held = Vec::new();
+    for ids in [0..600, 600..1200] {
+        stored.write_values(ids);
+        stored.pass(150);
+        held.push([1, 2].map(|it| stored.keys(it)));
+    }
+    assert_eq!(held, [[600, 600], [1200, 1000]]);
+    assert!(!stored.mesh.nodes[&2].slows_writes());
+}
+
+#[test]
+fn writes_at_another_node_are_slowed_and_no_young_key_is_forgotten() {
+    const BUDGET: usize = 20_000;
+    let mut stored = Stored::new(2);
+    stored.mesh.input(2, memory_for(BUDGET));
+    let (mut written, mut acks) = (0, 0);
+    for _ in 0..4 * 110 {
+        if stored.mesh.at(1, |it, _| it.may_read(CLIENT)) {
+            stored.write_values(written..written + 250);
+            written += 250;
+        }
+        stored.pass_in_steps(1, Time::from_millis(250));
+        acks += stored.mesh.read(1, CLIENT).len();
+    }
+    acks += stored.read(1).len();
+    assert!((BUDGET * 4 / 5..=BUDGET).contains(&written), "{written}");
+    assert_eq!([acks, stored.keys(2)], [written; 2]);
+    let slowing = |stored: &Stored| [1, 2].map(|it| stored.mesh.nodes[&it].slows_writes());
+    assert_eq!(slowing(&stored), [false, true]);
+
+    stored.pass(60);
+    assert_eq!(slowing(&stored), [false, false]);
+    stored.write_values(written..written + 1000);
+    assert!(stored.mesh.at(1, |it, _| it.may_read(CLIENT)));
+}
+
+#[test]
+fn tombstones_that_go_early_are_counted_and_reported() {
+    let mut stored = Stored::new(1);
+    let tombstones = |stored: &Stored| stored.mesh.nodes[&1].values().tombstones();
+    let delete_topics = |stored: &mut Stored, topics: Range<usize>| {
+        for topic in topics.map(|it| format!("v{it:0>1000}")) {
+            for (id, value) in [("set", "x"), ("delete", "")] {
+                let id = format!("{id}{}", &topic[990..]);
+                let frames = ["$zmesh.publish", &id, &topic, value].map(str::as_bytes);
+                stored.mesh.send_frames(1, CLIENT, &frames);
+            }
+            stored.pass_in_steps(1, Time::from_millis(1));
+        }
+        stored.pass(150);
+        tombstones(stored)
+    };
+    let few = delete_topics(&mut stored, 0..100);
+    assert!(few.bytes > 0 && few.dropped == 0 && !few.are_dropping);
+    let many = delete_topics(&mut stored, 100..2000);
+    assert!(many.bytes <= many.budget && many.dropped > 0 && many.are_dropping);
+    stored.pass(600);
+    assert!(!tombstones(&stored).are_dropping);
+}
