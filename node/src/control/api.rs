@@ -42,7 +42,7 @@ use self::elsewhere::pass_on;
 use self::explain::{explain, explain_here};
 use self::mesh::{events, mesh, overview, stream, topics};
 use self::operations::{delete, discard, operate_here, pause, purge, resume, retry_one};
-use self::queues::{dead, queues, queues_here, retry, retry_here, tasks};
+use self::queues::{dead, queues, queues_here, retry, tasks};
 use self::reach::reach;
 use self::requests::{request, request_here};
 use self::search::search;
@@ -132,7 +132,10 @@ fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/dead-task", get(dead::part))
         .route("/api/v1/dead-task", post(retry_one).delete(discard))
         .route("/api/v1/values", get(values).delete(delete_values))
-        .route("/api/v1/dead-tasks", get(dead::list).post(retry))
+        .route(
+            "/api/v1/dead-tasks",
+            get(dead::list).post(retry::everywhere),
+        )
         .layer(from_fn_with_state(Arc::clone(shared), edges::fetch_values))
         .layer(from_fn_with_state(
             Arc::clone(shared),
@@ -158,7 +161,7 @@ fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/services-here", get(services_here))
         .route("/api/v1/request-here", get(request_here))
         .route("/api/v1/queues-here", get(queues_here))
-        .route("/api/v1/dead-tasks-here", get(dead::here).post(retry_here))
+        .route("/api/v1/dead-tasks-here", get(dead::here).post(retry::here))
         .route("/api/v1/dead-task-here", get(dead::part_here))
         .route("/api/v1/running-tasks-here", get(tasks::running_here))
         .route("/api/v1/tasks-here", get(tasks::waiting_here))

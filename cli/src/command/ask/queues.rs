@@ -171,21 +171,34 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
     }
 }
 
+#[derive(serde::Deserialize)]
+struct Continuation {
+    next: Option<String>,
+}
+
 fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
     let node = args.target.node();
-    let (mut tasks, mut rounds) = (0, 0);
+    let (mut tasks, mut rounds, mut after) = (0, 0, None::<String>);
     let (body, silent) = loop {
-        let body = match http::post(node, "dead-tasks", &[("queue", name)])? {
+        let mut query = vec![("queue", name)];
+        query.extend(after.as_deref().map(|it| ("after", it)));
+        let body = match http::post(node, "dead-tasks", &query)? {
             Answer::Yes(body) => body,
             Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
         };
         let answer: Retried = http::read(node, &body)?;
         (tasks, rounds) = (tasks + answer.tasks, rounds + 1);
-        // An owner with very many runs out of time.
-        let has_more = answer.tasks >= zmesh_core::queues::Retried::MAX_TASKS as u64;
+
+        // An owner with very many runs out of time. One of 0.2.2 names no place to continue at.
+        let Continuation { next } = http::read(node, &body)?;
+        let has_more = match next {
+            Some(_) => next != after,
+            None => answer.tasks >= zmesh_core::queues::Retried::MAX_TASKS as u64,
+        };
         if answer.silent.is_empty() || !has_more || rounds == MAX_RETRY_ROUNDS {
             break (body, answer.silent);
         }
+        after = next;
     };
     let absent = Missing::of(&body);
     let mut json: serde_json::Value = http::read(node, &body)?;

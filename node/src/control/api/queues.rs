@@ -1,35 +1,29 @@
 //! `/api/v1/queues` and `/api/v1/dead-tasks`: the work queues, and their dead letters.
 
 pub(in crate::control) mod dead;
+pub(in crate::control) mod retry;
 pub(in crate::control) mod tasks;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
-use bytes::Bytes;
-use serde::Deserialize;
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::queues::QueueStats;
 use zmesh_core::settings::WARN_AFTER;
 use zmesh_core::text;
 
-use super::elsewhere::{ask_all, with_query};
+use super::elsewhere::ask_all;
 use super::search::Filter;
 use super::services::{name_in, staff};
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
 use crate::report::current as report;
-
-/// How long a retry waits for the replica and the disks. The node that has asked waits longer.
-const COMMIT_TIMEOUT: Duration = Duration::from_millis(1500);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How many queues of one node are listed at most.
 const LISTED: usize = 10_000;
@@ -159,90 +153,4 @@ pub(in crate::control) fn describe(
         staff: staff(&workers),
         workers,
     }
-}
-
-#[derive(Deserialize)]
-pub(in crate::control) struct QueueQuery {
-    queue: String,
-}
-
-/// Gives the dead letters of a queue at this node to workers again.
-pub(in crate::control) async fn retry_here(
-    State(shared): Asked,
-    Query(query): Query<QueueQuery>,
-) -> Answer {
-    Ok(Json(retry_at(&shared, query.queue).await.ok_or(Stopping)?).into_response())
-}
-
-/// Gives the dead letters of a queue at all nodes to workers again.
-pub(in crate::control) async fn retry(
-    State(shared): Asked,
-    Query(query): Query<QueueQuery>,
-) -> Answer {
-    let path = with_query("/api/v1/dead-tasks-here", &[("queue", &query.queue)]);
-    let others = ask_all::<report::Retried>(shared.others(), Method::POST, path);
-    let (own, others) = tokio::join!(retry_at(&shared, query.queue), others);
-    let mut all = own.ok_or(Stopping)?;
-    for (name, answer) in others {
-        match answer {
-            Ok(report::Retried { tasks, silent }) => {
-                all.tasks += tasks;
-                all.silent.extend(silent);
-            }
-            Err(_) => all.silent.push(name),
-        }
-    }
-    Ok(Json(all).into_response())
-}
-
-/// This node counts as silent unless it has retried all, and the change survives a crash.
-async fn retry_at(shared: &Shared, queue: String) -> Option<report::Retried> {
-    let (name, end) = (
-        Bytes::from(text::bytes(&queue)),
-        Instant::now() + COMMIT_TIMEOUT,
-    );
-    let (mut tasks, mut after) = (0, 0);
-    let is_complete = loop {
-        let asked = name.clone();
-        let retry = move |driver: &Driver| {
-            driver.input(|core, now| {
-                let retried = core.retry_dead(&asked, after, now);
-                (retried, core.queues().last_change(&asked))
-            })
-        };
-        let (retried, change) = shared.data.ask(retry).await?;
-        tasks += retried.tasks as u64;
-        let is_committed = await_commit(shared, &name, change, end).await?;
-        match retried.next.filter(|_| is_committed) {
-            Some(next) => after = next,
-            None => break is_committed,
-        }
-    };
-    if tasks > 0 {
-        tracing::info!(queue, tasks, "dead letters are given to workers again");
-    }
-    let silent = Vec::from_iter((!is_complete).then(|| shared.name.clone()));
-    Some(report::Retried { tasks, silent })
-}
-
-/// Whether the replica and the disks have a change before the `end`.
-async fn await_commit(
-    shared: &Shared,
-    queue: &Bytes,
-    change: Option<u64>,
-    end: Instant,
-) -> Option<bool> {
-    let Some(change) = change else {
-        return Some(true);
-    };
-    while Instant::now() < end {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let name = queue.clone();
-        let ask =
-            move |driver: &Driver| driver.read(|core| core.queues().is_replicated(&name, change));
-        if shared.data.ask(ask).await? {
-            return Some(true);
-        }
-    }
-    Some(false)
 }

@@ -93,9 +93,16 @@ export class QueuePage {
     return acting(button(text, async () => {
       if (question && !confirm(question)) return;
       await this.outcome.report(async () => {
-        const { tasks, missing } = await call(api(path, { queue: this.name, ...query }), { method });
+        let [tasks, answer, after] = [0, {}, undefined];
+        // A long retry names the place at which it continues.
+        do {
+          after = answer.next;
+          answer = await call(api(path, { queue: this.name, ...query, ...(after && { after }) }), { method });
+          tasks += answer.tasks;
+        } while (answer.next && answer.next !== after);
         const result = `${done} ${plural(tasks, "task", "tasks")}`;
-        if (missing) throw new Error(`${result}, but more may be at ${missing.join(", ")}`);
+        const absent = answer.missing ?? answer.silent ?? [];
+        if (absent.length) throw new Error(`${result}, but more may be at ${absent.join(", ")}`);
         return result;
       });
       this.refresh();
