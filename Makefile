@@ -252,7 +252,7 @@ fuzz-go: setup ## Fuzz all that the Go library reads from nodes, FUZZ_TIME=5m fo
 
 ##@ Long trials
 .PHONY: test-long chaos soak test-operations test-findings test-week test-watchers test-full \
-	test-memory test-power test-gunicorn test-edges test-firewalls test-many-edges
+	test-year test-memory test-power test-gunicorn test-edges test-firewalls test-many-edges
 
 test-long: ## Run all tests with a new seed, the package check, the planted bugs, the search for seeds and the soak
 	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) TEST_SEEDS=500 test test-nightly test-planted sim soak
@@ -284,6 +284,9 @@ test-watchers: setup build-lab ## Compare the watchers of all libraries with a g
 
 test-full: build setup ## Restart, kill, join, back up and restore three full nodes with slow disks
 	$(LAB) full --zmesh target/release/zmesh $(FULL)
+
+test-year: build setup ## Age three nodes with 256 MiB each by a year, in half an hour
+	$(LAB) year --zmesh target/release/zmesh $(YEAR)
 
 test-memory: ## Overload three nodes with 512 MiB each for ten minutes, beside healthy clients
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests

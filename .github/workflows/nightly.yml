@@ -23,7 +23,7 @@ jobs:
         target: >-
           ${{ fromJSON(inputs.targets || '[
           "test-long", "test-upgrade", "test-three-hosts", "sim-edges",
-          "chaos", "test-power", "test-memory", "test-full",
+          "chaos", "test-power", "test-memory", "test-full", "test-year",
           "test-operations", "test-findings", "test-watchers", "test-week",
           "test-edges", "test-firewalls", "test-many-edges", "test-gunicorn"
           ]') }}

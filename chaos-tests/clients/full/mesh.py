@@ -83,7 +83,7 @@ class Mesh:
         self.full_bytes = 1 << 62
         self._hosts: dict[str, Host] = {}
         self._disk_rate, self._limit_seconds = disk_rate, limit_seconds
-        self._settings = {**_settings_of_init(place), **ADDED_SETTINGS}
+        self._settings = {**settings_of_init(place), **ADDED_SETTINGS}
         self.drain_seconds, self._settings["drain-timeout"] = drain_seconds, f"{drain_seconds}s"
         self._password = place.run("key", "--http-password", KEY)
         self._phase = Phase("start", time.time(), 0)
@@ -266,7 +266,7 @@ class Mesh:
             print(f"  slowest: {it.name}, sent after {it.sent - phase.began:.1f} s")
 
 
-def _settings_of_init(place: lab.Lab) -> dict[str, Any]:
+def settings_of_init(place: lab.Lab) -> dict[str, Any]:
     """All but the addresses. Clients need no key, which saves the processor time of the test."""
     hosts = [f"{it}.example.org" for it in "abc"]
     # A mesh that is upgraded has the settings of its first release.

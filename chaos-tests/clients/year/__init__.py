@@ -1,0 +1,1 @@
+"""A year of a small mesh, in half an hour."""
