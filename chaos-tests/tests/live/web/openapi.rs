@@ -72,11 +72,12 @@ fn fits(document: &Value, schema: &Value, value: &Value) -> bool {
 #[test]
 fn it_has_exactly_the_routes_of_the_node() {
     let (source, mut routed) = (read("control/api.rs"), BTreeSet::new());
-    for route in source
-        .lines()
-        .filter_map(|it| it.trim().strip_prefix(".route(\""))
-    {
-        let (path, handlers) = route.split_once('"').unwrap();
+    for route in source.split(".route(").skip(1) {
+        let route = route.trim_start().strip_prefix('"').unwrap();
+        let (path, rest) = route.split_once('"').unwrap();
+        // A long route has its handlers on a line of their own.
+        let handlers = rest.trim_start_matches(',').trim_start();
+        let handlers = handlers.lines().next().unwrap();
         let methods = ["get", "post", "delete"].into_iter();
         let methods = methods.filter(|it| handlers.contains(&format!("{it}(")));
         routed.extend(methods.map(|it| format!("{} {path}", it.to_uppercase())));
@@ -111,6 +112,8 @@ fn its_schemas_have_the_fields_of_the_reports() {
     }
     // Values are streamed, so no type has this field.
     fields.entry("Value").or_default().insert("payloads");
+    // A new field would break the released type.
+    fields.entry("Retried").or_default().insert("next");
     for (name, fields) in fields {
         let described = entries(&document["components"]["schemas"][name]["properties"]);
         assert_eq!(
