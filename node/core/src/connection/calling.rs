@@ -15,6 +15,10 @@ use crate::mesh::Time;
 /// libzmq reads a reply of up to this size together with the PINGs behind it.
 const SHORT_REPLY_BYTES: usize = 4 << 10;
 
+/// How often a drain waits for a further request of a program that pauses. Beside a busy worker,
+/// all its requests can seem to be nested, so that no reply is the last.
+const MOST_FURTHER_CALLS: u8 = 3;
+
 /// The state of a plain requester.
 #[derive(Debug, Default)]
 pub(super) struct Caller {
@@ -26,6 +30,8 @@ pub(super) struct Caller {
     longest_pause: Time,
     /// Until when the drain waits for its next request.
     expected_until: Option<Time>,
+    /// How often the drain has begun that wait again.
+    further_calls: u8,
     /// It is disconnected before the others, because the drain has no time for a further request.
     is_stopped: bool,
     last_reply: LastReply,
@@ -71,6 +77,17 @@ impl Caller {
         }
     }
 
+    /// Begins the wait again after a reply that could not be the last. Otherwise it would end in
+    /// the middle of the program's pause, and the next request could cross the disconnect.
+    fn expect_further_request(&mut self, now: Time) {
+        let pauses = 2 * self.longest_pause > NEXT_CALL_WITHIN;
+        if pauses && self.further_calls < MOST_FURTHER_CALLS {
+            self.further_calls += 1;
+            self.expected_until = None;
+            self.expect_request(MAX_CALL_PAUSE, now);
+        }
+    }
+
     /// When it made its last request, unless it is already being disconnected.
     pub(super) fn asked_at(&self) -> Option<Time> {
         self.asked_at.filter(|_| !self.is_stopped)
@@ -84,7 +101,13 @@ impl Caller {
     /// Replies are queued, and not written yet.
     pub(super) fn handle_replies(&mut self, context: &mut Context) {
         self.answered_at = Some(context.now);
-        if self.has_last_reply() || !self.is_last(context) {
+        if self.has_last_reply() {
+            return;
+        }
+        if !self.is_last(context) {
+            if context.client.phase == DrainPhase::Callers {
+                self.expect_further_request(context.now);
+            }
             return;
         }
         (self.last_reply, self.expected_until) = (LastReply::Queued, None);
@@ -202,6 +225,19 @@ mod tests {
             caller.expect_request(MAX_CALL_PAUSE, now);
             let expected = wait.map(|it| now + Time::from_millis(it));
             assert_eq!(caller.deadline(), expected, "{pause} {idle}");
+        }
+    }
+
+    #[test]
+    fn a_reply_that_is_not_the_last_begins_the_wait_again_a_few_times() {
+        let (mut caller, pause) = (Caller::default(), Time::from_millis(700));
+        caller.note_request(Time::ZERO);
+        caller.note_request(pause);
+        caller.expect_request(MAX_CALL_PAUSE, pause);
+        for (call, end) in [(2, 4), (3, 5), (4, 6), (5, 6)] {
+            caller.note_request(call * pause);
+            caller.expect_further_request(call * pause);
+            assert_eq!(caller.deadline(), Some(end * pause));
         }
     }
 

@@ -57,7 +57,7 @@ impl Core {
 
     /// Whether a peer has yet to ack a message about requests. The news that this node has left
     /// could overtake it, and the peer would take a reply or a returned request for lost.
-    pub(crate) fn has_requests_in_transit(&self) -> bool {
+    pub fn has_requests_in_transit(&self) -> bool {
         let mut unacked = self.sessions().in_transit();
         !self.services().is_drained() || unacked.any(|it| matches!(it, Carried::Request(_)))
     }

@@ -77,3 +77,24 @@ fn a_request_that_waits_at_its_own_node_counts_once() {
     }
     assert_eq!(world.mesh.nodes[&world.owner].services().unfinished(), 16);
 }
+
+#[test]
+fn a_node_stays_until_a_peer_has_acked_its_last_reply() {
+    let mut world = World::new(0);
+    let (worker, requester) = (world.open(world.far, rep(false)), world.requester(true));
+    world.send(requester, &["", "question"]);
+    assert_eq!(world.read(worker), ["question"]);
+    world.mesh.pass(seconds(2));
+    let must_stay = |world: &World| world.mesh.nodes[&worker.0].has_requests_in_transit();
+    world.mesh.loses_acks = true;
+    world.send(worker, &["", "reply"]);
+    assert_eq!(world.read(requester), ["reply"]);
+    assert!(world.mesh.nodes[&worker.0].services().is_drained());
+    assert!(must_stay(&world));
+
+    world.mesh.loses_acks = false;
+    world.mesh.link(world.far, world.near);
+    world.mesh.link(world.far, world.owner);
+    world.mesh.pass(seconds(2));
+    assert!(!must_stay(&world));
+}
