@@ -150,8 +150,8 @@ pub(crate) struct QueueRows {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskRow {
-    /// The sort key that places this task among the tasks of other origins in its queue. Tasks of
-    /// the same origin are ordered by their sequence numbers.
+    /// The sort key that places this task among equally old tasks of other origins in its queue.
+    /// Tasks of the same origin are ordered by their sequence numbers.
     pub(crate) position: u64,
     pub(crate) previous: u64,
     pub(crate) attempt: Attempts,

@@ -22,19 +22,29 @@ const NAME_BYTES: usize = 512;
 
 impl QueueRows {
     /// Removes all tasks, and returns them in queue order. The tasks of one origin are sorted by
-    /// sequence number. `TaskRow::position` only decides which origin comes next, because it
-    /// changes when a row is rewritten, and could reorder an origin's tasks.
+    /// sequence number, and the origins take turns by age. `TaskRow::position` only decides among
+    /// tasks of equal or unknown age, because it changes when a row is rewritten.
     pub(crate) fn take_tasks(&mut self) -> impl Iterator<Item = ((u64, u64), TaskRow)> + use<> {
         let mut tasks = std::mem::take(&mut self.tasks);
         tasks.sort_by_key(|(id, _)| *id);
-        let (mut turns, mut origins) = (Vec::new(), BTreeMap::<u64, VecDeque<_>>::new());
+        let mut origins = BTreeMap::<u64, VecDeque<_>>::new();
         for (id, task) in tasks.into_iter().filter_map(|it| Some((it.0, it.1?))) {
-            turns.push((task.position, id.0));
             origins.entry(id.0).or_default().push_back((id, task));
         }
+
+        let mut turns = Vec::new();
+        for (origin, tasks) in &origins {
+            // A delayed or retried task seems younger, but was pushed before its successors.
+            let mut pushed_at = u64::MAX;
+            for (_, task) in tasks.iter().rev() {
+                pushed_at = pushed_at.min(task.entered_at);
+                turns.push((pushed_at, task.position, *origin));
+            }
+        }
         turns.sort_unstable();
+
         let turns = turns.into_iter();
-        turns.filter_map(move |(_, origin)| origins.get_mut(&origin)?.pop_front())
+        turns.filter_map(move |(.., origin)| origins.get_mut(&origin)?.pop_front())
     }
 }
 
@@ -139,6 +149,33 @@ mod tests {
 
     use super::*;
     use crate::wire::PartitionId;
+    use crate::wire::queues::Attempts;
+
+    #[test]
+    fn origins_take_turns_by_age_although_rows_were_rewritten() {
+        // The id, the position and `entered_at`. The first task is delayed.
+        let stored = [
+            ((7, 1), 5, 900),
+            ((7, 2), 6, 10),
+            ((3, 1), 1, 20),
+            ((3, 2), 2, 30),
+        ];
+        let row = |position, entered_at| TaskRow {
+            position,
+            previous: 0,
+            attempt: Attempts::NONE,
+            notes: None,
+            body: Bytes::new(),
+            retries: 0,
+            entered_at,
+        };
+        let mut rows = QueueRows {
+            tasks: stored.map(|it| (it.0, Some(row(it.1, it.2)))).into(),
+            ..QueueRows::default()
+        };
+        let order = Vec::from_iter(rows.take_tasks().map(|it| it.0));
+        assert_eq!(order, stored.map(|it| it.0));
+    }
 
     #[test]
     fn a_part_has_few_topics_and_these_are_neighbours_on_a_disk() {
