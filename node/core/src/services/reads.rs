@@ -148,7 +148,7 @@ impl Reads {
         client: ClientId,
         read: Read,
     ) {
-        // A follower asks again when it has read its page, whose memory is then free.
+        // A follower asks again when it has read its page, so the reads of others may fit now.
         self.give_turns(context);
         if let Some((code, text)) = self.refusal(context, rules, client, &read.topic) {
             return read.fail(context, client, code, text);
@@ -244,7 +244,8 @@ impl Reads {
             return;
         };
         let step = open.step;
-        open.is_large = found == Found::Large;
+        let is_large = found == Found::Large;
+        open.is_large = is_large;
         match found {
             Found::Page(page) if is_message(&page) => match step {
                 Step::Page(_) => self.share(context, open, &page),
@@ -257,7 +258,7 @@ impl Reads {
                 ..open
             }),
         }
-        if let Step::Page(_) = step {
+        if is_large || matches!(step, Step::Page(_)) {
             self.give_turns(context);
         }
     }

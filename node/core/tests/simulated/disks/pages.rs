@@ -124,3 +124,12 @@ fn the_clients_of_a_rule_leave_room_for_the_reads_of_others() {
     assert_eq!(refused, 5000);
     assert_eq!(stored.end_cursor(), cursor);
 }
+
+#[test]
+fn a_lone_follower_gets_each_page_as_soon_as_it_has_read_the_last() {
+    let mut stored = Stored::with_followers(&[2]);
+    for _ in 0..5 {
+        assert!(stored.has_page(1, 2));
+        stored.ask(1, 2, "v2", "");
+    }
+}
