@@ -14,6 +14,9 @@ const MIB: usize = 1 << 20;
 /// The number of connections of each kind that hang at a time.
 const HUNG: usize = 20;
 
+/// How often each follower asks. That is more than its buffers hold.
+const READS: usize = 8;
+
 /// The first frame and the size of the message with a number.
 type Shape = fn(usize) -> (String, usize);
 
@@ -22,6 +25,7 @@ pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, node: &'a Node, stop: &'a Stop
     let name = &node.options.name;
     scope.spawn(|| hang(node, stop));
     scope.spawn(|| send_halves(node, stop));
+    scope.spawn(|| follow(node, stop));
     let kinds: [(_, Shape); 3] = [
         (zmq::XPUB, |_| ("BULK".into(), MIB / 10)),
         (zmq::PUSH, |it| (format!("full{}", it % 7), MIB / 10)),
@@ -47,8 +51,8 @@ pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, node: &'a Node, stop: &'a Stop
 }
 
 /// Keeps the last connections open.
-fn keep(all: &mut VecDeque<Raw>, raw: Raw) {
-    all.push_back(raw);
+fn keep<T>(all: &mut VecDeque<T>, connection: T) {
+    all.push_back(connection);
     if all.len() > HUNG {
         all.pop_front();
     }
@@ -64,6 +68,24 @@ fn hang(node: &Node, stop: &Stop) {
         if !stop.pace_harm(Duration::from_secs(1)) {
             return;
         }
+    }
+}
+
+/// Followers of large messages that keep asking, and never read.
+fn follow(node: &Node, stop: &Stop) {
+    let (context, mut all) = (zmq::Context::new(), VecDeque::new());
+    let topic = format!("VALUE.large.{}", node.options.name);
+    let publisher = socket::publisher(&context, node.endpoint());
+    while stop.pace_harm(Duration::from_secs(1)) {
+        let _ = publisher.send_multipart([topic.as_bytes(), &vec![1; 2 * MIB]], zmq::DONTWAIT);
+        let follower = socket::connect(&context, zmq::DEALER, &[]);
+        let set = follower.set_rcvhwm(1);
+        set.and_then(|()| follower.connect(&node.endpoint()))
+            .expect("a valid endpoint");
+        for _ in 0..READS {
+            let _ = follower.send_multipart(["$zmesh.read", "id", &topic, ""], zmq::DONTWAIT);
+        }
+        keep(&mut all, follower);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Ordinary clients of every pattern, which must lose nothing.
 
 use std::thread::{Scope, ScopedJoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
@@ -25,6 +25,7 @@ pub(super) fn start<'a>(
         all.push(scope.spawn(|| push(from, to, stop)));
     }
     all.push(scope.spawn(|| request(&nodes[0], &nodes[1], stop)));
+    all.push(scope.spawn(|| follow(&nodes[1], &nodes[2], stop)));
     all
 }
 
@@ -96,4 +97,30 @@ fn request(from: &Node, to: &Node, stop: &Stop) -> Result<String> {
         count += 1;
     }
     Ok(format!("echo: all {count} were answered"))
+}
+
+/// Each message is read before the next is sent. So it arrives even if older ones are evicted.
+fn follow(from: &Node, to: &Node, stop: &Stop) -> Result<String> {
+    let (context, topic) = (zmq::Context::new(), "VALUE.followed");
+    let publisher = socket::publisher(&context, from.endpoint());
+    let follower = socket::connect(&context, zmq::DEALER, &[to.endpoint()]);
+    let read = |cursor: &[u8]| {
+        follower.send_multipart([b"$zmesh.read", &b"id"[..], topic.as_bytes(), cursor], 0)?;
+        let page = socket::receive(&follower, TIMEOUT).context("a page is missing")?;
+        ensure!(page[0] == b"$zmesh.messages", "a read has got {page:?}");
+        Ok(page)
+    };
+
+    let (mut page, mut count) = (read(b"now")?, 0);
+    while stop.pace(10 * PAUSE) {
+        let text = format!("message {count}");
+        publisher.send_multipart([topic, &text], 0)?;
+        let sent_at = Instant::now();
+        while page.last().is_none_or(|it| it != text.as_bytes()) {
+            ensure!(sent_at.elapsed() < TIMEOUT, "a follower has missed {text}");
+            page = read(&page[3])?;
+        }
+        count += 1;
+    }
+    Ok(format!("{topic}: all {count} were read"))
 }
