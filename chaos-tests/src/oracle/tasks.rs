@@ -70,7 +70,8 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
     if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
         let is_allowed =
             may_return(history, task, finished, it) || may_be_late() || has_entered_twice();
-        flaws.push((Kind::TaskReturned, is_allowed));
+        let is_known = is_purge_known(history, task, it);
+        flaws.push((Kind::TaskReturned, is_allowed && !is_known));
     }
 
     if !earlier.is_empty() && history.is_quiet(sent.at) {
@@ -103,6 +104,17 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
         }
     }
     flaws
+}
+
+/// Whether the owner that delivers a purged task reaches a node that knows of the purge: that of
+/// the worker. Only a delivery that may have begun earlier, and was held up on its way, is excused.
+fn is_purge_known(history: &History, task: &Task, delivery: &Delivery) -> bool {
+    task.purged.as_ref().is_some_and(|(at, witnesses)| {
+        witnesses.contains(&delivery.node)
+            && history.arrival(*at) < delivery.at
+            && !history.had(&[Pause, Cut, Delay], delivery.at, delivery.at)
+            && duplicates(history, task) == 0
+    })
 }
 
 /// How many further tasks the resends may have created, at nodes that could not know their id.

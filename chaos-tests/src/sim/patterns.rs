@@ -7,6 +7,7 @@ pub mod job_control;
 pub mod jobs;
 mod last_words;
 pub mod others;
+mod purges;
 pub mod requests;
 pub mod state;
 pub mod tasks;

@@ -121,7 +121,7 @@ impl Record {
             number,
             worker,
             is_marked,
-            has_new_id: false,
+            ..Delivery::default()
         });
         task.finished.get_or_insert(at);
     }

@@ -21,7 +21,8 @@
 //! No step, batch or message grows with a backlog. Copies move as `pieces` through the windows in
 //! the `context`, and work on many tasks takes several steps.
 //!
-//! A client's node also sends `inquiries` about single tasks to their owner.
+//! A client's node also sends `inquiries` about single tasks to their owner. And every node is a
+//! `witness` of the commands that remove tasks or pause a queue.
 //!
 //! The roles only communicate with messages, also within a node. They share only the `context`.
 //! `timers` lists all that time can do to a task.
@@ -48,6 +49,7 @@ mod replica;
 mod sequences;
 mod stats;
 mod timers;
+mod witness;
 mod worker;
 
 use self::context::Context;
@@ -179,6 +181,7 @@ impl Queues {
         self.pushes.resume_publishers(context);
         let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
         let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
+        let has_copies = has_copies || !context.witnessed.is_empty();
         let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();
         if has_copies || self.workers.needs_checks() || is_awaited {
             context.start_ticking();
@@ -191,8 +194,9 @@ impl Queues {
         self.replicas.promote_orphans(&self.context);
         self.promote_parked(false);
         self.advance_spares();
+        self.review_witnessed();
         let context = &mut self.context;
-        context.incoming.expire(&context.mesh, context.awake_time());
+        context.expire_incoming();
         let ids = self.owner.ids().chain(self.replicas.ids());
         copy::forget_old(context, ids.collect());
         for queue in context.parked.check(context.now) {
@@ -241,6 +245,9 @@ impl Queues {
         if !gone.is_empty() {
             self.replicas.promote_of(&gone);
         }
+        if let Some(former) = &former_ring {
+            self.testify(former);
+        }
         self.promote_parked(!gone.is_empty());
         self.advance_spares();
         let context = &mut self.context;
@@ -277,6 +284,7 @@ impl Queues {
         context.send(peer, Message::TellRegistrations);
         self.pushes.handle_link_up(context, peer);
         self.inquiries.handle_session(peer);
+        context.repeat_notices(peer);
         self.replicas.handle_link_up(context, peer);
         self.owner.handle_link_up(context, peer);
         self.workers.handle_link_up(context, peer);
@@ -336,6 +344,11 @@ impl Queues {
     /// the node started.
     pub(crate) fn committed(&self) -> u64 {
         self.pushes.committed()
+    }
+
+    /// The nodes whose finished ids a queue has awaited for unusually long.
+    pub(crate) fn overdue_senders(&self) -> impl Iterator<Item = Instance> {
+        self.context.incoming.overdue()
     }
 
     /// Whether this node owns a queue that has tasks but no complete replica, so that some tasks

@@ -27,8 +27,8 @@ use crate::patterns::Patterns;
 use crate::patterns::context::Context;
 use crate::rules::MeshRules;
 use crate::values::LastValues;
-use crate::wire::Carried;
 use crate::wire::mesh::{DiskNews, DiskStatus, Message};
+use crate::wire::{Carried, Trailing};
 
 /// This node's disk, if it has one, and the status messages that members exchange about their
 /// disks.
@@ -41,6 +41,8 @@ pub(crate) struct Disk {
     storage: Option<Box<Storage>>,
     horizon: Horizon,
     peers: BTreeMap<Instance, Told>,
+    /// The disk is nearly full, so peers move no backlog here.
+    is_short: bool,
 }
 
 /// How much a peer has been told about this node's disk in the current session.
@@ -138,6 +140,20 @@ impl Disk {
     pub(crate) fn handle_room(&mut self, bytes: u64) {
         if let Some(storage) = &mut self.storage {
             storage.handle_room(bytes);
+        }
+    }
+
+    pub(crate) fn handle_space(
+        &mut self,
+        context: &mut Context,
+        patterns: &Patterns,
+        room_bytes: u64,
+        free_bytes: u64,
+    ) {
+        let held_bytes = || (patterns.queues.held_bytes() + patterns.values.stats().bytes) as u64;
+        let is_short = shortage::is_near(room_bytes, free_bytes, held_bytes);
+        if std::mem::replace(&mut self.is_short, is_short) != is_short {
+            self.announce(context, patterns);
         }
     }
 
@@ -318,6 +334,7 @@ impl Disk {
                 held_bytes: (queues.held_bytes() + values.stats().bytes) as u64,
                 lacks_room: self.lacks_room(),
                 history: absences.news(),
+                is_short: Trailing(Vec::from_iter(self.is_short.then_some(true))),
             }))));
         }
         told.due = Due::Nothing;
@@ -346,6 +363,7 @@ impl Disk {
         if let Some(storage) = &mut self.storage {
             storage.note_news(&context.mesh, from, &news, context.now);
         }
+        (context.mesh).handle_disk_short(from, !news.is_short.is_empty());
         self.horizon.adopt(news.floor_ms, news.horizons);
         // If the peer's disk is full, tell it how much data this node has, so that it notices when
         // the mesh's data shrinks. Do not answer if this node's disk is full, too, because the two

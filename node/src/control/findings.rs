@@ -82,7 +82,7 @@ impl Sources {
             unreturned: core.absences().unreturned().iter().cloned().collect(),
             is_alone: !core.mesh().has_successor(),
             needs_replica: core.mesh().needs_replica(),
-            overdue_news: core.mesh().overdue_news(now),
+            overdue_news: core.overdue_news(now),
             slows_writes: core.slows_writes(),
             drops_tombstones: core.values().tombstones().are_dropping,
             differences: core.rules().differences(now),

@@ -178,7 +178,7 @@ impl Tasks {
             number: self.deliveries,
             worker: 0,
             is_marked: Some(id.contains('.')),
-            has_new_id: false,
+            ..Delivery::default()
         });
     }
 

@@ -97,6 +97,7 @@ impl Worker {
             worker: client.mesh as u64,
             is_marked: Some(id != unmarked),
             has_new_id: first_id.or_insert_with(|| unmarked.into()) != unmarked,
+            ..Delivery::default()
         });
     }
 }

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zmesh_core::queues::Operation;
 
 use super::acked::answer_of;
 use super::job_control::{Control, fail_in_outage};
+use super::purges::Purger;
 use super::tasks::{QUEUES, TaskPlan};
 use super::{Node, Program, Socket};
 use crate::sim::Time;
@@ -21,9 +21,6 @@ const GIVE_UP: Time = Time::from_secs(45);
 
 const MAX_UNACKED: usize = 20;
 const MAX_DELAY: Time = Time::from_secs(10);
-
-/// Mean time between two purges of an operator.
-const PURGE_EVERY: Time = Time::from_secs(10);
 
 #[derive(Clone, Copy)]
 struct Pushed {
@@ -291,52 +288,6 @@ impl Program for LongWorker {
     }
 }
 
-/// Purges the queues of its node from time to time.
-struct Operator(Option<Time>);
-
-impl Program for Operator {
-    fn socket(&self) -> Socket {
-        Socket::Dealer
-    }
-
-    fn begin(&mut self, node: &mut Node<'_, '_>) {
-        self.0 = self
-            .0
-            .map(|_| node.now + node.outside.dice.wait(PURGE_EVERY));
-    }
-
-    fn deadline(&self) -> Option<Time> {
-        self.0
-    }
-
-    fn wake(&mut self, _: Time) {}
-
-    fn run(&mut self, node: &mut Node<'_, '_>) {
-        if self.0.is_none_or(|at| node.now < at) {
-            return;
-        }
-        self.begin(node);
-        let queue = Bytes::from_static(QUEUES[node.outside.dice.below(QUEUES.len())].as_bytes());
-        let waiting = node
-            .core
-            .queues()
-            .waiting_tasks(&queue, usize::MAX, node.now);
-        if node.core.operate(&queue, Operation::Purge, node.now).tasks > 0 {
-            for task in waiting {
-                let tag = node.outside.watch.stored_task(&queue, &task.body);
-                tag.into_iter()
-                    .for_each(|it| node.outside.watch.finished(it));
-            }
-        }
-    }
-
-    fn wind_down(&mut self, _: Time) {
-        self.0 = None;
-    }
-
-    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
-}
-
 impl World {
     /// Connects these clients to a node, if the run has jobs.
     pub fn open_jobs(&mut self, at: ProcessId) {
@@ -367,7 +318,7 @@ impl World {
             quiet: false,
         };
         self.open_program(at, Box::new(worker));
-        self.open_program(at, Box::new(Operator(Some(Time::ZERO))));
+        self.open_program(at, Box::new(Purger::new()));
         self.open_pauser(at);
     }
 }

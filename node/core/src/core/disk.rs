@@ -3,7 +3,7 @@
 
 use super::{Batch, Core};
 use crate::disk::Rows;
-use crate::mesh::Time;
+use crate::mesh::{Instance, Time};
 
 impl Core {
     /// Tells the core that this node has a disk, and passes the rows that were read from it. Call
@@ -66,6 +66,21 @@ impl Core {
     /// Sets the total disk space that this node can use. Call it before [`Core::handle_synced`].
     pub fn handle_room(&mut self, room_bytes: u64) {
         self.base.disk.handle_room(room_bytes);
+    }
+
+    /// Tells how much of the `room_bytes` that this node can use is still free.
+    pub fn handle_space(&mut self, room_bytes: u64, free_bytes: u64) {
+        let base = &mut self.base;
+        (base.disk).handle_space(&mut base.context, &base.patterns, room_bytes, free_bytes);
+    }
+
+    /// The members whose news this node has awaited for unusually long, while it delivers nothing.
+    pub fn overdue_news(&self, now: Time) -> Vec<Instance> {
+        let mut members = self.mesh().overdue_news(now);
+        members.extend(self.queues().overdue_senders());
+        members.sort_unstable();
+        members.dedup();
+        members
     }
 
     /// The disk has synced the last batch.

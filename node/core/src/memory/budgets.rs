@@ -55,6 +55,11 @@ impl Budgets {
         MOST_RANGES.min(self.part(RANGES_FRACTION) / RANGE_BYTES)
     }
 
+    /// The part of [`Self::ranges`] for the commands of which a node is a witness.
+    pub(crate) fn witnessed_ranges(self) -> usize {
+        self.ranges() / 16
+    }
+
     pub(crate) fn page_bytes(self) -> usize {
         MOST_PAGE_BYTES.min(self.part(PAGES_FRACTION))
     }

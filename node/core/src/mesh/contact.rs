@@ -11,6 +11,8 @@ use super::{Awake, LinkEvent};
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     pub(super) has_disk: bool,
+    /// The peer's disk is nearly full.
+    pub(super) is_disk_short: bool,
     /// The peer has yet to load its disk.
     pub(super) is_restoring: bool,
     pub(super) barrier: Barrier,
@@ -33,6 +35,7 @@ impl Contact {
     pub(super) fn new(now: Awake) -> Self {
         Self {
             has_disk: false,
+            is_disk_short: false,
             is_restoring: false,
             barrier: Barrier::default(),
             state: PeerState::default(),

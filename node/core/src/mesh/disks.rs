@@ -18,6 +18,22 @@ impl Mesh {
         }
     }
 
+    /// Notes whether the disk of `peer` is nearly full.
+    pub(crate) fn handle_disk_short(&mut self, peer: Instance, is_short: bool) {
+        if let Some(contact) = self.contacts.get_mut(&peer) {
+            self.is_changed |= std::mem::replace(&mut contact.is_disk_short, is_short) != is_short;
+        }
+    }
+
+    /// Whether the disk of `peer` is nearly full, so that no backlog may move there.
+    pub(crate) fn is_disk_short(&self, peer: Instance) -> bool {
+        self.contacts.get(&peer).is_some_and(|it| it.is_disk_short)
+    }
+
+    pub(crate) fn is_any_disk_short(&self) -> bool {
+        self.contacts.values().any(|it| it.is_disk_short)
+    }
+
     pub(crate) fn handle_disk_loss(&mut self, is_lost: bool) {
         self.is_changed |= std::mem::replace(&mut self.is_disk_lost, is_lost) != is_lost;
     }

@@ -26,7 +26,7 @@ impl Mesh {
     pub fn overdue_news(&self, now: Time) -> Vec<Instance> {
         let since = self.news.awaited_since;
         match since.is_some_and(|at| now >= at + NEWS_OVERDUE_AFTER) {
-            true => self.peers_with_news().collect(),
+            true => self.awaited_peers().collect(),
             false => Vec::new(),
         }
     }
@@ -54,21 +54,34 @@ impl Mesh {
             return;
         }
 
-        let awaits = is_in_ring && self.peers_with_news().next().is_some();
+        let awaits = is_in_ring && self.awaited_peers().next().is_some();
+        // A member that is silent for a moment is not awaited, but is asked when it speaks again.
+        let has_heard_all = !self.live.is_empty() && self.peers_with_news().next().is_none();
         self.news = News {
-            is_current: !is_away && !awaits && !self.live.is_empty(),
+            is_current: !is_away && has_heard_all,
             awaited_since: awaits.then(|| self.news.awaited_since.unwrap_or(now)),
         };
         self.is_changed |= awaits != was_awaiting;
     }
 
-    /// The peers that this node reaches, and that may know more than they have told it. A flapping
-    /// peer owns nothing, and may never get that far.
+    /// Whether it is worth waiting for `node`, which is this node or a peer. One that hangs or
+    /// keeps failing must not hold up the others.
+    pub fn answers(&self, node: Instance) -> bool {
+        let is_lost = node != self.me && self.state_of(node).is_lost();
+        self.is_reachable(node) && !is_lost && !self.is_flapping(node)
+    }
+
+    fn awaited_peers(&self) -> impl Iterator<Item = Instance> {
+        self.peers_with_news().filter(|it| self.answers(*it))
+    }
+
+    /// The live peers that may know more than they have told this node. A flapping peer owns
+    /// nothing, and may never get that far.
     fn peers_with_news(&self) -> impl Iterator<Item = Instance> {
         let has_news = |peer: Instance, contact: &Contact| {
             let is_loading = contact.is_restoring && !self.is_peer_draining(peer);
-            let is_reached = contact.state().is_reachable() && !contact.state().is_lost();
-            (is_loading || !contact.barrier.is_agreed()) && is_reached && !self.is_flapping(peer)
+            let is_member = self.live.contains(&peer) && !self.is_flapping(peer);
+            is_member && (is_loading || !contact.barrier.is_agreed())
         };
         let peers = self.contacts.iter();
         peers.filter_map(move |(peer, contact)| has_news(*peer, contact).then_some(*peer))

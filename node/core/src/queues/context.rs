@@ -5,10 +5,12 @@ mod abandoned;
 mod drops;
 mod incoming;
 mod line;
+mod notices;
 mod outbox;
 mod steps;
 mod stranded;
 mod windows;
+mod witnessed;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,12 +22,14 @@ use self::abandoned::AbandonedJobs;
 use self::drops::Drops;
 use self::incoming::Incoming;
 pub(super) use self::line::Line;
+use self::notices::Notices;
 use self::outbox::Outbox;
 pub(super) use self::outbox::{Acks, PeerQueue};
 use self::steps::Steps;
 use self::stranded::Stranded;
 use self::windows::Windows;
 pub(super) use self::windows::{Permit, Route};
+pub(super) use self::witnessed::Witnessed;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked, Stored};
 use super::sequences::ChangeSeq;
@@ -36,7 +40,7 @@ use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
-use crate::wire::queues::{Change, Message, TaskId};
+use crate::wire::queues::{Change, Message, TaskId, Verdict};
 use crate::wire::{PartitionId, PartitionSet, Trailing};
 
 /// The state that the roles of work queues (pusher, owner, replica and worker) share. Each role
@@ -82,6 +86,8 @@ pub(super) struct Context {
     pub(super) journal: Option<Box<Journal>>,
     pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
+    pub(super) notices: Notices,
+    pub(super) witnessed: Witnessed,
     pub(super) drops: Drops,
     /// At an edge: the queues that may have new tasks for the hub.
     pub(super) advanced: Option<BTreeSet<Bytes>>,
@@ -118,6 +124,8 @@ impl Context {
             journal: None,
             abandoned: AbandonedJobs::default(),
             parked: Parked::default(),
+            notices: Notices::default(),
+            witnessed: Witnessed::default(),
             drops: Drops::default(),
             advanced: None,
             local: None,
@@ -153,7 +161,8 @@ impl Context {
         }
         let (former, ring) = (Arc::clone(self.mesh.ring()), mesh.ring());
         self.mesh = mesh.clone();
-        self.incoming.expire(mesh, self.awake_time());
+        self.expire_incoming();
+        self.review_notices();
         if Arc::ptr_eq(&former, ring) {
             return None;
         }
@@ -162,6 +171,13 @@ impl Context {
         self.arriving.extend(new.map(PartitionId::from));
         (self.last_owner, self.arriving_until) = (None, self.awake_time() + AGREEMENT_TIMEOUT);
         Some(former)
+    }
+
+    /// Stops waiting for hand-offs that have fallen silent, or asks for their finished ids.
+    pub(super) fn expire_incoming(&mut self) {
+        for (queue, from) in self.incoming.expire(&self.mesh, self.awake_time()) {
+            self.send(from, Message::AskPieces { queue });
+        }
     }
 
     pub(super) fn awake_time(&self) -> Awake {
@@ -356,6 +372,9 @@ impl Context {
     /// Handles the disk's sync of a batch: sends the acks to owners that this node's replicas have
     /// held back for it. Returns the names of the queues with changes in that batch.
     pub(super) fn handle_synced(&mut self) -> impl Iterator<Item = Bytes> + use<> {
+        for asker in self.journal_mut().take_synced_answers() {
+            asker.answer(self, Verdict::Unknown);
+        }
         let (acks, queues) = self.journal_mut().handle_synced();
         for (key, seq) in acks {
             self.wake_link(key.node);

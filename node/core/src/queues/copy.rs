@@ -222,6 +222,28 @@ impl QueueCopy {
         Some(id)
     }
 
+    /// Forgets the expired ids in the copies of a witness, and the oldest beyond `most_ranges`.
+    /// Returns the queues whose last command has expired.
+    pub(super) fn limit_commands<'a>(
+        copies: impl Iterator<Item = (&'a Bytes, &'a mut Self)>,
+        most_ranges: usize,
+        now: Time,
+    ) -> Vec<Bytes> {
+        let copies = Vec::from_iter(copies);
+        let share = fair_share(copies.iter().map(|it| it.1.finished.len()), most_ranges);
+        let mut expired = Vec::new();
+        for (queue, Self { finished, .. }) in copies {
+            finished.expire(now);
+            if let Some(excess @ 1..) = finished.len().checked_sub(share) {
+                finished.forget_oldest(excess, now);
+            }
+            if !finished.has_switch() {
+                expired.push(queue.clone());
+            }
+        }
+        expired
+    }
+
     /// Whether a message with this idempotency key is a duplicate, because its task is in this copy
     /// or finished.
     pub(super) fn has_message(&self, key: u128) -> bool {
@@ -249,7 +271,11 @@ pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>
         copy.messages.expire(now);
     }
     let ranges = copies.iter().map(|it| it.1.finished.len());
-    let ranges = fair_share(ranges, context.budgets.ranges());
+    let most_ranges = context.budgets.ranges();
+    let ranges = fair_share(
+        ranges,
+        most_ranges.saturating_sub(context.witnessed.ranges()),
+    );
     let ids = copies.iter().map(|it| it.1.messages.len());
     let ids = fair_share(ids, MOST_KEYS);
     for (queue, copy) in copies {

@@ -70,6 +70,7 @@ impl Queues {
         let (context, owner) = (&mut self.context, &mut self.owner);
         owner.expect_copy(context, context.me, queue, Amount::default());
         for piece in rows::take_pieces(stored, ids, most, clocks) {
+            context.witnessed.restore(queue, &piece.finished, now);
             owner.merge_own(context, queue, piece);
         }
         let is_complete = stored.tasks.is_empty() && ids.is_empty();
@@ -90,7 +91,12 @@ impl Queues {
     /// idempotency keys go into `recent`.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let (seq, parked) = (self.context.last_seq(), &self.context.parked);
-        let copies = |queue: &Bytes| copies_of(queue, &self.owner, &self.replicas, parked);
+        let witnessed = &self.context.witnessed;
+        let copies = |queue: &Bytes| {
+            let (mut copies, stores) = copies_of(queue, &self.owner, &self.replicas, parked);
+            copies.extend(witnessed.copy_of(queue));
+            (copies, stores)
+        };
         let journal = self.context.journal.as_mut();
         let journal = journal.expect("only a node with a disk makes batches");
         journal.take_changes(seq, copies, batch, recent, now);

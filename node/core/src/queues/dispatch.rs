@@ -12,7 +12,7 @@ use super::pusher::Outcome;
 use super::sequences::{ChangeSeq, DeliverySeq, PieceSeq, Ticket};
 use super::worker::WorkerKey;
 use crate::mesh::Instance;
-use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
+use crate::wire::queues::{Addition, FinishedIds, Inquiry, Job, Message, Verdict};
 
 impl Queues {
     /// Handles the messages that this node has sent to itself, such as from its pusher role to its
@@ -86,7 +86,11 @@ impl Queues {
                 queue,
                 ticket,
                 inquiry,
-            } => self.handle_inquiry(Asker::new(from, ticket), &queue, inquiry),
+                mut additions,
+            } => match (Asker::new(from, ticket), additions.pop()) {
+                (asker, Some(Addition::Notice(ids))) => self.handle_notice(asker, &queue, ids),
+                (asker, addition) => self.handle_inquiry(asker, &queue, inquiry, addition),
+            },
             Message::Verdict { ticket, verdict } => self.handle_verdict(from, ticket, verdict),
             Message::Replicate { .. }
             | Message::Replicated { .. }
@@ -159,18 +163,38 @@ impl Queues {
         self.owner.handle_linked_back(context, from);
         self.pushes.handle_linked_back(context, from);
         self.inquiries.handle_session(from);
+        context.repeat_notices(from);
     }
 
     fn handle_verdict(&mut self, from: Instance, ticket: u64, verdict: Verdict) {
-        (self.inquiries).handle_verdict(&mut self.context, from, Ticket(ticket), verdict);
+        let (context, ticket) = (&mut self.context, Ticket(ticket));
+        match context.handle_noticed(from, ticket) {
+            Some(queue) => self.owner.advance(context, &queue),
+            None => (self.inquiries).handle_verdict(context, from, ticket, verdict),
+        }
     }
 
-    fn handle_inquiry(&mut self, asker: Asker, queue: &Bytes, inquiry: Inquiry) {
+    fn handle_inquiry(
+        &mut self,
+        asker: Asker,
+        queue: &Bytes,
+        inquiry: Inquiry,
+        addition: Option<Addition>,
+    ) {
         let context = &mut self.context;
+        if let Some(Addition::Find(task)) = addition
+            && let Some(verdict) = self.owner.find_leftover(context, queue, task)
+        {
+            return asker.answer(context, verdict);
+        }
         if inquiry == Inquiry::Leftovers && self.replicas.has_former(context, queue) {
             return asker.answer(context, Verdict::Later);
         }
-        (self.owner).handle_inquiry(context, asker, queue, inquiry);
+        let found = match addition {
+            Some(Addition::Found(it @ (Verdict::Cancelled | Verdict::Removed))) => Some(it),
+            _ => None,
+        };
+        (self.owner).handle_inquiry(context, asker, queue, inquiry, found);
     }
 
     fn handle_committed(&mut self, queue: &Bytes, number: u64) {
@@ -188,6 +212,9 @@ impl Queues {
         let (parked, now) = (&mut self.context.parked, self.context.now);
         if let Some(journal) = &mut self.context.journal {
             parked.handle_finished(journal, queue, &ids, now);
+        }
+        if self.context.witnessed.refresh(queue, &ids, now) {
+            self.context.note_dropped(queue);
         }
         self.owner.handle_finished(&mut self.context, queue, ids);
     }

@@ -12,7 +12,8 @@ use super::timers::INQUIRY_TIMEOUT;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
-use crate::wire::queues::{Inquiry, Message, Verdict};
+use crate::wire::Trailing;
+use crate::wire::queues::{Addition, Inquiry, Message, Verdict};
 
 /// How many inquiries to queue owners may be unanswered at a node: cancellations, and lookups of a
 /// pushed task's id. Only cancellations also have a limit for each client, because all pushes of a
@@ -47,6 +48,8 @@ struct Open {
     /// The nodes that were asked and have not answered yet. If the set is empty, the next tick
     /// starts the inquiry over by asking the queue's owner.
     asked: BTreeSet<Instance>,
+    /// A node of this round could not answer yet, so the inquiry must start over.
+    is_postponed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +57,8 @@ enum Round {
     Owner,
     Others,
     OwnerAgain,
+    /// The task to cancel waits at a former owner, which has given this verdict.
+    Found(Verdict),
 }
 
 impl Inquiries {
@@ -84,6 +89,7 @@ impl Inquiries {
             since: context.now,
             round: Round::Owner,
             asked: BTreeSet::new(),
+            is_postponed: false,
         };
         if context.is_for_hub(&open.queue) {
             self.end(context, open, Err(InquiryError::AtEdge));
@@ -108,16 +114,23 @@ impl Inquiries {
         if !open.asked.remove(&from) {
             return;
         }
-        if verdict == Verdict::Later {
-            return open.asked.clear();
-        }
-        if open.asked.is_empty()
-            && let Some(open) = self.open.remove(&ticket)
-        {
-            match (open.round, verdict) {
-                (Round::Owner, Verdict::Unknown) => self.ask(context, open, Round::Others),
-                (Round::Others, _) => self.ask(context, open, Round::OwnerAgain),
-                _ => self.end(context, open, Ok(verdict)),
+        let next = match (open.round, verdict) {
+            // An older owner cannot cancel a task that has not arrived.
+            (_, Verdict::Later) | (Round::Found(_), Verdict::Unknown) => {
+                open.is_postponed = true;
+                return;
+            }
+            (Round::Owner, Verdict::Unknown) => Some(Round::Others),
+            (Round::Others, Verdict::Unknown) if open.is_postponed => return,
+            (Round::Others, Verdict::Unknown) if !open.asked.is_empty() => return,
+            (Round::Others, Verdict::Unknown) => Some(Round::OwnerAgain),
+            (Round::Others, Verdict::Cancelled | Verdict::Removed) => Some(Round::Found(verdict)),
+            _ => None,
+        };
+        if let Some(open) = self.open.remove(&ticket) {
+            match next {
+                Some(round) => self.ask(context, open, round),
+                None => self.end(context, open, Ok(verdict)),
             }
         }
     }
@@ -154,7 +167,9 @@ impl Inquiries {
         let (mesh, owner) = (&context.mesh, context.owner_of(&open.queue));
 
         let (inquiry, asked) = match round {
-            Round::Owner | Round::OwnerAgain => (open.inquiry, BTreeSet::from([owner])),
+            Round::Owner | Round::OwnerAgain | Round::Found(_) => {
+                (open.inquiry, BTreeSet::from([owner]))
+            }
             Round::Others => {
                 let all = mesh.live().iter().copied().chain([context.me]);
                 let others = all.filter(|it| *it != owner);
@@ -164,12 +179,18 @@ impl Inquiries {
         if asked.is_empty() {
             return self.ask(context, open, Round::OwnerAgain);
         }
+        let addition = match (round, open.inquiry) {
+            (Round::Others, Inquiry::Cancel(task)) => Some(Addition::Find(task)),
+            (Round::Found(verdict), _) => Some(Addition::Found(verdict)),
+            _ => None,
+        };
         self.last_ticket = self.last_ticket.next();
         for node in &asked {
             let message = Message::Inquire {
                 queue: open.queue.clone(),
                 ticket: self.last_ticket.0,
                 inquiry,
+                additions: Trailing(Vec::from_iter(addition.clone())),
             };
             context.send(*node, message);
         }
@@ -177,6 +198,7 @@ impl Inquiries {
         // dead owner stayed listed and came back before the next tick, the inquiry would wait for
         // its answer in vain.
         (open.round, open.asked) = (round, asked);
+        open.is_postponed = false;
         open.asked.retain(|it| context.mesh.is_live(*it));
         self.open.insert(self.last_ticket, open);
     }

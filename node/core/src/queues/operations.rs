@@ -45,7 +45,8 @@ pub struct Operated {
     /// The queue's owner in this node's view.
     pub owner: Option<Instance>,
     /// The number of the queue's latest change after the operation. The operation survives this
-    /// node's death once [`Queues::is_replicated`] returns true for this number.
+    /// node's death once [`Queues::is_replicated`] returns true for this number. For all but a
+    /// retry, [`Queues::is_confirmed`] is enough.
     pub change: u64,
 }
 
@@ -108,7 +109,11 @@ impl Queues {
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
         let mut operated = self.owner.operate(&mut self.context, queue, operation);
-        operated.is_partial |= self.replicas.has_former(&self.context, queue);
+        operated.is_partial |= match operation {
+            Operation::Pause(_) | Operation::Resume(_) => false,
+            Operation::Purge => self.replicas.has_orphan(&self.context, queue),
+            _ => self.replicas.has_former(&self.context, queue),
+        };
         self.dispatch_local();
         operated
     }
@@ -140,6 +145,12 @@ impl Queues {
     /// Unlike [`Self::is_replicated`], this does not wait for a new replica to be complete.
     pub fn is_acked(&self, queue: &[u8], change: u64) -> bool {
         self.owner.is_acked(&self.context, queue, ChangeSeq(change))
+    }
+
+    /// Whether the commands up to the number `change` have reached the replica and the disks, and
+    /// all nodes that answer know of them.
+    pub fn is_confirmed(&self, queue: &[u8], change: u64) -> bool {
+        self.is_acked(queue, change) && self.context.notices.is_told(queue, ChangeSeq(change))
     }
 
     /// The first `max` tasks of a queue that wait for a worker or for the end of a delay.

@@ -181,6 +181,13 @@ impl Replicas {
             || self.spares.is_merging(queue)
     }
 
+    /// The same for a replica whose owner has gone, and so cannot answer for these tasks.
+    pub(super) fn has_orphan(&self, context: &Context, queue: &Bytes) -> bool {
+        let mut own = self.queues.iter().filter(|it| it.0.queue == queue);
+        own.any(|(key, it)| !context.mesh.is_live(key.node) && it.amount().items > 0)
+            || self.spares.is_merging(queue)
+    }
+
     /// The number of tasks in this node's replicas whose owners cannot be reached. This node may
     /// have the only copy of these tasks.
     pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {

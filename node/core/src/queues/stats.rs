@@ -279,7 +279,9 @@ impl Queues {
     }
 
     pub(crate) fn finished_bytes(&self) -> usize {
-        self.copies().map(QueueCopy::finished_bytes).sum()
+        let witnessed = self.context.witnessed.copies().map(|it| it.1);
+        let copies = self.copies().chain(witnessed);
+        copies.map(QueueCopy::finished_bytes).sum()
     }
 
     fn copies(&self) -> impl Iterator<Item = &QueueCopy> {

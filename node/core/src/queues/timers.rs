@@ -262,6 +262,10 @@ pub(super) const HANDOFF_ASK_FINISHED_EVERY: Time = Time::from_secs(2);
 /// going, and only finishing tasks frees disk space.
 pub(super) const HANDOFF_STALLED_AFTER: Time = Time::from_secs(1);
 
+/// How often a hand-off that waits for room on a disk is announced again, so that the new owner
+/// keeps asking for the tasks that its workers need.
+pub(super) const HANDOFF_ANNOUNCE_EVERY: Time = Time::from_secs(2);
+
 /// If a peer hands a queue off to this node, but this node's ring names that peer as the owner,
 /// this node waits this long before it hands the queue back. The peer may have the newer ring, and
 /// a needless hand-off would mark the tasks as redelivered.
@@ -269,7 +273,7 @@ pub(super) const HANDOFF_RETURN_DELAY: Time = Time::from_secs(1);
 
 /// If a former owner sends no piece for this long, the new owner delivers without waiting for the
 /// rest of its hand-offs. Only the order of tasks is at stake, because possible duplicates are
-/// marked as redelivered.
+/// marked as redelivered. If finished ids are still missing, it asks for them instead.
 pub(super) const HANDOFF_SILENCE_TIMEOUT: Time = Time::from_secs(10);
 
 /// In a merge of two copies of a queue, a task's remaining delays count as equal if they differ by
@@ -283,6 +287,16 @@ pub(super) const REPLICA_ORPHANED_AFTER: Time = Time::from_secs(2);
 /// How often a node with parked tasks asks the owners of their queues which tasks are finished, so
 /// that it can erase those from its disk.
 pub(super) const PARKED_ASK_FINISHED_EVERY: Time = Time::from_secs(10);
+
+/// For this long after a pause or a resume, the same command counts as a repetition of it.
+pub(super) const COMMAND_REPEATED_WITHIN: Time = Time::from_secs(10);
+
+/// This long after a node has become a witness of commands, it first asks the owners of paused
+/// queues whether they are still paused.
+pub(super) const FIRST_PAUSE_CHECK_AFTER: Time = Time::from_secs(10);
+
+/// How often it asks again. It must learn of a missed resume within [`FINISHED_ID_LIFETIME`].
+pub(super) const PAUSE_CHECK_EVERY: Time = Time::from_secs(600);
 
 /// The subscriptions that a program makes at once reach their group's owner within this time.
 pub(super) const SUBSCRIPTIONS_ARRIVE_WITHIN: Time = Time::from_millis(100);

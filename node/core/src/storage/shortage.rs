@@ -13,6 +13,9 @@ use crate::mesh::{Instance, Mesh, Time};
 /// single client that pushes tasks would fill a smaller gain at once.
 const MIN_GROWTH_BYTES: u64 = 4 << 20;
 
+/// Moves leave this much of a disk free for new data, but no more than a quarter of its room.
+const SPARE_BYTES: u64 = 64 << 20;
+
 /// The state of a node from when its disk is full until it can own data again.
 ///
 /// Invariant: `peak_bytes` is the highest total size of tasks and values that the peers have
@@ -90,4 +93,11 @@ impl Shortage {
 /// Whether a disk has clearly more room than when it was full.
 pub(super) fn has_grown(full_at_bytes: u64, room_bytes: u64) -> bool {
     room_bytes.saturating_sub(full_at_bytes) >= MIN_GROWTH_BYTES.max(full_at_bytes / 4)
+}
+
+/// Whether a disk is so full that no backlog may move there. A file that is over twice as large as
+/// the data that it holds has room within.
+pub(super) fn is_near(room_bytes: u64, free_bytes: u64, held_bytes: impl FnOnce() -> u64) -> bool {
+    let spare = SPARE_BYTES.min(room_bytes / 4);
+    free_bytes < spare && 2 * held_bytes() + spare > room_bytes
 }

@@ -75,6 +75,9 @@ pub struct DiskNews {
     /// Whether the sender's disk has survived its restart, and which present and former nodes of
     /// the mesh it remembers.
     pub history: History,
+    /// An optional flag, encoded as a list. It has one entry if the sender's disk is nearly full,
+    /// so that no backlog may move there.
+    pub is_short: Trailing<bool>,
 }
 
 /// The state of a node's disk. All nodes send it to their peers as soon as any node of the mesh has

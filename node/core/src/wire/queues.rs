@@ -10,7 +10,7 @@ use bincode::serde::Compat;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
-pub use self::inquiries::{Inquiry, Verdict};
+pub use self::inquiries::{Addition, Inquiry, Verdict};
 pub use self::jobs::{AckedTask, Job, Note};
 pub(crate) use self::piece::PauseCommand;
 pub use self::piece::{Entry, FinishedIds, IdRange, MessageId, NewEntry, Piece};
@@ -307,11 +307,12 @@ pub enum Message {
         /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Identifies this request, and is repeated in the answer. It rises with each `Inquire` of
-        /// the sender.
+        /// Identifies this request, and is repeated in the answer.
         ticket: u64,
         /// The question about the queue or one of its tasks.
         inquiry: Inquiry,
+        /// At most one addition to the question. Older nodes ignore it.
+        additions: Trailing<Addition>,
     },
     /// The answer to a [`Message::Inquire`], which is a request about a queue, for example to
     /// cancel a task.

@@ -37,6 +37,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-15-cursors.txt"),
     include_str!("recorded/links-15-starts.txt"),
     include_str!("recorded/links-15-due-tasks.txt"),
+    include_str!("recorded/links-15-commands.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

@@ -55,6 +55,8 @@ pub(crate) struct Written {
     pub(crate) is_full: bool,
     /// The space that the node can use in all.
     pub(crate) room_bytes: u64,
+    /// The part of it that is free, if the system tells that.
+    pub(crate) free_bytes: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -269,10 +271,11 @@ impl DiskThread {
     }
 
     fn written(&self, is_full: bool) -> Written {
-        let room_bytes = self.room_bytes;
         Written {
             is_full,
-            room_bytes,
+            room_bytes: self.room_bytes,
+            // A move can fill a disk between two of the regular looks.
+            free_bytes: self.folder.free_bytes(),
         }
     }
 

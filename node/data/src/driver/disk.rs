@@ -95,6 +95,9 @@ async fn write_batches(driver: &Driver, writer: &Writer, due: &Notify) {
                     return core.handle_full(written.room_bytes, now);
                 }
                 core.handle_room(written.room_bytes);
+                if let Some(free_bytes) = written.free_bytes {
+                    core.handle_space(written.room_bytes, free_bytes);
+                }
                 core.handle_synced(now);
                 None
             });

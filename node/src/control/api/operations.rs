@@ -39,7 +39,7 @@ pub(super) struct TaskQuery {
 #[derive(Default, Serialize, Deserialize)]
 struct NodeResult {
     tasks: u64,
-    /// Nothing is left to do, and the replica has the change.
+    /// Nothing is left to do, and the replica and the witnesses have the change.
     is_complete: bool,
     is_owner: bool,
     #[serde(default)]
@@ -167,8 +167,12 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
     while !result.is_complete && start.elapsed() < NODE_TIME {
         let name = name.clone();
         if let Some(change) = change {
-            let ask =
-                move |driver: &Driver| driver.read(|it| it.queues().is_replicated(&name, change));
+            let ask = move |driver: &Driver| {
+                driver.read(|it| match operation {
+                    Operation::Retry(_) => it.queues().is_replicated(&name, change),
+                    _ => it.queues().is_confirmed(&name, change),
+                })
+            };
             result.is_complete = shared.data.ask(ask).await?;
         } else {
             let ask = move |driver: &Driver| {

@@ -1,10 +1,11 @@
 //! Tracks the copies of queues that this node is still receiving piece by piece. Newer tasks wait
 //! for the older tasks in these copies, so that deliveries stay in order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
+use zmesh_partition::Partition;
 
 use crate::copies::Amount;
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, Instance, Mesh};
@@ -34,6 +35,14 @@ pub(in crate::queues) struct Progress {
     arrived: BTreeMap<u64, u64>,
     /// All due tasks have arrived. Only delayed tasks and dead letters follow.
     has_due: bool,
+    /// Its sender has been silent for long, although this node reaches it.
+    is_overdue: bool,
+}
+
+impl Progress {
+    fn lacks_ids(&self) -> bool {
+        self.precedes && !self.has_due && self.arrived.is_empty()
+    }
 }
 
 impl Incoming {
@@ -92,23 +101,46 @@ impl Incoming {
     }
 
     /// Stops waiting for the remaining pieces of hand-offs whose senders have gone, or have sent no
-    /// piece for too long.
-    pub(in crate::queues) fn expire(&mut self, mesh: &Mesh, now: Awake) {
-        let (before, awaited_until) = (self.awaited_until.len(), &mut self.awaited_until);
-        awaited_until.retain(|it, until| {
+    /// piece for too long. But the finished ids of a sender that this node reaches are awaited
+    /// without a limit. Returns these queues with their senders, which the caller must ask.
+    pub(in crate::queues) fn expire(&mut self, mesh: &Mesh, now: Awake) -> Vec<(Bytes, Instance)> {
+        let mut silent = BTreeSet::new();
+        self.awaited_until.retain(|it, until| {
             if !mesh.is_live(*it) {
                 // The sender of a hand-off has died, so shorten the wait for its tasks. Still wait
                 // a moment, because the node with the sender's replica may continue the hand-off.
                 *until = (now + AGREEMENT_TIMEOUT).min(*until);
             }
-            *it == mesh.me() || now < *until
+            *it == mesh.me() || now < *until || !silent.insert(*it)
         });
-        if awaited_until.len() < before {
-            self.queues.retain(|_, senders| {
-                senders.retain(|it, _| awaited_until.contains_key(it));
-                !senders.is_empty()
-            });
+        if silent.is_empty() {
+            return Vec::new();
         }
+
+        let mut overdue = Vec::new();
+        self.queues.retain(|queue, senders| {
+            let is_own = || mesh.owner_of(Partition::of_topic(queue)) == Some(mesh.me());
+            senders.retain(|from, it| {
+                if !silent.contains(from) {
+                    return true;
+                }
+                it.is_overdue = it.lacks_ids() && mesh.answers(*from) && is_own();
+                overdue.extend(it.is_overdue.then(|| (queue.clone(), *from)));
+                it.is_overdue
+            });
+            !senders.is_empty()
+        });
+        let until = now + HANDOFF_SILENCE_TIMEOUT;
+        let senders = overdue.iter().map(|it| (it.1, until));
+        self.awaited_until.extend(senders);
+        overdue
+    }
+
+    /// The nodes whose finished ids a queue has awaited for unusually long.
+    pub(in crate::queues) fn overdue(&self) -> impl Iterator<Item = Instance> {
+        let all = self.queues.values().flatten();
+        let overdue = all.filter(|(_, it)| it.is_overdue && it.lacks_ids());
+        overdue.map(|it| *it.0)
     }
 
     pub(in crate::queues) fn contains(&self, queue: &[u8]) -> bool {
@@ -154,8 +186,7 @@ impl Incoming {
     /// Whether an arriving copy of the queue may still bring finished ids or idempotency keys.
     /// These are sent first, so they count as complete once a task of that copy has arrived.
     pub(in crate::queues) fn lacks_ids(&self, queue: &[u8]) -> bool {
-        self.preceding(queue)
-            .any(|it| !it.has_due && it.arrived.is_empty())
+        self.preceding(queue).any(Progress::lacks_ids)
     }
 
     /// The room that a queue keeps free for tasks that are still being handed off to this node. If

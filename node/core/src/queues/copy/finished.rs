@@ -49,6 +49,19 @@ impl Finished {
         Switch::next(self.switch, pauses, wall).export(Time::ZERO)
     }
 
+    /// Lets the last command to pause or resume last as long as a new one. Without any, it makes a
+    /// resume that every real command overrides. Returns that command.
+    pub(in crate::queues) fn renew_switch(&mut self, now: Time) -> FinishedIds {
+        let last = self.switch.unwrap_or(Switch::new(0, now));
+        let renewed = last.export(Time::ZERO);
+        self.merge(&renewed, now);
+        renewed
+    }
+
+    pub(super) fn has_switch(&self) -> bool {
+        self.switch.is_some()
+    }
+
     /// The number of ranges of ids, which can be far below the number of ids.
     pub(in crate::queues) fn len(&self) -> usize {
         self.ids.len()

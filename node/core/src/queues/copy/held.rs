@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
-use crate::wire::queues::{Entry, IdRange, Piece};
+use crate::wire::queues::{Entry, IdRange, Piece, TaskId};
 
 /// The most ranges of ids in a list of the tasks whose bodies a node already has. Beyond this, the
 /// older half is forgotten.
@@ -49,11 +49,14 @@ impl Held {
         ranges_of(&self.ids)
     }
 
+    pub(super) fn contains(&self, id: TaskId) -> bool {
+        self.ids.contains((Instance(id.origin), id.number))
+    }
+
     /// Removes from a piece the bodies of the tasks that its receiver already has.
     pub(in crate::queues) fn omit(&self, piece: &mut Piece) {
         for (at, Entry { task, .. }) in (0..=u16::MAX).zip(&mut piece.tasks) {
-            let id = (Instance(task.id.origin), task.id.number);
-            if !task.body.is_empty() && self.ids.contains(id) {
+            if !task.body.is_empty() && self.contains(task.id) {
                 task.body = Bytes::new().into();
                 piece.omitted.push(at);
             }

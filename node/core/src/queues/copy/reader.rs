@@ -3,7 +3,7 @@
 
 use super::finished::LOWEST_ID;
 use super::order::{Order, Part, Position};
-use super::{QueueCopy, Store, Task};
+use super::{Held, QueueCopy, Store, Task};
 use crate::copies::{Amount, KeyCursor};
 use crate::mesh::Time;
 use crate::wire::queues::{Piece, TaskId};
@@ -165,6 +165,23 @@ impl Reader {
         merged.chain(pushed).map(|it| it.0)
     }
 
+    /// The tasks that the reader has yet to read, in order.
+    pub(in crate::queues) fn ahead<'a>(
+        &self,
+        store: &'a Store,
+    ) -> impl Iterator<Item = (TaskId, &'a Task)> + use<'a> {
+        let until = self.until;
+        let is_within = move |it: &(TaskId, &Task)| until.is_none_or(|end| it.1.position() <= end);
+        let merged = store.after(self.merged).take_while(|it| it.1.is_merged());
+        let pushed = store.after(self.pushed).take_while(is_within);
+        merged.take_while(is_within).chain(pushed)
+    }
+
+    /// Whether the finished ids are read, and the next piece begins with a task that `held` lacks.
+    pub(in crate::queues) fn brings_new(&self, next: Option<(TaskId, &Task)>, held: &Held) -> bool {
+        self.finished.is_none() && next.is_some_and(|it| !held.contains(it.0))
+    }
+
     /// Reads the next piece of `copy`, of about `bytes`. The piece exceeds that size by at most one
     /// item, such as a task.
     pub(in crate::queues) fn read(&mut self, copy: &QueueCopy, bytes: usize, now: Time) -> Read {
@@ -198,14 +215,7 @@ impl Reader {
             piece.message_ids.extend(copy.message_id(key, now));
             weight += KEY_BYTES;
         }
-        let start = self.clone();
-        let is_unread = |it: &(TaskId, &Task)| start.will_read(it.1);
-        let merged = copy
-            .store
-            .after(self.merged)
-            .take_while(|it| it.1.is_merged());
-        let pushed = copy.store.after(self.pushed).take_while(is_unread);
-        let mut tasks = merged.take_while(is_unread).chain(pushed).peekable();
+        let mut tasks = self.ahead(&copy.store).peekable();
         while let Some((id, task)) = tasks.next_if(|_| weight < bytes) {
             *if task.is_merged() {
                 &mut self.merged

@@ -21,6 +21,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::{Acks, PeerQueue};
 use crate::queues::copy::{Finished, OVERHEAD_BYTES, QueueCopy, Store};
+use crate::queues::owner::Asker;
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Note, Piece, TaskId};
 
@@ -75,6 +76,8 @@ struct Unsynced {
     /// The acks that this node's replicas send to the queues' owners once this disk batch is
     /// synced.
     acks: Acks<ChangeSeq>,
+    /// The nodes whose notices of commands are answered once this disk batch is synced.
+    askers: Vec<Asker>,
     /// The number of the last change of any queue that this disk batch includes.
     seq: ChangeSeq,
     /// Whether this disk batch should be written without delay, for example because the ack of a
@@ -234,6 +237,22 @@ impl Journal {
     /// changes so far.
     pub(in crate::queues) fn defer_ack(&mut self, key: PeerQueue, seq: ChangeSeq) {
         self.batches.next_mut().acks.insert(key, seq);
+    }
+
+    /// Holds back the answer to a notice until this node's disk has synced all changes so far.
+    pub(in crate::queues) fn defer_answer(&mut self, asker: Asker) {
+        self.batches.next_mut().askers.push(asker);
+    }
+
+    /// Takes the answers that have waited for the batch that the disk has just synced.
+    pub(in crate::queues) fn take_synced_answers(&mut self) -> Vec<Asker> {
+        let [_, written] = self.batches.both_mut();
+        std::mem::take(&mut written.askers)
+    }
+
+    /// Whether the disk still has rows of tasks that are no longer in memory.
+    pub(in crate::queues) fn is_erasing(&self, queue: &Bytes) -> bool {
+        self.erasures.contains(queue)
     }
 
     /// Drops the acks that wait for a disk sync, if the nodes that would get them have gone.

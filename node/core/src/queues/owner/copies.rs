@@ -151,7 +151,12 @@ impl QueueOwner {
         context.steps.defer(queue, context.now);
     }
 
-    fn merge_finished(&mut self, context: &mut Context, queue: &Bytes, ids: Vec<FinishedIds>) {
+    pub(in crate::queues) fn merge_finished(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        ids: Vec<FinishedIds>,
+    ) {
         self.merge(context, queue, |context, it| {
             it.merge(context, Piece::of_finished(ids), Source::Paced)
         });
@@ -294,6 +299,22 @@ impl QueueOwner {
         {
             self.merge_finished(context, queue, ids);
             self.advance(context, queue);
+        }
+    }
+
+    /// Applies the ids that a command has finished at another node to this node's copy of a queue.
+    pub(in crate::queues) fn handle_notice(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        ids: Vec<FinishedIds>,
+    ) {
+        let is_switch = ids.iter().any(FinishedIds::is_switch);
+        if context.owns(queue) || is_switch && self.queues.get_active(queue).is_some() {
+            self.merge_finished(context, queue, ids);
+            self.advance(context, queue);
+        } else {
+            self.handle_finished(context, queue, ids);
         }
     }
 

@@ -10,7 +10,7 @@ use crate::invariants::invariant;
 use crate::mesh::{Coverage, Instance};
 use crate::queues::context::Context;
 use crate::queues::sequences::Ticket;
-use crate::wire::queues::{Inquiry, Message, Verdict};
+use crate::wire::queues::{Inquiry, Message, TaskId, Verdict};
 
 /// How many cancellations of tasks may wait to be replicated and synced before they are answered.
 /// Beyond this, the owner tells the asking node to try again later.
@@ -25,7 +25,7 @@ pub(in crate::queues) struct Asker {
 }
 
 /// The answers to cancellations of tasks. Each is held back until the task's removal has reached
-/// the queue's replica and the disks.
+/// the queue's replica, the disks and the witnesses.
 ///
 /// **Invariant:** the answers of a queue are in the order of their cancellations, and `len` counts
 /// the answers of all queues.
@@ -36,12 +36,25 @@ pub(super) struct Unconfirmed {
 }
 
 impl QueueOwner {
+    /// What a cancellation would answer for a task that this former owner has yet to hand off.
+    pub(in crate::queues) fn find_leftover(
+        &self,
+        context: &Context,
+        queue: &Bytes,
+        task: TaskId,
+    ) -> Option<Verdict> {
+        let owned = self.queues.get(queue).filter(|_| !context.owns(queue))?;
+        owned.find_leftover(task, context.now)
+    }
+
+    /// Answers an inquiry. `found` is the verdict of a former owner that has the task to cancel.
     pub(in crate::queues) fn handle_inquiry(
         &mut self,
         context: &mut Context,
         asker: Asker,
         queue: &Bytes,
         inquiry: Inquiry,
+        found: Option<Verdict>,
     ) {
         let owned = self.queues.get_mut(queue);
         // Tell the asker to try again later while the queue is moving between nodes. Another copy
@@ -58,7 +71,7 @@ impl QueueOwner {
             (_, Some(owned)) if owned.has_chores(context) || context.incoming.lacks_ids(queue) => {
                 Verdict::Later
             }
-            (Inquiry::Cancel(task), Some(owned)) => match owned.cancel(context, task) {
+            (Inquiry::Cancel(task), Some(owned)) => match owned.cancel(context, task, found) {
                 Ok(cancellation) => {
                     self.unconfirmed.add(queue, asker, cancellation);
                     return self.advance(context, queue);
@@ -133,6 +146,10 @@ impl Asker {
     pub(in crate::queues) fn new(node: Instance, ticket: u64) -> Self {
         let ticket = Ticket(ticket);
         Self { node, ticket }
+    }
+
+    pub(in crate::queues) fn node(self) -> Instance {
+        self.node
     }
 
     pub(in crate::queues) fn answer(self, context: &mut Context, verdict: Verdict) {

@@ -29,7 +29,7 @@ impl QueueOwner {
         let mut operated = Operated::default();
         match self.queues.get_mut(queue) {
             Some(owned) if is_owner => operated = owned.operate(context, operation),
-            Some(owned) => operated.is_partial = owned.store().len() > 0,
+            Some(owned) => operated = owned.operate_on_leftovers(context, operation),
             None => operated.is_partial = is_owner && context.awaits_tasks(queue),
         }
         if is_owner && operation == Operation::Delete {
@@ -177,8 +177,21 @@ impl QueueOwner {
         queues
             .into_iter()
             .take(max)
-            .map(|it| self.stats_of(context, it))
+            .map(|it| self.stats_with_leftovers(context, it))
             .collect()
+    }
+
+    /// Also counts the tasks that a former owner has announced, because that node no longer
+    /// reports the queue. Their states are unknown until all due ones have arrived.
+    fn stats_with_leftovers(&self, context: &Context, owned: &OwnedQueue) -> QueueStats {
+        let (mut stats, incoming) = (self.stats_of(context, owned), &context.incoming);
+        let leftovers = incoming.reserved(owned.name()).items;
+        if incoming.is_postponed(owned.name()) {
+            stats.delayed += leftovers;
+        } else if !incoming.lacks_ids(owned.name()) {
+            stats.ready += leftovers;
+        }
+        stats
     }
 
     /// The `max` fullest queues, each with how full it is, from 0 to 1. At 1, the queue's pushers

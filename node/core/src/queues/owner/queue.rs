@@ -57,7 +57,7 @@ use self::worker_pool::WorkerPool;
 use super::capacity::Capacity;
 use super::releases::Releases;
 use super::schedule::Watch;
-use crate::mesh::{Awake, Instance, WorkerId};
+use crate::mesh::{Awake, Instance, Time, WorkerId};
 use crate::names::groups::GROUP;
 use crate::queues::Counts;
 use crate::queues::context::Context;
@@ -81,6 +81,11 @@ pub(super) struct OwnedQueue {
     sweep: Sweep,
     chores: Chores,
     watch: Watch,
+    /// This node has served the whole queue, and has merged no new task since. So even as a former
+    /// owner, it knows the state of the tasks that it has not sent.
+    has_served: bool,
+    /// When an operator last paused or resumed the queue at this node.
+    switched_at: Option<Time>,
     /// Counters of what has become of the queue's tasks, such as done or cancelled. The field
     /// `redelivery` counts dead letters and jobs that have exceeded their time limit.
     counts: Counts,
@@ -100,6 +105,8 @@ impl OwnedQueue {
             sweep: Sweep::default(),
             chores: Chores::default(),
             watch: Watch::default(),
+            has_served: false,
+            switched_at: None,
             counts: Counts::default(),
         }
     }
@@ -197,6 +204,7 @@ impl OwnedQueue {
         !is_moving
             && !has_work
             && !is_outbox
+            && !self.feeds().is_filling()
             && self.commits.len() == 0
             && self.redelivery.outage().is_calm()
             && !self.sweep.is_behind()
@@ -229,6 +237,7 @@ impl OwnedQueue {
     /// gives ready tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
         self.chores.advance(context, &mut self.copy);
+        self.has_served = self.has_served || context.owns(self.name()) && self.is_whole(context);
         self.fill_replica(context);
         let (acked, before) = (self.feeds().acked_change(context), self.store().open());
         if context.mesh.needs_replica() && self.feeds().replica().is_none() {

@@ -3,7 +3,7 @@
 
 use bincode::{Decode, Encode};
 
-use super::TaskId;
+use super::{FinishedIds, TaskId};
 
 /// A question about a work queue, which a node asks to cancel a task or to find a task's id for a
 /// client.
@@ -24,6 +24,21 @@ pub enum Inquiry {
     /// Asks a node other than the queue's owner whether it still has tasks of the queue that the
     /// owner may lack.
     Leftovers,
+}
+
+/// What an [`Inquiry`] also asks or tells.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub enum Addition {
+    /// With [`Inquiry::Leftovers`]: a command has finished these ids. The answer only says that the
+    /// node now remembers them.
+    Notice(Vec<FinishedIds>),
+    /// With [`Inquiry::Leftovers`]: a former owner that has this task answers as if it cancelled
+    /// it, but changes nothing.
+    Find(TaskId),
+    /// With [`Inquiry::Cancel`]: the task waits at a former owner, which has given this verdict.
+    /// The owner cancels it even if it has not arrived.
+    Found(Verdict),
 }
 
 /// A node's answer to an [`Inquiry`], such as a request to cancel a task.

@@ -122,6 +122,11 @@ impl IdRange {
 }
 
 impl FinishedIds {
+    /// Whether these ids stand for a command to pause or resume the queue.
+    pub(crate) fn is_switch(&self) -> bool {
+        self.origin == 0
+    }
+
     /// Builds the ids that count as finished now that the task `id` is finished: the task numbers
     /// of its origin from `first` through `id.number`.
     pub(crate) fn of_task(first: u64, id: TaskId) -> Self {

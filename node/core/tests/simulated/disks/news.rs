@@ -95,6 +95,22 @@ fn a_returning_owner_does_not_wait_for_a_dead_peer() {
     assert_eq!(stored.overdue_news(3), []);
 }
 
+#[test]
+fn a_returning_owner_also_asks_a_peer_that_was_silent_for_a_moment() {
+    let mut stored = Stored::with_slow_return();
+    stored.mesh.unheard.insert((1, 3));
+    stored.mesh.unheard.insert((3, 1));
+    stored.mesh.input(3, Input::ClientClosed(CLIENT));
+    stored.pass(3);
+    assert_eq!(stored.overdue_news(3), []);
+
+    stored.mesh.unheard.clear();
+    stored.pass(6);
+    stored.join_with_worker(3);
+    assert_eq!(stored.read(3), [""; 0]);
+    assert_eq!(stored.overdue_news(3), [Instance(1)]);
+}
+
 /// The node without a copy of `v` has been cut off for longer than data is awaited. Returns it with
 /// a cursor.
 fn left_alone(min_copies: u8) -> (Stored, u64, String) {

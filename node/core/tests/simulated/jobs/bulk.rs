@@ -1,7 +1,9 @@
 //! A backlog holds up no other task, whether it moves or is retried.
 
-use zmesh_core::mesh::Time;
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::queues::Operation;
+use zmesh_core::wire::queues::Message;
+use zmesh_core::wire::{Carried, Trailing};
 
 use super::{At, Jobs, QUEUE};
 use crate::support::wide_limits;
@@ -12,6 +14,11 @@ impl Jobs {
     /// The owner begins to drain with a backlog for tomorrow, between which three tasks are due.
     /// Its link to the next owner is slow. Returns the pusher and a worker.
     fn with_moving_backlog() -> (Self, At, At) {
+        Self::with_backlog(|_, _| {})
+    }
+
+    /// The same, with a last step before the drain.
+    fn with_backlog(prepare: impl FnOnce(&mut Self, At)) -> (Self, At, At) {
         let mut limits = wide_limits();
         limits.queues.window_bytes = 64 << 10;
         let mut jobs = Self::with_limits(limits);
@@ -25,6 +32,7 @@ impl Jobs {
                 jobs.send(pusher, &["$zmesh.push", &format!("due{id}"), QUEUE, &id]);
             }
         }
+        prepare(&mut jobs, pusher);
         jobs.mesh.separated.insert((jobs.owner, jobs.replica));
         jobs.mesh.leaving.insert(jobs.owner);
         jobs.mesh.update_views();
@@ -73,6 +81,52 @@ fn a_move_that_repeats_its_pieces_loses_no_postponed_task() {
 }
 
 #[test]
+fn a_new_owner_waits_for_the_finished_ids_of_a_peer_that_answers() {
+    let mut jobs = Jobs::new();
+    jobs.push(QUEUE, &["task"]);
+    let announce = Carried::Queue(Message::Announce {
+        queue: QUEUE.into(),
+        tasks: 1,
+        bytes: 1,
+        has_sent_due: Trailing::default(),
+    });
+    let (owner, from) = (jobs.replica, Instance(jobs.third));
+    jobs.mesh.separated.insert((owner, jobs.third));
+    jobs.kill(jobs.owner);
+    let handled = (jobs.mesh).at(owner, |it, now| it.handle_message(from, announce, now));
+    handled.unwrap();
+
+    let worker = jobs.worker(owner, "1");
+    jobs.pass(30);
+    assert_eq!(jobs.bodies(worker), [""; 0]);
+    assert_eq!(jobs.mesh.nodes[&owner].overdue_news(jobs.mesh.now), [from]);
+    jobs.mesh.separated.clear();
+    jobs.pass(1);
+    assert_eq!(jobs.bodies(worker), ["task"]);
+}
+
+#[test]
+fn a_resent_delayed_task_does_not_hold_up_a_moving_queue() {
+    let (mut jobs, pusher, worker) = Jobs::with_backlog(|jobs, pusher| {
+        // The pusher's node misses these acks, and so resends both tasks to the next owner.
+        jobs.mesh.separated.insert((jobs.owner, jobs.third));
+        jobs.send(
+            pusher,
+            &["$zmesh.push-later", "a", QUEUE, "86400000", "later"],
+        );
+        jobs.send(pusher, &["$zmesh.push", "b", QUEUE, "resent"]);
+    });
+    jobs.mesh.separated.remove(&(jobs.owner, jobs.third));
+    jobs.send(pusher, &["$zmesh.push", "new", QUEUE, "new"]);
+    let mut bodies = Vec::new();
+    while jobs.delayed_at(jobs.replica) < DELAYED / 2 {
+        jobs.move_a_little();
+        bodies.extend(jobs.bodies(worker));
+    }
+    assert_eq!(bodies, ["300", "600", "900", "resent", "new"]);
+}
+
+#[test]
 fn large_dead_letters_are_retried_in_small_steps() {
     let (mut jobs, body) = (Jobs::new(), "x".repeat(200_000));
     let worker = jobs.worker(jobs.third, "1");
@@ -100,4 +154,92 @@ fn large_tasks_are_purged_in_several_steps() {
         steps.map(|it| (it.tasks, it.is_partial)),
         [(38, true), (2, false)]
     );
+}
+
+impl Jobs {
+    /// Applies an operation at all nodes as the HTTP API does, while the backlog moves slowly.
+    /// Returns the number of changed tasks.
+    fn command(&mut self, operation: Operation) -> usize {
+        let (mut tasks, mut complete_rounds) = (0, 0);
+        for _ in 0..20 {
+            let nodes = self.mesh.ids().into_iter();
+            let results = Vec::from_iter(nodes.map(|it| (it, self.operate(it, operation))));
+            (0..5).for_each(|_| self.move_a_little());
+            tasks += results.iter().map(|it| it.1.tasks).sum::<usize>();
+            let is_complete = results.iter().all(|(node, it)| {
+                let queues = self.mesh.nodes[node].queues();
+                !it.is_partial && queues.is_confirmed(QUEUE.as_bytes(), it.change)
+            });
+            complete_rounds = if is_complete { complete_rounds + 1 } else { 0 };
+            if complete_rounds == 2 {
+                return tasks;
+            }
+        }
+        panic!("{operation:?} was not confirmed");
+    }
+
+    fn begin_move(&mut self) {
+        while self.delayed_at(self.replica) == 0 {
+            self.move_a_little();
+        }
+    }
+
+    fn end_move(&mut self) {
+        self.mesh.separated.clear();
+        self.pass(15);
+    }
+}
+
+#[test]
+fn a_pause_is_confirmed_and_shown_while_the_queue_moves() {
+    let (mut jobs, ..) = Jobs::with_moving_backlog();
+    jobs.begin_move();
+    jobs.command(Operation::Pause(Time::from_secs(1)));
+    assert!(jobs.delayed_at(jobs.replica) < DELAYED);
+    for node in [jobs.owner, jobs.replica] {
+        let queues = jobs.mesh.nodes[&node].queues();
+        assert!(queues.queue(QUEUE.as_bytes()).unwrap().is_paused);
+    }
+}
+
+#[test]
+fn a_purge_removes_the_tasks_that_have_not_moved_yet() {
+    let (mut jobs, _, worker) = Jobs::with_moving_backlog();
+    jobs.begin_move();
+    assert_eq!(jobs.bodies(worker).len(), 3);
+    let left = jobs.operate(jobs.owner, Operation::Purge).tasks;
+    assert!(left > DELAYED / 2, "{left}");
+    assert_eq!(left + jobs.command(Operation::Purge), DELAYED);
+    jobs.end_move();
+    jobs.kill(jobs.owner);
+    assert_eq!(jobs.counts(), [0, 0, 3, 0]);
+}
+
+#[test]
+fn a_task_that_has_not_moved_yet_can_be_cancelled() {
+    let (mut jobs, pusher, _) = Jobs::with_moving_backlog();
+    let queues = jobs.mesh.nodes[&jobs.owner].queues();
+    let mut tasks = queues.waiting_tasks(QUEUE.as_bytes(), usize::MAX, jobs.mesh.now);
+    let id = tasks.pop().unwrap().id.shown(0);
+    jobs.begin_move();
+    jobs.read(pusher);
+    for _ in 0..2 {
+        jobs.send(pusher, &["$zmesh.cancel", "c", QUEUE, &id]);
+        (0..10).for_each(|_| jobs.move_a_little());
+        assert_eq!(
+            jobs.read(pusher),
+            [["$zmesh.cancellation", "c", "cancelled"]]
+        );
+    }
+    assert!(jobs.delayed_at(jobs.replica) < DELAYED / 2);
+    jobs.end_move();
+    assert_eq!(jobs.delayed_at(jobs.replica), DELAYED - 1);
+}
+
+#[test]
+fn the_metrics_of_a_moving_queue_count_the_tasks_to_come() {
+    let (mut jobs, ..) = Jobs::with_moving_backlog();
+    jobs.begin_move();
+    let stats = jobs.mesh.nodes[&jobs.replica].queues().busiest(1).remove(0);
+    assert_eq!(stats.ready + stats.delayed + stats.given, DELAYED + 3);
 }

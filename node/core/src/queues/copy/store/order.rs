@@ -2,6 +2,7 @@
 //! upset.
 
 use super::Store;
+use crate::mesh::Time;
 use crate::queues::copy::order::{Order, Part};
 use crate::queues::copy::{State, Task};
 use crate::wire::queues::TaskId;
@@ -20,6 +21,13 @@ impl Store {
     /// The task of the same origin with the next lower number.
     pub(in crate::queues) fn before(&self, id: TaskId) -> Option<&Task> {
         self.tasks.at(self.tasks.index().before(id)?)
+    }
+
+    /// Whether the task of the same origin with the next lower number is dead, or not due.
+    pub(in crate::queues) fn follows_postponed(&self, id: TaskId, now: Time) -> bool {
+        self.before(id).is_some_and(|task| {
+            task.state() == State::Dead || self.notes().of(task.id).due_at > Some(now)
+        })
     }
 
     pub(in crate::queues) fn moves(&self) -> u64 {

@@ -41,11 +41,13 @@ impl Cancellation {
 impl OwnedQueue {
     /// Cancels a task if it waits for delivery, by recording it as finished. `Ok` has an answer
     /// that must wait until the task's removal is replicated. `Err` has an answer that can be sent
-    /// at once, such as that the task is running.
+    /// at once, such as that the task is running. If the task has not arrived, `elsewhere` is the
+    /// verdict of the former owner at which it waits.
     pub(in crate::queues::owner) fn cancel(
         &mut self,
         context: &mut Context,
         id: TaskId,
+        elsewhere: Option<Verdict>,
     ) -> Result<Cancellation, Verdict> {
         let copy = self.copy.content();
         // If the queue lacks task `id`, cancel a task with the same idempotency key instead. Two
@@ -56,27 +58,19 @@ impl OwnedQueue {
         let mut candidates = [id].into_iter().chain(twins);
         let found = candidates.find_map(|it| Some((it, copy.store.get(it)?)));
         drop(candidates);
-        let verdict = match found {
-            None if copy.finished.contains(id) => remembered(copy, id),
-            None => return Err(Verdict::Unknown),
-            Some((found, task)) => {
-                let verdict = match task.state() {
-                    State::Uncommitted => return Err(Verdict::Later),
-                    State::Dead => return Err(Verdict::Dead),
-                    state if !is_waiting(state) => return Err(Verdict::Running),
-                    _ if is_untouched(task, copy.store.notes().of(found), context.now) => {
-                        Verdict::Cancelled
-                    }
-                    _ => Verdict::Removed,
-                };
-                self.counts.cancelled += 1;
-                // The queue can move before the answer is final, and its next owner must not take
-                // the task for done.
-                self.remember(context, id, Verdict::Later);
-                self.copy.finish(context, vec![found]);
-                verdict
-            }
+        let (verdict, removed) = match (found, elsewhere) {
+            (Some((found, task)), _) => (self.judge(found, task, context.now)?, Some(found)),
+            (None, _) if copy.finished.contains(id) => (remembered(copy, id), None),
+            (None, Some(verdict)) => (verdict, Some(id)),
+            (None, None) => return Err(Verdict::Unknown),
         };
+        if let Some(removed) = removed {
+            self.counts.cancelled += 1;
+            // The queue can move before the answer is final, and its next owner must not take the
+            // task for done.
+            self.remember(context, id, Verdict::Later);
+            self.copy.remove_for_good(context, vec![removed]);
+        }
         Ok(Cancellation {
             task: id,
             verdict,
@@ -85,14 +79,36 @@ impl OwnedQueue {
         })
     }
 
+    /// What a cancellation of this task would answer. `Err` if the task must stay.
+    fn judge(&self, id: TaskId, task: &Task, now: Time) -> Result<Verdict, Verdict> {
+        match task.state() {
+            State::Uncommitted => Err(Verdict::Later),
+            State::Dead => Err(Verdict::Dead),
+            state if !is_waiting(state) => Err(Verdict::Running),
+            _ if is_untouched(task, self.store().notes().of(id), now) => Ok(Verdict::Cancelled),
+            _ => Ok(Verdict::Removed),
+        }
+    }
+
+    /// The same at a former owner, if it has the task and knows its state.
+    pub(in crate::queues::owner) fn find_leftover(&self, id: TaskId, now: Time) -> Option<Verdict> {
+        let task = self.store().get(id).filter(|_| self.has_served)?;
+        match self.judge(id, task, now) {
+            // The job's outcome may already be on its way to the next owner.
+            Err(Verdict::Running) => None,
+            Ok(verdict) | Err(verdict) => Some(verdict),
+        }
+    }
+
     /// Returns the final answer to a cancellation, and remembers it for repeated requests. Returns
-    /// `None` until the task's removal has reached the replica and the disks.
+    /// `None` until the task's removal has reached the replica, the disks and the witnesses.
     pub(in crate::queues::owner) fn confirm(
         &mut self,
         context: &mut Context,
         cancellation: &Cancellation,
     ) -> Option<Verdict> {
-        if !self.feeds().is_replicated(context, cancellation.change) {
+        let is_told = context.notices.is_told(self.name(), cancellation.change);
+        if !is_told || self.feeds().acked_change(context) < cancellation.change {
             if let Some(journal) = &mut context.journal {
                 journal.hurry(self.copy.name(), cancellation.change);
             }

@@ -140,7 +140,7 @@ impl Feeds {
     }
 
     /// Whether the replica's backfill still has pieces to send.
-    pub(super) fn is_filling(&self) -> bool {
+    pub(in crate::queues::owner) fn is_filling(&self) -> bool {
         self.backfill().is_some_and(|it| it.reader.is_some())
     }
 
@@ -174,6 +174,7 @@ impl Feeds {
     /// bytes.
     pub(super) fn fill(&mut self, context: &mut Context, queue: &Bytes, copy: &QueueCopy) {
         while let Some(route) = self.replica().map(Route::Replica)
+            && !self.would_fill_disk(context, &copy.store)
             && let Some(reader) = self.backfill_mut().and_then(|it| it.reader.as_mut())
             && context.windows.admits(route, queue)
         {
@@ -192,6 +193,15 @@ impl Feeds {
             let backfill = self.backfill_mut().expect("only an ack ends it");
             backfill.note_sent(change, read.amount, permit);
         }
+    }
+
+    /// Whether the next piece of the backfill would take room on a nearly full disk.
+    fn would_fill_disk(&self, context: &Context, store: &Store) -> bool {
+        let feed = self.current.as_ref();
+        let feed = feed.filter(|it| context.mesh.is_disk_short(it.to));
+        let reader = feed.and_then(|it| it.backfill.as_ref()?.reader.as_ref());
+        let mut both = feed.zip(reader).into_iter();
+        both.any(|(feed, reader)| reader.brings_new(reader.ahead(store).next(), &feed.held))
     }
 
     /// Tells the replica that the backfill has ended, so that it now has the whole queue.

@@ -10,7 +10,8 @@ use super::transfer::Transfer;
 use crate::copies::Amount;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
-use crate::queues::copy::Reader;
+use crate::queues::copy::{Reader, Store, Task};
+use crate::wire::queues::TaskId;
 
 /// The progress of a queue's hand-off from this node to its next owner.
 ///
@@ -64,6 +65,22 @@ impl Handoff {
             Phase::Moving(transfer) => transfer.acked(),
             _ => Amount::default(),
         }
+    }
+
+    /// The tasks that no piece of the present hand-off has carried.
+    pub(super) fn unsent<'a>(
+        &'a self,
+        store: &'a Store,
+    ) -> Box<dyn Iterator<Item = (TaskId, &'a Task)> + 'a> {
+        match &self.phase {
+            Phase::Moving(transfer) => Box::new(transfer.pieces().unread(store)),
+            _ => Box::new(store.iter()),
+        }
+    }
+
+    /// Whether tasks other than dead letters are on their way to the next owner.
+    pub(super) fn has_unacked_open(&self) -> bool {
+        matches!(&self.phase, Phase::Moving(transfer) if transfer.has_unacked_open())
     }
 
     /// Whether the next owner has the whole copy.

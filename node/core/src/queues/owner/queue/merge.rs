@@ -95,7 +95,8 @@ fn take_over_all(
     let holders = holders(workers, copy.content(), arrived);
     for task in arrived {
         if let Some(misplaced) = copy.states().move_forward(task.id) {
-            let is_due = !context.incoming.is_postponed(copy.name());
+            let is_due = !context.incoming.is_postponed(copy.name())
+                && !copy.store().follows_postponed(misplaced, context.now);
             chores.note_misplaced(misplaced, is_due);
         }
         take_over(

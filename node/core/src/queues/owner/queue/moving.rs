@@ -57,6 +57,8 @@ impl OwnedQueue {
         piece: Piece,
         source: Source,
     ) {
+        let is_known = |id| self.copy().finished.contains(id) || self.store().contains(id);
+        self.has_served &= piece.ids().all(is_known);
         let (copy, workers) = (&mut self.copy, self.consumers.pool());
         merge_piece(
             context,

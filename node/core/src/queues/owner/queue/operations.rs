@@ -8,6 +8,7 @@ use crate::copies::Amount;
 use crate::mesh::{Awake, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store, Task};
+use crate::queues::timers::COMMAND_REPEATED_WITHIN;
 use crate::queues::{Operated, Operation, RunningTask, WaitingTask};
 use crate::wire::queues::{Attempts, Change, Note, Piece, TaskId};
 
@@ -56,7 +57,7 @@ impl OwnedQueue {
             self.revive(context, &ids);
         } else {
             self.counts.purged += count as u64;
-            self.copy.finish(context, ids);
+            self.copy.remove_for_good(context, ids);
         }
         match operation {
             Operation::Pause(wall) if exists => self.switch(context, true, wall),
@@ -66,12 +67,51 @@ impl OwnedQueue {
             }
             _ => {}
         }
+        // A former owner answers for the tasks that it has not sent.
+        let is_complete = match operation {
+            Operation::Pause(_) | Operation::Resume(_) | Operation::Purge => {
+                self.is_settled(context)
+            }
+            _ => self.is_whole(context),
+        };
         Operated {
             tasks: count,
             exists,
-            is_partial: has_more || !self.is_whole(context),
+            is_partial: has_more || !is_complete,
             owner: Some(context.me),
             change: self.feeds().last_change().0,
+        }
+    }
+
+    /// Applies an operation at a node that hands the queue off. It removes only the tasks that it
+    /// has not sent, because the others may have failed or be running at the next owner.
+    pub(in crate::queues::owner) fn operate_on_leftovers(
+        &mut self,
+        context: &mut Context,
+        operation: Operation,
+    ) -> Operated {
+        let Selection { ids, has_more } = match self.has_served {
+            true => select_removed(self.handoff.unsent(self.store()), operation),
+            false => Selection::default(),
+        };
+        let tasks = ids.len();
+        self.counts.purged += tasks as u64;
+        self.copy.remove_for_good(context, ids);
+
+        let is_partial = match operation {
+            Operation::Pause(_) | Operation::Resume(_) => false,
+            Operation::Purge if self.has_served => has_more || self.handoff.has_unacked_open(),
+            _ => self.store().len() > 0,
+        };
+        Operated {
+            tasks,
+            is_partial,
+            change: if tasks > 0 {
+                self.feeds().last_change().0
+            } else {
+                0
+            },
+            ..Operated::default()
         }
     }
 
@@ -87,27 +127,42 @@ impl OwnedQueue {
     }
 
     fn switch(&mut self, context: &mut Context, pauses: bool, wall: Time) {
-        let piece = Piece::of_finished(vec![self.copy().finished.switch(pauses, wall)]);
+        // An operator repeats a command until it is confirmed, which must not begin again.
+        let is_recent = |at: Time| context.now < at + COMMAND_REPEATED_WITHIN;
+        if pauses == self.is_paused() && self.switched_at.is_some_and(is_recent) {
+            return;
+        }
+        self.switched_at = Some(context.now);
+        let ids = vec![self.copy().finished.switch(pauses, wall)];
+        let piece = Piece::of_finished(ids.clone());
         self.copy.change(context, Change::Merge(piece));
+        context.tell_all(self.name(), &ids, self.feeds().last_change());
         self.give(context);
     }
 }
 
 /// The tasks that an operator's `operation` removes or retries, up to [`MAX_REMOVED`].
 fn select(store: &Store, operation: Operation) -> Selection {
-    let those = |is_meant: fn(State) -> bool| {
-        let tasks = store.iter().filter(|(_, task)| is_meant(task.state()));
-        Selection::of(tasks, MAX_REMOVED)
-    };
     match operation {
-        Operation::Pause(_) | Operation::Resume(_) => Selection::default(),
-        Operation::Purge => those(is_waiting),
-        Operation::Delete => those(|state| state != State::Uncommitted),
         Operation::Discard(id) | Operation::Retry(id) => Selection {
             ids: Vec::from_iter((store.state(id) == Some(State::Dead)).then_some(id)),
             has_more: false,
         },
+        _ => select_removed(store.iter(), operation),
     }
+}
+
+/// Those of `tasks` that a purge or a deletion removes, up to [`MAX_REMOVED`].
+fn select_removed<'a>(
+    tasks: impl Iterator<Item = (TaskId, &'a Task)>,
+    operation: Operation,
+) -> Selection {
+    let is_meant: fn(State) -> bool = match operation {
+        Operation::Purge => is_waiting,
+        Operation::Delete => |state| state != State::Uncommitted,
+        _ => return Selection::default(),
+    };
+    Selection::of(tasks.filter(|it| is_meant(it.1.state())), MAX_REMOVED)
 }
 
 /// Makes these dead letters ready again.

@@ -4,7 +4,7 @@
 use super::replicated::ReplicatedCopy;
 use crate::names::groups::GROUP;
 use crate::queues::context::Context;
-use crate::queues::copy::{Read, Reader, State};
+use crate::queues::copy::{Read, Reader, State, Store, Task};
 use crate::queues::timers::HANDOFF_DUE_WITHIN;
 use crate::wire::queues::TaskId;
 
@@ -37,6 +37,16 @@ impl Pieces {
 
     pub(super) fn reader(&self) -> &Reader {
         &self.reader
+    }
+
+    /// The tasks of the pieces to come, in their order.
+    pub(super) fn unread<'a>(
+        &'a self,
+        store: &'a Store,
+    ) -> impl Iterator<Item = (TaskId, &'a Task)> {
+        let postponed = self.postponed[self.next.unwrap_or(0)..].iter();
+        let postponed = postponed.filter_map(|id| Some((*id, store.get(*id)?)));
+        self.reader.ahead(store).chain(postponed)
     }
 
     /// Whether only postponed tasks are left.

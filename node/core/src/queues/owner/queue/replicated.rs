@@ -252,7 +252,22 @@ impl ReplicatedCopy {
 
     /// Removes these tasks and records their ids as finished. Does the same for their duplicates:
     /// the tasks with the same idempotency keys.
-    pub(super) fn finish(&mut self, context: &mut Context, mut tasks: Vec<TaskId>) {
+    pub(super) fn finish(&mut self, context: &mut Context, tasks: Vec<TaskId>) {
+        for tasks in self.with_duplicates(tasks).chunks(BATCH_IDS) {
+            self.change(context, Change::Done(tasks.to_vec()));
+        }
+    }
+
+    /// The same for a command, of which all running nodes become witnesses.
+    pub(super) fn remove_for_good(&mut self, context: &mut Context, tasks: Vec<TaskId>) {
+        let tasks = self.with_duplicates(tasks);
+        let first = |id: &TaskId| self.store().get(*id).map_or(id.number, |it| it.first());
+        let ids = Vec::from_iter(tasks.iter().map(|id| FinishedIds::of_task(first(id), *id)));
+        self.finish(context, tasks);
+        context.tell_all(&self.name, &ids, self.feeds.last_change());
+    }
+
+    fn with_duplicates(&self, mut tasks: Vec<TaskId>) -> Vec<TaskId> {
         let ids = &self.copy.deduplication;
         if !ids.is_empty() {
             let keys = self.copy.keys_of(tasks.iter().copied());
@@ -261,9 +276,7 @@ impl ReplicatedCopy {
             tasks.sort_unstable();
             tasks.dedup();
         }
-        for tasks in tasks.chunks(BATCH_IDS) {
-            self.change(context, Change::Done(tasks.to_vec()));
-        }
+        tasks
     }
 
     /// Removes tasks from this copy without recording their ids as finished. So another copy may

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use zmesh_partition::Partition;
+
 use super::pieces::{Pieces, Place};
 use super::replicated::ReplicatedCopy;
 use crate::copies::Amount;
@@ -11,10 +13,11 @@ use crate::queues::context::{Context, Permit, Route};
 use crate::queues::copy::{Held, Reader};
 use crate::queues::sequences::PieceSeq;
 use crate::queues::timers::{
-    HANDOFF_ASK_FINISHED_EVERY, HANDOFF_REPEAT_AFTER, MAX_HANDOFF_REPEAT_AFTER,
+    HANDOFF_ANNOUNCE_EVERY, HANDOFF_ASK_FINISHED_EVERY, HANDOFF_REPEAT_AFTER,
+    MAX_HANDOFF_REPEAT_AFTER,
 };
 use crate::wire::Trailing;
-use crate::wire::queues::{Change, Message};
+use crate::wire::queues::{Change, Message, Standing};
 
 /// How many pieces of a hand-off are sent in spite of a full send window, each time the next owner
 /// asks for more.
@@ -31,6 +34,7 @@ pub(super) struct Transfer {
     /// Whether all pieces of the hand-off have been sent, though not necessarily acked.
     is_sent: bool,
     is_announced: bool,
+    announced_at: Time,
     unacked: BTreeMap<PieceSeq, UnackedPiece>,
     /// The count and size of the tasks that the next owner has acked, but that this node has not
     /// yet removed from its copy.
@@ -51,6 +55,8 @@ pub(super) struct Transfer {
 struct UnackedPiece {
     start: Place,
     amount: Amount,
+    /// It has tasks other than dead letters.
+    has_open: bool,
     permit: Permit,
 }
 
@@ -61,6 +67,7 @@ impl Transfer {
             pieces: Pieces::new(reader),
             is_sent: false,
             is_announced: false,
+            announced_at: now,
             unacked: BTreeMap::new(),
             acked: Amount::default(),
             held: Held::default(),
@@ -79,6 +86,14 @@ impl Transfer {
         self.acked
     }
 
+    pub(super) fn pieces(&self) -> &Pieces {
+        &self.pieces
+    }
+
+    pub(super) fn has_unacked_open(&self) -> bool {
+        self.unacked.values().any(|it| it.has_open)
+    }
+
     pub(super) fn is_acked(&self) -> bool {
         self.is_sent && self.unacked.is_empty()
     }
@@ -95,15 +110,37 @@ impl Transfer {
 
     /// Sends as many pieces as the window admits.
     pub(super) fn send(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
-        while !self.is_sent && context.windows.admits(Route::Owner(self.to), copy.name()) {
+        while !self.is_sent
+            && !self.would_fill_disk(context, copy)
+            && context.windows.admits(Route::Owner(self.to), copy.name())
+        {
             self.send_piece(context, copy);
         }
+    }
+
+    /// Whether the next piece would take room on a nearly full disk, at the next owner or at the
+    /// replica to which that passes it on.
+    fn would_fill_disk(&self, context: &Context, copy: &ReplicatedCopy) -> bool {
+        let mesh = &context.mesh;
+        if !mesh.is_any_disk_short() {
+            return false;
+        }
+        let next = self.pieces.unread(copy.store()).next();
+        let brings_new = |held: &Held| self.pieces.reader().brings_new(next, held);
+        let has_copy = |node| copy.feeds().nodes().any(|it| it == node);
+        let mut row = mesh.ring().owners(Partition::of_topic(copy.name()));
+        let replica = row.find(|it| *it != self.to);
+        let is_replica_short = replica.is_some_and(|it| mesh.is_disk_short(it) && !has_copy(it));
+        mesh.is_disk_short(self.to) && brings_new(&self.held)
+            || is_replica_short && brings_new(&Held::default())
     }
 
     /// Sends a few pieces beyond the window, because the next owner has run out of tasks.
     pub(super) fn send_asked(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         for _ in 0..ASKED_PIECES {
-            if !self.is_sent {
+            // Workers make room by finishing due tasks, but have no use for postponed ones.
+            let must_wait = self.pieces.has_read_due() && self.would_fill_disk(context, copy);
+            if !self.is_sent && !must_wait {
                 self.send_piece(context, copy);
             }
         }
@@ -137,6 +174,7 @@ impl Transfer {
             UnackedPiece {
                 start,
                 amount: read.amount,
+                has_open: (read.piece.tasks.iter()).any(|it| it.task.standing != Standing::Dead),
                 permit,
             },
         );
@@ -168,6 +206,7 @@ impl Transfer {
         has_sent_due: bool,
     ) {
         self.is_announced = true;
+        self.announced_at = context.now;
         let queue = copy.name().clone();
         let all = copy.store().open() + context.incoming.reserved(&queue);
         let (tasks, bytes) = (all.items as u64, all.bytes as u64);
@@ -222,6 +261,10 @@ impl Transfer {
             self.asked_at = now;
             let queue = copy.name().clone();
             context.send(to, Message::AskFinished { queue });
+        }
+        if now >= self.announced_at + HANDOFF_ANNOUNCE_EVERY && self.would_fill_disk(context, copy)
+        {
+            self.send_announcement(context, copy, self.pieces.has_read_due());
         }
         if now >= self.progress_at + self.patience {
             self.patience = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.patience);

@@ -1,0 +1,86 @@
+//! A backlog does not move to a disk that is nearly full.
+
+use super::*;
+
+const TASKS: usize = 200;
+const ROOM_BYTES: u64 = 40 << 20;
+
+impl Stored {
+    /// Three nodes, of which two have a backlog of 20 MB. Returns them by their roles.
+    fn with_backlog() -> (Self, [u64; 3]) {
+        let (mut stored, body) = (Self::new(3), "x".repeat(100_000));
+        let row = stored.row().try_into().unwrap();
+        for id in (0..TASKS).map(|it| it.to_string()) {
+            let frames = ["$zmesh.push", &id, "jobs", &body].map(str::as_bytes);
+            stored.mesh.send_frames(1, CLIENT, &frames);
+            stored.pass_in_steps(2, Time::from_millis(10));
+        }
+        assert_eq!(stored.read(1).len(), TASKS);
+        (stored, row)
+    }
+
+    fn set_space(&mut self, node: u64, room_bytes: u64, free_bytes: u64) {
+        (self.mesh).at(node, |it, _| it.handle_space(room_bytes, free_bytes));
+        self.pass(1);
+    }
+
+    /// Other files have filled the disk, so that the node's first task makes it short.
+    fn fill_disk(&mut self, node: u64) {
+        self.send(node, &["$zmesh.publish", "value", "v", "x"]);
+        let name = (0..).map(|it| format!("other{it}")).find(|it| {
+            let partition = zmesh_partition::Partition::of_topic(it.as_bytes());
+            self.mesh.nodes[&node].mesh().owner_of(partition) == Some(Instance(node))
+        });
+        self.send(node, &["$zmesh.push", "other", &name.unwrap(), "task"]);
+        self.set_space(node, 100, 0);
+    }
+
+    fn tasks_at(&self, node: u64) -> usize {
+        let queues = self.mesh.nodes[&node].queues();
+        queues.stored_tasks(&"jobs".into()).len()
+    }
+}
+
+#[test]
+fn a_move_waits_for_room_while_new_tasks_are_acked() {
+    for (drains, stopped) in [(false, 0), (true, 0), (true, 1)] {
+        let (mut stored, row) = Stored::with_backlog();
+        let third = row[2];
+        stored.fill_disk(third);
+        if drains {
+            stored.mesh.leaving.insert(row[stopped]);
+            stored.mesh.update_views();
+        } else {
+            stored.kill(row[stopped]);
+        }
+        stored.pass(30);
+        assert!(stored.tasks_at(third) < TASKS / 10, "{drains} {stopped}");
+        let answer = stored.send(third, &["$zmesh.push", "new", "jobs", "new"]);
+        assert_eq!(answer, ["$zmesh.pushed new"]);
+
+        stored.set_space(third, ROOM_BYTES, ROOM_BYTES);
+        stored.pass(30);
+        assert_eq!(stored.tasks_at(third), TASKS + 1);
+    }
+}
+
+#[test]
+fn workers_get_the_tasks_of_a_move_that_waits_for_room() {
+    let (mut stored, [owner, _, third]) = Stored::with_backlog();
+    stored.fill_disk(third);
+    stored.mesh.leaving.insert(owner);
+    stored.mesh.update_views();
+    stored.pass(30);
+    let tasks = stored.send(third, &["$zmesh.work", "jobs", "50"]);
+    assert_eq!(tasks.len(), 50);
+}
+
+#[test]
+fn a_nearly_full_disk_takes_over_the_tasks_that_it_has() {
+    let (mut stored, [owner, replica, third]) = Stored::with_backlog();
+    stored.set_space(replica, ROOM_BYTES, 0);
+    stored.mesh.leaving.insert(owner);
+    stored.mesh.update_views();
+    stored.pass(30);
+    assert_eq!([owner, third].map(|it| stored.tasks_at(it)), [0, TASKS]);
+}
