@@ -202,8 +202,6 @@ pub struct Task {
     pub held: Option<(Time, Time)>,
     /// When a worker has first sent `done`, or an operator has purged it.
     pub finished: Option<Time>,
-    /// When its purge was confirmed, and the nodes that were running then.
-    pub purged: Option<(Time, Vec<Node>)>,
     /// The times of each `done`. Without this list, workers finish a returning task at once.
     pub dones: Option<Vec<Time>>,
     /// The attempts to cancel it. One that succeeds also makes it `finished`.
@@ -224,8 +222,9 @@ pub struct Delivery {
     pub number: u64,
     /// The worker.
     pub worker: Client,
-    /// In simulations: the worker's node.
-    pub node: Node,
+    /// In simulations: the task's purge was confirmed, and the worker's node reaches a node that
+    /// was running then.
+    pub reaches_witness: bool,
     /// Whether it has a redelivery mark, or `None` for a socket that gets no ids.
     pub is_marked: Option<bool>,
     /// In simulations: whether the task has had another id before, apart from the mark.

@@ -106,15 +106,12 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
     flaws
 }
 
-/// Whether the owner that delivers a purged task reaches a node that knows of the purge: that of
-/// the worker. Only a delivery that may have begun earlier, and was held up on its way, is excused.
+/// Whether a purged task is delivered although a witness of the purge could have prevented that.
+/// A delivery that may have been held up on its way is excused. So is a witness that drains.
 fn is_purge_known(history: &History, task: &Task, delivery: &Delivery) -> bool {
-    task.purged.as_ref().is_some_and(|(at, witnesses)| {
-        witnesses.contains(&delivery.node)
-            && history.arrival(*at) < delivery.at
-            && !history.had(&[Pause, Cut, Delay], delivery.at, delivery.at)
-            && duplicates(history, task) == 0
-    })
+    delivery.reaches_witness
+        && !history.had(&[Pause, Cut, Delay, Drain], delivery.at, delivery.at)
+        && duplicates(history, task) == 0
 }
 
 /// How many further tasks the resends may have created, at nodes that could not know their id.

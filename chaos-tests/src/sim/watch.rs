@@ -4,6 +4,7 @@
 mod counts;
 mod invariants;
 mod messages;
+mod purges;
 mod requests;
 mod tasks;
 mod values;
@@ -67,6 +68,7 @@ pub struct Watch {
     deliveries: u64,
     groups: Groups,
     members: Members,
+    purges: purges::Purges,
 }
 
 #[derive(Debug, Default)]

@@ -7,8 +7,9 @@ use zmesh_core::queues::Operation;
 
 use super::tasks::QUEUES;
 use super::{Node, Program, Socket};
-use crate::oracle::{self, Id};
+use crate::oracle::Id;
 use crate::sim::Time;
+use crate::sim::process::ProcessId;
 
 /// Mean time between two purges.
 const PURGE_EVERY: Time = Time::from_secs(10);
@@ -23,7 +24,7 @@ struct Purge {
     change: u64,
     tasks: Vec<Id>,
     /// The nodes that have answered this one since the purge began.
-    witnesses: Vec<oracle::Node>,
+    witnesses: Vec<ProcessId>,
 }
 
 impl Purger {
@@ -58,8 +59,9 @@ impl Purger {
     }
 
     fn confirm(&mut self, node: &mut Node<'_, '_>) {
+        let answering = answering(node);
+        node.outside.watch.reaches(node.process, &answering);
         self.unconfirmed.retain_mut(|purge| {
-            let answering = answering(node);
             purge.witnesses.retain(|it| answering.contains(it));
             let is_confirmed = node.core.queues().is_confirmed(&purge.queue, purge.change);
             for task in purge.tasks.iter().filter(|_| is_confirmed) {
@@ -71,11 +73,12 @@ impl Purger {
 }
 
 /// This node, and the members that it hears.
-fn answering(node: &Node<'_, '_>) -> Vec<oracle::Node> {
+fn answering(node: &Node<'_, '_>) -> Vec<ProcessId> {
     let mesh = node.core.mesh();
-    let peers = mesh.live().iter().filter(|it| mesh.answers(**it));
-    let processes = peers.filter_map(|it| node.outside.watch.process_of(*it));
-    processes.chain([node.process]).map(|it| it.0).collect()
+    let all = mesh.live().iter().copied().chain([mesh.me()]);
+    let fit = all.filter(|it| mesh.is_fit_witness(*it));
+    fit.filter_map(|it| node.outside.watch.process_of(it))
+        .collect()
 }
 
 impl Program for Purger {

@@ -38,6 +38,10 @@ impl Watch {
         self.members.running.insert(process);
     }
 
+    pub(super) fn is_running(&self, process: ProcessId) -> bool {
+        self.members.running.contains(&process)
+    }
+
     /// The process of an instance, which may have ended.
     pub fn process_of(&self, instance: Instance) -> Option<ProcessId> {
         self.members.processes.get(&instance).copied()

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{ClientAt, Watch, name_of, unsent};
-use crate::oracle::{Cancelled, Delivery, Id, Node, Pause, Task};
+use crate::oracle::{Cancelled, Delivery, Id, Pause, Task};
 use crate::sim::Time;
 use crate::sim::patterns::groups::SHARES;
 use crate::sim::tags::Tag;
@@ -51,6 +51,7 @@ impl Watch {
             format!("{worker:?} gets Task({task}) as {id:?}")
         });
         self.deliveries += 1;
+        let reaches_witness = self.reaches_witness(worker.0, task);
         let known = self.history.tasks.get_mut(task as usize)?;
         let unmarked = id.and_then(|id| id.split(|byte| *byte == b'.').next());
         let has_new_id = known.has_several_queues
@@ -60,7 +61,7 @@ impl Watch {
             at: self.now,
             number: self.deliveries,
             worker: name_of(worker),
-            node: worker.0.0,
+            reaches_witness,
             is_marked: id.map(|it| it.contains(&b'.')),
             has_new_id,
         });
@@ -81,12 +82,6 @@ impl Watch {
         let task = &mut self.history.tasks[task as usize];
         task.finished.get_or_insert(self.now);
         task.dones.get_or_insert_default().push(self.now);
-    }
-
-    /// Records that the purge of a task is confirmed, while these nodes run.
-    pub fn purged(&mut self, task: Id, witnesses: &[Node]) {
-        self.trace(|| format!("the purge of Task({task}) is confirmed"));
-        self.history.tasks[task as usize].purged = Some((self.now, witnesses.to_vec()));
     }
 
     /// Notes the id under which an application will report on a task.

@@ -4,6 +4,8 @@
 //! redelivery mark makes none of that safe, so this wait has no time limit. A peer that agrees has
 //! announced its copies, and each queue then waits for the finished ids of its own.
 
+use zmesh_gossip::Standby;
+
 use super::contact::Contact;
 use super::timers::NEWS_OVERDUE_AFTER;
 use super::{Instance, Mesh, Time};
@@ -66,9 +68,18 @@ impl Mesh {
 
     /// Whether it is worth waiting for `node`, which is this node or a peer. One that hangs or
     /// keeps failing must not hold up the others.
-    pub fn answers(&self, node: Instance) -> bool {
+    pub(crate) fn answers(&self, node: Instance) -> bool {
         let is_lost = node != self.me && self.state_of(node).is_lost();
         self.is_reachable(node) && !is_lost && !self.is_flapping(node)
+    }
+
+    /// Whether a command waits for `node`. One whose disk fails could never store it.
+    pub fn is_fit_witness(&self, node: Instance) -> bool {
+        let standby = match node == self.me {
+            true => self.own_standby(),
+            false => self.sites.standby(node),
+        };
+        self.answers(node) && standby != Some(Standby::DiskFailing)
     }
 
     fn awaited_peers(&self) -> impl Iterator<Item = Instance> {

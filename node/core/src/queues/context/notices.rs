@@ -59,9 +59,6 @@ impl Context {
         ids: &[FinishedIds],
         change: ChangeSeq,
     ) {
-        if ids.is_empty() {
-            return;
-        }
         let unsent = self.notices.unsent.entry(queue.clone());
         let notice = unsent.or_insert_with(|| Notice {
             since: change,
@@ -94,10 +91,10 @@ impl Context {
         }
     }
 
-    /// Stops waiting for the nodes that no longer answer.
+    /// Stops waiting for the nodes that no longer answer, or whose disks have failed.
     pub(in crate::queues) fn review_notices(&mut self) {
         for sent in self.notices.sent.values_mut() {
-            sent.awaited.retain(|it| self.mesh.answers(*it));
+            sent.awaited.retain(|it| self.mesh.is_fit_witness(*it));
         }
         for queue in Vec::from_iter(self.notices.sent.keys().cloned()) {
             self.advance_notices(&queue);
@@ -120,7 +117,10 @@ impl Context {
         notices.count += 1;
         let ticket = Ticket(NOTICE | notices.count);
         let all = BTreeSet::from_iter(self.mesh.live().iter().copied().chain([self.me]));
-        let awaited = all.iter().copied().filter(|it| self.mesh.answers(*it));
+        let awaited = all
+            .iter()
+            .copied()
+            .filter(|it| self.mesh.is_fit_witness(*it));
         let sent = Sent {
             notice,
             ticket,

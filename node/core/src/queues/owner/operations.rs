@@ -30,7 +30,10 @@ impl QueueOwner {
         match self.queues.get_mut(queue) {
             Some(owned) if is_owner => operated = owned.operate(context, operation),
             Some(owned) => operated = owned.operate_on_leftovers(context, operation),
-            None => operated.is_partial = is_owner && context.awaits_tasks(queue),
+            None => {
+                let is_told = context.notices.is_told(queue, ChangeSeq::MAX);
+                operated.is_partial = !is_told || is_owner && context.awaits_tasks(queue);
+            }
         }
         if is_owner && operation == Operation::Delete {
             self.queues.retire_if_empty(context, queue);

@@ -81,9 +81,6 @@ pub(super) struct OwnedQueue {
     sweep: Sweep,
     chores: Chores,
     watch: Watch,
-    /// This node has served the whole queue, and has merged no new task since. So even as a former
-    /// owner, it knows the state of the tasks that it has not sent.
-    has_served: bool,
     /// When an operator last paused or resumed the queue at this node.
     switched_at: Option<Time>,
     /// Counters of what has become of the queue's tasks, such as done or cancelled. The field
@@ -105,7 +102,6 @@ impl OwnedQueue {
             sweep: Sweep::default(),
             chores: Chores::default(),
             watch: Watch::default(),
-            has_served: false,
             switched_at: None,
             counts: Counts::default(),
         }
@@ -237,7 +233,9 @@ impl OwnedQueue {
     /// gives ready tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
         self.chores.advance(context, &mut self.copy);
-        self.has_served = self.has_served || context.owns(self.name()) && self.is_whole(context);
+        if !self.handoff.knows_unsent() && context.owns(self.name()) && self.is_whole(context) {
+            self.handoff.set_served(true);
+        }
         self.fill_replica(context);
         let (acked, before) = (self.feeds().acked_change(context), self.store().open());
         if context.mesh.needs_replica() && self.feeds().replica().is_none() {

@@ -26,7 +26,7 @@ impl Stored {
         queues.is_confirmed(QUEUE.as_bytes(), change)
     }
 
-    fn command(&mut self, operation: Operation) {
+    pub(super) fn command(&mut self, operation: Operation) {
         let change = self.begin_command(operation);
         assert!(self.is_confirmed(change));
     }

@@ -84,3 +84,20 @@ fn a_nearly_full_disk_takes_over_the_tasks_that_it_has() {
     stored.pass(30);
     assert_eq!([owner, third].map(|it| stored.tasks_at(it)), [0, TASKS]);
 }
+
+#[test]
+fn a_paused_queue_fills_no_disk_and_can_be_purged_while_its_move_waits() {
+    let (mut stored, [owner, replica, third]) = Stored::with_backlog();
+    stored.command(Operation::Pause(stored.wall));
+    stored.send(third, &["$zmesh.work", "jobs", "1"]);
+    stored.fill_disk(third);
+    stored.mesh.leaving.insert(owner);
+    stored.mesh.update_views();
+    stored.pass(30);
+    assert!(stored.tasks_at(third) < TASKS / 10);
+
+    let purge = |it: &mut Core, now| it.operate(&"jobs".into(), Operation::Purge, now);
+    let [first, second] = [0; 2].map(|_| stored.mesh.at(owner, purge));
+    assert_eq!((second.tasks, second.change), (0, first.change));
+    assert_eq!(first.tasks + stored.mesh.at(replica, purge).tasks, TASKS);
+}

@@ -92,7 +92,10 @@ impl OwnedQueue {
 
     /// The same at a former owner, if it has the task and knows its state.
     pub(in crate::queues::owner) fn find_leftover(&self, id: TaskId, now: Time) -> Option<Verdict> {
-        let task = self.store().get(id).filter(|_| self.has_served)?;
+        let task = self
+            .store()
+            .get(id)
+            .filter(|_| self.handoff.knows_unsent())?;
         match self.judge(id, task, now) {
             // The job's outcome may already be on its way to the next owner.
             Err(Verdict::Running) => None,

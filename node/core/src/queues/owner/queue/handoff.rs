@@ -23,6 +23,9 @@ pub(super) struct Handoff {
     /// How many merges this node's copy of the queue had seen when the hand-off began. After a
     /// further merge, the copy has new data that needs another hand-off.
     merges: u64,
+    /// This node has served the whole queue. Since then, it has neither merged a new task nor
+    /// given up a hand-off.
+    has_served: bool,
 }
 
 #[derive(Debug, Default)]
@@ -65,6 +68,16 @@ impl Handoff {
             Phase::Moving(transfer) => transfer.acked(),
             _ => Amount::default(),
         }
+    }
+
+    pub(super) fn set_served(&mut self, has_served: bool) {
+        self.has_served = has_served;
+    }
+
+    /// Whether this node knows the states of the [unsent](Self::unsent) tasks, because no other
+    /// owner can have changed them.
+    pub(super) fn knows_unsent(&self) -> bool {
+        self.has_served && !matches!(&self.phase, Phase::Moving(it) if it.is_repeating())
     }
 
     /// The tasks that no piece of the present hand-off has carried.
@@ -154,6 +167,7 @@ impl Handoff {
     pub(super) fn stop(&mut self, context: &mut Context) {
         if let Phase::Moving(mut transfer) = std::mem::take(&mut self.phase) {
             transfer.rewind(context);
+            self.has_served = false;
         }
     }
 }

@@ -58,7 +58,9 @@ impl OwnedQueue {
         source: Source,
     ) {
         let is_known = |id| self.copy().finished.contains(id) || self.store().contains(id);
-        self.has_served &= piece.ids().all(is_known);
+        if !piece.ids().all(is_known) {
+            self.handoff.set_served(false);
+        }
         let (copy, workers) = (&mut self.copy, self.consumers.pool());
         merge_piece(
             context,
@@ -109,6 +111,7 @@ impl OwnedQueue {
     /// stalled and the received tasks are running out.
     pub(in crate::queues::owner) fn wants_pieces(&self, context: &Context) -> bool {
         match self.arrival.has_unacked() {
+            _ if self.is_paused() && !context.incoming.lacks_ids(self.name()) => false,
             true => self.arrival.is_starving(self.store(), context.now),
             false => self.workers().free().next().is_some(),
         }

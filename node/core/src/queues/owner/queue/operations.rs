@@ -90,7 +90,7 @@ impl OwnedQueue {
         context: &mut Context,
         operation: Operation,
     ) -> Operated {
-        let Selection { ids, has_more } = match self.has_served {
+        let Selection { ids, has_more } = match self.handoff.knows_unsent() {
             true => select_removed(self.handoff.unsent(self.store()), operation),
             false => Selection::default(),
         };
@@ -100,17 +100,15 @@ impl OwnedQueue {
 
         let is_partial = match operation {
             Operation::Pause(_) | Operation::Resume(_) => false,
-            Operation::Purge if self.has_served => has_more || self.handoff.has_unacked_open(),
+            Operation::Purge if self.handoff.knows_unsent() => {
+                has_more || self.handoff.has_unacked_open()
+            }
             _ => self.store().len() > 0,
         };
         Operated {
             tasks,
             is_partial,
-            change: if tasks > 0 {
-                self.feeds().last_change().0
-            } else {
-                0
-            },
+            change: self.copy.last_removal().0,
             ..Operated::default()
         }
     }

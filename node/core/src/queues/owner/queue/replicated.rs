@@ -25,6 +25,8 @@ pub(super) struct ReplicatedCopy {
     copy: QueueCopy,
     feeds: Feeds,
     merges: u64,
+    /// The last change with which a command has removed tasks.
+    last_removal: ChangeSeq,
 }
 
 /// Where a piece that the owner merges into its queue comes from. This decides when the piece is
@@ -47,6 +49,7 @@ impl ReplicatedCopy {
             copy: QueueCopy::default(),
             feeds: Feeds::default(),
             merges: 0,
+            last_removal: ChangeSeq::ZERO,
         }
     }
 
@@ -260,11 +263,19 @@ impl ReplicatedCopy {
 
     /// The same for a command, of which all running nodes become witnesses.
     pub(super) fn remove_for_good(&mut self, context: &mut Context, tasks: Vec<TaskId>) {
+        if tasks.is_empty() {
+            return;
+        }
         let tasks = self.with_duplicates(tasks);
         let first = |id: &TaskId| self.store().get(*id).map_or(id.number, |it| it.first());
         let ids = Vec::from_iter(tasks.iter().map(|id| FinishedIds::of_task(first(id), *id)));
         self.finish(context, tasks);
-        context.tell_all(&self.name, &ids, self.feeds.last_change());
+        self.last_removal = self.feeds.last_change();
+        context.tell_all(&self.name, &ids, self.last_removal);
+    }
+
+    pub(super) fn last_removal(&self) -> ChangeSeq {
+        self.last_removal
     }
 
     fn with_duplicates(&self, mut tasks: Vec<TaskId>) -> Vec<TaskId> {

@@ -33,6 +33,10 @@ pub(super) struct Transfer {
     pieces: Pieces,
     /// Whether all pieces of the hand-off have been sent, though not necessarily acked.
     is_sent: bool,
+    /// A piece has had a task, so the next owner knows that it has all finished ids.
+    has_sent_task: bool,
+    /// How many pieces were sent before, and have yet to be repeated.
+    repeats: usize,
     is_announced: bool,
     announced_at: Time,
     unacked: BTreeMap<PieceSeq, UnackedPiece>,
@@ -66,6 +70,8 @@ impl Transfer {
             to,
             pieces: Pieces::new(reader),
             is_sent: false,
+            has_sent_task: false,
+            repeats: 0,
             is_announced: false,
             announced_at: now,
             unacked: BTreeMap::new(),
@@ -92,6 +98,10 @@ impl Transfer {
 
     pub(super) fn has_unacked_open(&self) -> bool {
         self.unacked.values().any(|it| it.has_open)
+    }
+
+    pub(super) fn is_repeating(&self) -> bool {
+        self.repeats > 0 && !self.is_sent
     }
 
     pub(super) fn is_acked(&self) -> bool {
@@ -122,7 +132,7 @@ impl Transfer {
     /// replica to which that passes it on.
     fn would_fill_disk(&self, context: &Context, copy: &ReplicatedCopy) -> bool {
         let mesh = &context.mesh;
-        if !mesh.is_any_disk_short() {
+        if !mesh.is_any_disk_short() || !self.has_sent_task && !self.pieces.has_read_due() {
             return false;
         }
         let next = self.pieces.unread(copy.store()).next();
@@ -165,6 +175,8 @@ impl Transfer {
         // Mark the sent tasks as redelivered in this node's copy. The next owner may deliver them
         // from now on, so a delivery from here after an aborted hand-off could be a duplicate.
         read.piece.ids().for_each(|id| copy.states().mark(id));
+        self.has_sent_task |= !read.piece.tasks.is_empty();
+        self.repeats = self.repeats.saturating_sub(1);
         self.held.omit(&mut read.piece);
         let permit = context
             .windows
@@ -257,14 +269,15 @@ impl Transfer {
         let is_waiting = self.unacked.values().next().is_some_and(|it| {
             now >= it.permit.sent_at().max(self.asked_at) + HANDOFF_ASK_FINISHED_EVERY
         });
-        if is_waiting && context.mesh.knows_disks() && copy.store().len() > 0 {
+        let lacks_room = now >= self.announced_at + HANDOFF_ANNOUNCE_EVERY
+            && self.would_fill_disk(context, copy);
+        if lacks_room {
+            self.send_announcement(context, copy, self.pieces.has_read_due());
+        }
+        if (is_waiting || lacks_room) && context.mesh.knows_disks() && copy.store().len() > 0 {
             self.asked_at = now;
             let queue = copy.name().clone();
             context.send(to, Message::AskFinished { queue });
-        }
-        if now >= self.announced_at + HANDOFF_ANNOUNCE_EVERY && self.would_fill_disk(context, copy)
-        {
-            self.send_announcement(context, copy, self.pieces.has_read_due());
         }
         if now >= self.progress_at + self.patience {
             self.patience = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.patience);
@@ -280,6 +293,8 @@ impl Transfer {
             context.windows.release(piece.permit);
             self.pieces.rewind(piece.start);
             self.is_sent = false;
+            self.has_sent_task = false;
+            self.repeats += 1;
         }
     }
 
