@@ -355,6 +355,17 @@ fn a_backlog_needs_its_memory_and_gives_its_space_back() {
 }
 
 #[test]
+fn a_node_starts_again_with_the_limit_that_it_has_run_with() {
+    // The budgets exceed the limit, so that the estimate of the data does too.
+    let flags = ["--memory-limit=64MiB", "--tasks-budget=100MiB"];
+    let mut stored = StoredMesh::start(1, &flags);
+    assert_eq!(push_large(&stored.mesh.nodes[0], 400), 400);
+    stored.kill_all();
+    stored.start_all([0]);
+    assert_eq!(stored.mesh.nodes[0].queues()[0].ready, 400);
+}
+
+#[test]
 fn without_a_name_a_node_takes_that_of_its_folder() {
     let mut stored = StoredMesh::start(1, &[]);
     let folder = stored.folder(0);

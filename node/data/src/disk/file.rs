@@ -12,7 +12,7 @@ use zmesh_core::disk::{FormatError, Rows};
 
 use super::checksums::{Checked, FORMAT_KEY};
 use super::guard::Guard;
-use super::memory::Estimate;
+use super::memory::{Estimate, Limits};
 use super::overlay::Overlay;
 use super::progress::Progress;
 use super::table::{Table, add_checksums, write_rows};
@@ -163,7 +163,7 @@ impl DataFile {
 
     /// All rows of a backup, or of a node that does not run.
     pub fn load(path: &Path) -> Result<Rows, FileError> {
-        Ok(rows_of(&*open_to_read(path)?, None)?.rows)
+        Ok(rows_of(&*open_to_read(path)?, Limits::NONE)?.rows)
     }
 
     /// Whose database it is, if that node does not run.
@@ -172,7 +172,7 @@ impl DataFile {
     }
 
     /// Like [`Self::load_stamp`], but fails unless a node with this memory could load all rows.
-    pub(super) fn inspect(path: &Path, memory: Option<u64>) -> Result<Option<Stamp>, FileError> {
+    pub(super) fn inspect(path: &Path, memory: Limits) -> Result<Option<Stamp>, FileError> {
         let database = open_unchanged(path)?;
         rows_of(&database, memory)?;
         Ok(stamp_of(&database)?)
@@ -184,7 +184,7 @@ impl DataFile {
         database.is_ok_and(|it| matches!(stamp_of(&it), Ok(None)))
     }
 
-    pub(super) fn rows(&self, memory: Option<u64>) -> Result<Loaded, FileError> {
+    pub(super) fn rows(&self, memory: Limits) -> Result<Loaded, FileError> {
         rows_of(&self.database, memory)
     }
 
@@ -317,7 +317,7 @@ fn checked_in(table: &ReadTable) -> Result<Checked, FileError> {
     )
 }
 
-fn rows_of(database: &dyn ReadableDatabase, memory: Option<u64>) -> Result<Loaded, FileError> {
+fn rows_of(database: &dyn ReadableDatabase, memory: Limits) -> Result<Loaded, FileError> {
     let (table, mut memory) = (table_of(database)?, Estimate::new(memory));
     let (checked, expected) = (checked_in(&table)?, table.len()?);
     let (mut rows, mut bytes, mut count) = (Rows::default(), 0, 0);

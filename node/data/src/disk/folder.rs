@@ -15,6 +15,7 @@ use self::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
 use super::anchor::Anchor;
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
+use super::memory::Limits;
 use super::progress::Progress;
 use super::reserve::Reserve;
 
@@ -56,6 +57,7 @@ pub struct Folder {
     /// The size of the database, and of the keys and values in it.
     file_bytes: u64,
     row_bytes: u64,
+    limits: Limits,
     reserve: Reserve,
     progress: Progress,
     lock: File,
@@ -82,6 +84,7 @@ impl Folder {
             lock: lock(path)?,
             file_bytes: 0,
             row_bytes: 0,
+            limits: Limits::of_process(memory),
             reserve: Reserve::new(path),
             progress: Progress::default(),
             stamp: Stamp {
@@ -93,7 +96,7 @@ impl Folder {
             members: members.lines().map(String::from).collect(),
         };
         let data = path.join(DATA);
-        let memory = memory.map(|it| it as u64);
+        let memory = folder.limits.to_check_in(path);
         let commits = witnessed(&folder.lock);
         let mut rows = Rows::of_members(folder.members.clone());
         let opened = match folder.with_reserve(|it| read(&data, memory, &it.progress)) {
@@ -252,7 +255,7 @@ impl Folder {
         self.borrow(share, |it| it.with_file(DataFile::compact))
     }
 
-    /// Completes the reserve and the files with the names, as far as there is space.
+    /// Completes the reserve and the files with the names and the limits, as far as there is space.
     pub(super) fn complete(&mut self) {
         for (file, name) in [(NAME, &self.stamp.name), (CLUSTER, &self.stamp.cluster)] {
             let path = self.path.join(file);
@@ -260,6 +263,7 @@ impl Folder {
                 let _ = fs::write(path, format!("{name}\n"));
             }
         }
+        self.limits.note_in(&self.path);
         self.reserve.fit(self.free_bytes().unwrap_or(u64::MAX));
     }
 
@@ -347,7 +351,7 @@ fn name_in(path: &Path) -> Option<String> {
 
 fn read(
     path: &Path,
-    memory: Option<u64>,
+    memory: Limits,
     progress: &Progress,
 ) -> Result<(DataFile, Option<Stamp>, Loaded), FileError> {
     let read = || {

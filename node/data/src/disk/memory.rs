@@ -1,6 +1,12 @@
 //! Estimates the memory that merging a disk takes, so that a node can refuse instead of crashing.
 
+use std::fs;
+use std::path::Path;
+
 use super::file::FileError;
+
+/// The file of a data folder with the [`Limits`] of the node's last run.
+const LIMITS: &str = "limits";
 
 /// What a node needs for itself. One with a low limit gets by with half of that limit.
 const BASE_BYTES: u64 = 64 << 20;
@@ -15,25 +21,75 @@ const ROW_BYTES: u64 = 384;
 const TOPIC_BYTES: u64 = 768;
 const PARTITION_BYTES: u64 = 4096;
 
+/// The memory limits of a node in bytes. `u64::MAX` stands for no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Limits {
+    /// The limit that the budgets follow. It may be exceeded for a moment.
+    soft: u64,
+    /// The limit that aborts the process.
+    hard: u64,
+}
+
+impl Limits {
+    pub(super) const NONE: Self = Self {
+        soft: u64::MAX,
+        hard: u64::MAX,
+    };
+
+    pub(super) fn of_process(memory_limit: Option<usize>) -> Self {
+        #[cfg(unix)]
+        let hard = rustix::process::getrlimit(rustix::process::Resource::Data).current;
+        #[cfg(not(unix))]
+        let hard = None;
+        memory_limit.map_or(Self::NONE, |soft| Self {
+            soft: soft as u64,
+            hard: hard.unwrap_or(u64::MAX),
+        })
+    }
+
+    /// The limits to check a folder's data against. Data that the node has held within the same
+    /// limits is known to fit, so an estimate must not keep it from starting.
+    pub(super) fn to_check_in(self, folder: &Path) -> Self {
+        match Self::noted_in(folder) {
+            Some(last) if self.soft >= last.soft && self.hard >= last.hard => Self::NONE,
+            _ => self,
+        }
+    }
+
+    /// Notes that the node runs with these limits. Without the note, the next start estimates.
+    pub(super) fn note_in(self, folder: &Path) {
+        if Self::noted_in(folder) != Some(self) {
+            let text = format!("{} {}\n", self.soft, self.hard);
+            let _ = fs::write(folder.join(LIMITS), text);
+        }
+    }
+
+    fn noted_in(folder: &Path) -> Option<Self> {
+        let text = fs::read_to_string(folder.join(LIMITS)).ok()?;
+        let (soft, hard) = text.strip_suffix('\n')?.split_once(' ')?;
+        Some(Self {
+            soft: soft.parse().ok()?,
+            hard: hard.parse().ok()?,
+        })
+    }
+}
+
 /// Invariant: the peak is never below the memory that stays in use.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Estimate {
-    limit: Option<u64>,
+    limits: Limits,
     lasting: u64,
     peak: u64,
-    /// `memory-limit` may be exceeded for a moment, but this limit aborts the process.
-    hard_limit: Option<u64>,
     last_topic: Vec<u8>,
 }
 
 impl Estimate {
-    pub(super) fn new(limit: Option<u64>) -> Self {
+    pub(super) fn new(limits: Limits) -> Self {
         Self {
-            limit,
-            #[cfg(unix)]
-            hard_limit: limit
-                .and(rustix::process::getrlimit(rustix::process::Resource::Data).current),
-            ..Self::default()
+            limits,
+            lasting: 0,
+            peak: 0,
+            last_topic: Vec::new(),
         }
     }
 
@@ -54,8 +110,9 @@ impl Estimate {
     }
 
     pub(super) fn check(&self) -> Result<(), FileError> {
-        for (bytes, limit) in [(self.lasting, self.limit), (self.peak, self.hard_limit)] {
-            if let Some(limit) = limit.filter(|it| bytes > it - BASE_BYTES.min(it / 2)) {
+        let Limits { soft, hard } = self.limits;
+        for (bytes, limit) in [(self.lasting, soft), (self.peak, hard)] {
+            if bytes > limit - BASE_BYTES.min(limit / 2) {
                 return Err(FileError::TooLarge {
                     // The advice has a margin, so that the next start succeeds.
                     needed_mib: (2 * BASE_BYTES + self.peak + self.peak / 4) >> 20,

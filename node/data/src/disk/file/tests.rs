@@ -38,7 +38,7 @@ fn a_file_is_whole_after_a_crash_at_each_step_of_its_migration() {
         drop(open);
         std::fs::rename(&crashed, &path).unwrap();
         (file, steps) = (open_file(&path), steps + 1);
-        assert!(file.rows(None).unwrap().rows == all);
+        assert!(file.rows(Limits::NONE).unwrap().rows == all);
     }
     assert_eq!((steps, file.checked), (4, Checked::All));
 }
@@ -60,7 +60,10 @@ fn damage_in_a_page_with_a_valid_checksum_is_noticed() {
             Ok(table.insert(&to[..], &value[..]).map(drop)?)
         });
         damaged.unwrap();
-        assert!(matches!(file.rows(None), Err(FileError::Damaged(_))));
+        assert!(matches!(
+            file.rows(Limits::NONE),
+            Err(FileError::Damaged(_))
+        ));
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use super::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
 use super::{CLUSTER, DATA, Folder, FolderError, LOCK, NAME, REPLICATED, name_in, witnessed};
 use crate::disk::file::{DataFile, FileError, Stamp};
+use crate::disk::memory::Limits;
 use crate::disk::overlay::may_be_in_use;
 
 impl Folder {
@@ -31,7 +32,7 @@ impl Folder {
             return Ok(());
         }
         let commits = lock.as_ref().map_or(0, witnessed);
-        let read = || DataFile::inspect(&data, memory.map(|it| it as u64));
+        let read = || DataFile::inspect(&data, Limits::of_process(memory).to_check_in(path));
         let found = (!may_be_in_use(&data)).then(|| read().map_err(with_bad_sectors));
         // A node may have started meanwhile.
         match found.filter(|_| !may_be_in_use(&data)) {
