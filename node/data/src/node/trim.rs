@@ -68,19 +68,21 @@ fn resident_bytes() -> Option<usize> {
 }
 
 /// Maps each large buffer separately, so that freeing it returns its memory. Otherwise the heap of
-/// each thread keeps the gaps: under overload, this was 60 MiB more on a node with 512 MiB. Each
-/// such buffer then costs page faults.
+/// each thread keeps the gaps, and small allocations split them until no large buffer fits. Under
+/// overload, such a heap grows without end. Each mapped buffer costs page faults, but forwarded
+/// messages reuse theirs.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no library offers this function")]
 pub fn fit_allocator(memory: usize) {
     use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
 
-    // By itself, glibc raises the threshold up to 32 MiB.
-    if let Ok(large @ ..0x200_0000) = i32::try_from((memory / 256).max(1 << 20)) {
+    // With more memory, the budgets leave room for the gaps.
+    if (memory as u64) < 8 << 30 {
+        let large = (memory / 8192).max(64 << 10) as i32;
         // SAFETY: it takes no pointer, and only sets numbers that later allocations compare with.
         unsafe {
             mallopt(M_MMAP_THRESHOLD, large);
-            mallopt(M_TRIM_THRESHOLD, 4 * large);
+            mallopt(M_TRIM_THRESHOLD, 64 * large);
         }
     }
 }
