@@ -19,7 +19,7 @@ TOPICS = [
     {"prefix": "session.", "keep": 1, "keep-for": "10s"},
     {"prefix": "scan", "keep": 2},
 ]
-TABLES = ["keys", "tombstones", "finished_ids", "pages"]
+TABLES = ["keys", "tombstones", "finished_ids", "pages", "replies", "partitions"]
 # An operator waits for their end before the next restart.
 UNSETTLED = {"data_moving", "data_missing", "node_joining", "queue_without_replica", "views_differ"}
 

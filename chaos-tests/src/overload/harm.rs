@@ -14,7 +14,7 @@ const MIB: usize = 1 << 20;
 /// The number of connections of each kind that hang at a time.
 const HUNG: usize = 20;
 
-/// How often each follower asks. That is more than its buffers hold.
+/// How often each follower or reader of values asks. That is more than its buffers hold.
 const READS: usize = 8;
 
 /// The first frame and the size of the message with a number.
@@ -26,6 +26,7 @@ pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, node: &'a Node, stop: &'a Stop
     scope.spawn(|| hang(node, stop));
     scope.spawn(|| send_halves(node, stop));
     scope.spawn(|| follow(node, stop));
+    scope.spawn(|| get(node, stop));
     let kinds: [(_, Shape); 3] = [
         (zmq::XPUB, |_| ("BULK".into(), MIB / 10)),
         (zmq::PUSH, |it| (format!("full{}", it % 7), MIB / 10)),
@@ -86,6 +87,21 @@ fn follow(node: &Node, stop: &Stop) {
             let _ = follower.send_multipart(["$zmesh.read", "id", &topic, ""], zmq::DONTWAIT);
         }
         keep(&mut all, follower);
+    }
+}
+
+/// Clients that ask for all values, and never read.
+fn get(node: &Node, stop: &Stop) {
+    let (context, mut all) = (zmq::Context::new(), VecDeque::new());
+    while stop.pace_harm(Duration::from_secs(1)) {
+        let reader = socket::connect(&context, zmq::DEALER, &[]);
+        let set = reader.set_rcvhwm(1);
+        set.and_then(|()| reader.connect(&node.endpoint()))
+            .expect("a valid endpoint");
+        for _ in 0..READS {
+            let _ = reader.send_multipart(["$zmesh.get", "VALUE."], zmq::DONTWAIT);
+        }
+        keep(&mut all, reader);
     }
 }
 

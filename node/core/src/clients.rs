@@ -8,6 +8,7 @@ mod members;
 mod notices;
 mod pacing;
 pub(crate) mod pushing;
+mod reading;
 mod replies;
 mod rights;
 mod timers;
@@ -244,35 +245,6 @@ impl Clients {
 
     pub(crate) fn notices_mut(&mut self) -> &mut Notices {
         &mut self.notices
-    }
-
-    pub(crate) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
-        match self.kinds.get(&client) {
-            Some(ClientKind::Publisher) if patterns.queues.slows(client) => {
-                patterns.router.note_slowed(client);
-                false
-            }
-            Some(ClientKind::Publisher) => patterns.router.may_read(client),
-            Some(kind) if kind.uses_requests() => {
-                // Keep reading from a client that works on a task, even if it has too many open
-                // requests or pushes. Its next message may report that task as done.
-                let has_tasks = patterns.queues.in_flight_of(client) > 0;
-                // Keep reading from a service's worker even if there is no room for its pushes,
-                // because requesters wait for its replies.
-                let may_write =
-                    || self.may_push(patterns, client) && !self.pacing.is_paused(client);
-                let may_push = || may_write() || patterns.services.serves(client);
-                let has_room = || patterns.services.may_read(client) && may_push();
-                (has_tasks || has_room()) && patterns.router.may_read_dealer(client)
-            }
-            Some(ClientKind::Pusher) => self.may_push(patterns, client),
-            _ => true,
-        }
-    }
-
-    fn may_push(&self, patterns: &Patterns, client: ClientId) -> bool {
-        let is_restricted = self.rights.rule_of(client).is_some();
-        patterns.queues.may_read(client) && (!is_restricted || patterns.queues.has_share(client))
     }
 
     pub(crate) fn is_idle(&self, patterns: &Patterns, client: ClientId) -> bool {

@@ -402,6 +402,7 @@ impl Core {
             self.review_groups();
             self.review_rules();
             self.review_keys();
+            self.review_replies();
             self.tunnels(now).handle_tick();
             self.edges.handle_tick(&mut self.base);
         }

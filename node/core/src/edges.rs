@@ -38,6 +38,7 @@ use self::timers::{REVIEW_PAUSE, REVIEW_PAUSE_PER_PREFIX};
 pub use self::timers::{UPLINK_PING, UPLINK_PINGS, UPLINK_RESUMABLE};
 use crate::base::{Base, Input};
 use crate::clients::{ClientKind, ClientMessages, Segment};
+use crate::memory::Usage;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
@@ -329,6 +330,14 @@ impl Edges {
     pub(crate) fn is_unread_edge(&self, client: ClientId) -> bool {
         let unwritten = self.0.as_ref().and_then(|it| it.common.unwritten(client));
         unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
+    }
+
+    /// The memory of the uplinks, if this node belongs to a hub.
+    pub(crate) fn table(&self) -> Option<Usage> {
+        let State { common, role } = self.0.as_deref()?;
+        let Role::Hub(hub) = role else { return None };
+        let budget = common.settings.budget;
+        Some(Usage::new("uplinks", hub.memory(common), budget))
     }
 
     /// Whether a client still has unfinished work, such as requests or tasks, across an uplink. If

@@ -123,11 +123,6 @@ impl Services {
         self.context.budgets = budgets;
     }
 
-    /// The bytes of the pages that followers have yet to read.
-    pub(crate) fn page_bytes(&self) -> usize {
-        self.reads.page_bytes()
-    }
-
     /// Handles an owner's answer to the follower's read with this number.
     pub(crate) fn handle_found(&mut self, number: u64, found: Found, now: Time) {
         self.context.now = now;

@@ -142,7 +142,7 @@ impl<'a> Tunnels<'a> {
     /// The bytes of flow-control credit that this node divides among its tunnel connections. The
     /// driver uses the same number to limit how much it reads ahead from the programs' sockets.
     pub fn budget(&self) -> usize {
-        SHARED_CREDIT_BYTES.min(self.state.memory.unwrap_or(usize::MAX) / MEMORY_DIVISOR)
+        self.state.budget()
     }
 
     /// Forwards bytes from the local program to the other end of its tunnel connection. The driver
@@ -283,6 +283,10 @@ impl<'a> Tunnels<'a> {
 impl State {
     pub(crate) fn handle_memory(&mut self, limit: Option<usize>) {
         self.memory = limit;
+    }
+
+    pub(crate) fn budget(&self) -> usize {
+        SHARED_CREDIT_BYTES.min(self.memory.unwrap_or(usize::MAX) / MEMORY_DIVISOR)
     }
 
     pub(crate) fn handle_withdrawal(&mut self) {

@@ -88,6 +88,7 @@ use self::room::Room;
 use self::stamping::Arrival;
 use self::timers::{OFFER_DELAY, TICK};
 use self::window::Window;
+use crate::memory::Budgets;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::TopicRule;
@@ -200,6 +201,7 @@ impl LastValues {
 
     pub(crate) fn handle_memory(&mut self, memory: Option<usize>) {
         self.room.set_memory(memory);
+        self.copies.set_budgets(Budgets::of(memory));
     }
 
     /// The size of the values that this node should have, but lacks the memory for.

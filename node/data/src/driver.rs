@@ -19,6 +19,7 @@ mod http;
 mod incomplete;
 mod life;
 mod links;
+mod memory;
 mod outputs;
 mod permits;
 pub mod settings;

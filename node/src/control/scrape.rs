@@ -43,7 +43,7 @@ struct Snapshot {
     kept: values::Stats,
     refused_values: u64,
     dropped_tombstones: u64,
-    tables: [Usage; 4],
+    tables: Vec<Usage>,
     disk: Option<Disk>,
     /// The busiest services and queues.
     asked: Vec<services::AskedStats>,
@@ -77,7 +77,7 @@ impl Snapshot {
             kept: core.values().stats(),
             refused_values: core.refused_values(),
             dropped_tombstones: core.values().tombstones().dropped,
-            tables: core.tables(),
+            tables: driver.tables(),
             disk: driver.disk_report(),
             asked: core.services().asked(NAMED, driver.now()),
             tasks: core.queues().busiest(NAMED),
@@ -125,7 +125,7 @@ pub(super) async fn metrics(
     copy_requests(metrics, &snapshot.services);
     copy_queues(metrics, &snapshot.queues);
     copy_kept(metrics, &snapshot.kept, snapshot.refused_values);
-    copy_tables(metrics, &snapshot);
+    copy_tables(&shared, &snapshot);
     snapshot.disk.iter().for_each(|it| copy_disk(metrics, it));
     copy_clients(metrics, &snapshot);
     copy_links(&shared, &snapshot, &view);
@@ -307,10 +307,11 @@ fn copy_kept(metrics: &Metrics, stats: &values::Stats, refused: u64) {
     metrics.raise(&catalogue::KEPT_EVICTED, &[], stats.evicted as f64);
 }
 
-fn copy_tables(metrics: &Metrics, snapshot: &Snapshot) {
+fn copy_tables(shared: &Shared, snapshot: &Snapshot) {
+    let metrics = &shared.metrics;
     let dropped = snapshot.dropped_tombstones as f64;
     metrics.raise(&catalogue::TOMBSTONES_DROPPED, &[], dropped);
-    for usage in snapshot.tables {
+    for usage in snapshot.tables.iter().chain(&shared.web.tables()) {
         let labels = [usage.table];
         metrics.set(&catalogue::TABLE_BYTES, &labels, usage.bytes as f64);
         metrics.set(&catalogue::TABLE_BUDGET, &labels, usage.budget as f64);

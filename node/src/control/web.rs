@@ -20,6 +20,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
+use zmesh_core::memory::Usage;
 use zmesh_core::text;
 
 pub(super) use self::events::{deny, subscribe};
@@ -111,6 +112,11 @@ impl Web {
             searches: Semaphore::new(budget / largest),
         };
         (web, clients)
+    }
+
+    pub(super) fn tables(&self) -> [Usage; 2] {
+        let unread = Usage::new("web_messages", self.unread.bytes(), self.unread.budget());
+        [unread, self.uploads.usage()]
     }
 
     /// Waits for other searches. Its answer is small, so it neither waits for clients that do not

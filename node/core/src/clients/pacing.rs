@@ -4,9 +4,9 @@
 //! short announces how many keys a second it can take. Each node then reads its share of that rate
 //! from its clients.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::timers::{KEY_ROOM_LASTS, MOST_WRITE_DEBT, WRITE_CREDIT};
+use super::timers::{KEY_ROOM_LASTS, MOST_WORKER_PAUSE, MOST_WRITE_DEBT, WRITE_CREDIT};
 use crate::memory::KEY_BYTES;
 use crate::mesh::{ClientId, Mesh, Time};
 use crate::pubsub::Router;
@@ -31,7 +31,15 @@ pub(crate) struct Pacing {
     interval: Option<Time>,
     /// For each recent writer, when its next write is due.
     due: BTreeMap<ClientId, Time>,
-    paused: BTreeSet<ClientId>,
+    paused: BTreeMap<ClientId, Pause>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Pause {
+    /// The client last wrote at this time. Nothing is read from it.
+    Since(Time),
+    /// The client is read again only if it is a worker.
+    Long,
 }
 
 impl Pacing {
@@ -41,10 +49,15 @@ impl Pacing {
     }
 
     pub(super) fn is_paused(&self, client: ClientId) -> bool {
-        self.paused.contains(&client)
+        self.paused.contains_key(&client)
     }
 
-    pub(super) fn note_write(&mut self, client: ClientId, now: Time) {
+    /// Whether a client is paused even if it is a worker.
+    pub(super) fn is_just_paused(&self, client: ClientId) -> bool {
+        matches!(self.paused.get(&client), Some(Pause::Since(_)))
+    }
+
+    pub(crate) fn note_write(&mut self, client: ClientId, now: Time) {
         let Some(interval) = self.interval else {
             return;
         };
@@ -52,7 +65,7 @@ impl Pacing {
         let due = (due + interval * self.due.len() as u32).min(now + MOST_WRITE_DEBT);
         self.due.insert(client, due);
         if due > now + WRITE_CREDIT {
-            self.paused.insert(client);
+            self.paused.insert(client, Pause::Since(now));
         }
     }
 
@@ -94,11 +107,16 @@ impl Pacing {
         self.interval = rate.map(|it| Time::from_secs(nodes) / it.max(LEAST_RATE));
 
         self.due.retain(|_, due| rate.is_some() && *due > now);
-        let may_write = |it: &ClientId| self.due.get(it) <= Some(&(now + WRITE_CREDIT));
-        let resumed = Vec::from_iter(self.paused.iter().copied().filter(may_write));
-        for client in &resumed {
-            self.paused.remove(client);
-        }
+        let mut resumed = Vec::new();
+        self.paused.retain(|client, pause| {
+            let may_write = self.due.get(client) <= Some(&(now + WRITE_CREDIT));
+            let is_long = matches!(*pause, Pause::Since(at) if now >= at + MOST_WORKER_PAUSE);
+            if may_write || is_long {
+                *pause = Pause::Long;
+                resumed.push(*client);
+            }
+            !may_write
+        });
         resumed
     }
 

@@ -1,15 +1,20 @@
 //! The reply queues of this node's clients.
 
-use std::collections::{HashMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::frames;
 
-use crate::mesh::ClientId;
+use super::timers::REPLIES_STALLED_AFTER;
+use crate::mesh::{ClientId, Time};
 use crate::output::Output;
-use crate::workers::{OutboundStats, ReplyQueue};
+use crate::workers::{OutboundStats, ReplyMemory, ReplyQueue};
+
+/// A client whose unread replies take less memory than this is never disconnected to make room.
+const BEHIND_BYTES: usize = 64 << 10;
 
 /// The queues of answers that wait to be written to clients, one for each connected REQ, DEALER,
 /// REP or ROUTER socket. An answer for a client without a queue is dropped.
@@ -18,6 +23,9 @@ pub(crate) struct Replies {
     queues: HashMap<ClientId, ReplyQueue, FixedState>,
     /// A client is disconnected when this many bytes wait in its queue.
     max_bytes: usize,
+    memory: ReplyMemory,
+    /// While half of the budget is used: since when each client has been behind at every tick.
+    behind: BTreeMap<ClientId, Time>,
     outputs: VecDeque<Output>,
 }
 
@@ -26,6 +34,8 @@ impl Replies {
         Self {
             queues: HashMap::default(),
             max_bytes,
+            memory: ReplyMemory::default(),
+            behind: BTreeMap::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -33,7 +43,7 @@ impl Replies {
     /// Creates a client's reply queue. Returns a shared handle, through which `services` adds
     /// requests and replies to that queue.
     pub(super) fn open(&mut self, client: ClientId) -> ReplyQueue {
-        let queue = ReplyQueue::default();
+        let queue = ReplyQueue::new(&self.memory);
         self.queues.insert(client, queue.clone());
         queue
     }
@@ -63,6 +73,44 @@ impl Replies {
             self.outputs.push_back(Output::Client(client));
         }
         if queue.bytes() >= self.max_bytes {
+            self.outputs.push_back(Output::CloseClient(client));
+        }
+    }
+
+    /// The memory of the replies that clients have yet to read.
+    pub(crate) fn bytes(&self) -> usize {
+        self.memory.bytes()
+    }
+
+    /// If the unread replies fill their budget, disconnects stalled clients until half of it is
+    /// free. It begins with those that hold the most.
+    pub(crate) fn make_room(&mut self, budget: usize, now: Time) {
+        let mut bytes = self.bytes();
+        let before = std::mem::take(&mut self.behind);
+        if bytes <= budget / 2 {
+            return;
+        }
+
+        let mut stalled = Vec::new();
+        for (client, queue) in &self.queues {
+            if queue.memory() >= BEHIND_BYTES {
+                let since = before.get(client).copied().unwrap_or(now);
+                self.behind.insert(*client, since);
+                if now >= since + REPLIES_STALLED_AFTER {
+                    stalled.push((Reverse(queue.memory()), *client));
+                }
+            }
+        }
+        if bytes < budget {
+            return;
+        }
+
+        stalled.sort_unstable();
+        for (Reverse(memory), client) in stalled {
+            if bytes <= budget / 2 {
+                break;
+            }
+            bytes = bytes.saturating_sub(memory);
             self.outputs.push_back(Output::CloseClient(client));
         }
     }

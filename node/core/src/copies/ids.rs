@@ -104,6 +104,9 @@ impl Ids {
     ) {
         self.origins
             .retain(|it| it.used_at > until || stays(it.origin));
+        if self.origins.len() <= self.origins.capacity() / 4 {
+            self.origins.shrink_to_fit();
+        }
         self.ranges = self.origins.iter().map(|it| it.ranges.len()).sum();
     }
 

@@ -2,7 +2,7 @@
 
 use super::Core;
 use crate::copies::MOST_KEYS;
-use crate::memory::{Budgets, KEY_BYTES, RANGE_BYTES, Usage};
+use crate::memory::{Budgets, KEY_BYTES, Usage};
 use crate::output::Output;
 
 /// Tasks, values and delivered messages each have a limit on their number of keys.
@@ -10,21 +10,25 @@ const MOST_KEY_BYTES: usize = 3 * MOST_KEYS * KEY_BYTES;
 
 impl Core {
     /// The memory of the tables whose budgets no setting names.
-    pub fn tables(&self) -> [Usage; 4] {
-        let (budgets, tombstones) = (self.budgets, self.values().tombstones());
-        let usage = |table, bytes, budget| Usage {
-            table,
-            bytes,
-            budget,
-        };
-        let keys = self.values().key_bytes() + self.other_key_bytes();
-        let (finished, pages) = (self.queues().finished_bytes(), self.services().page_bytes());
-        [
-            usage("keys", keys, budgets.key_bytes().min(MOST_KEY_BYTES)),
-            usage("tombstones", tombstones.bytes, tombstones.budget),
-            usage("finished_ids", finished, budgets.ranges() * RANGE_BYTES),
-            usage("pages", pages, budgets.page_bytes()),
-        ]
+    pub fn tables(&self) -> Vec<Usage> {
+        let (budgets, values) = (self.budgets, self.values());
+        let keys = values.key_bytes() + self.other_key_bytes();
+        let (tombstones, partitions) = (values.tombstones(), values.partition_bytes());
+        let mut tables = vec![
+            Usage::new("keys", keys, budgets.key_bytes().min(MOST_KEY_BYTES)),
+            Usage::new("tombstones", tombstones.bytes, tombstones.budget),
+            Usage::new("partitions", partitions, budgets.partition_bytes()),
+        ];
+        tables.extend(self.queues().tables());
+        tables.extend(self.services().tables(self.base.clients.replies().bytes()));
+        tables.extend(self.router().tables());
+        tables.extend(self.edges.table());
+        tables
+    }
+
+    /// The bytes that the driver may read ahead from the programs at its tunnels.
+    pub fn tunnel_budget(&self) -> usize {
+        self.tunnels.budget()
     }
 
     /// Whether this node slows the acked writes of the mesh, because their idempotency keys nearly
@@ -37,6 +41,7 @@ impl Core {
         self.budgets = Budgets::of(limit);
         let patterns = &mut self.base.patterns;
         patterns.values.handle_memory(limit);
+        patterns.router.handle_budgets(self.budgets);
         patterns.queues.handle_budgets(self.budgets);
         patterns.services.handle_budgets(self.budgets);
         self.tunnels.handle_memory(limit);
@@ -58,6 +63,12 @@ impl Core {
         let resumed = pacing.review(&patterns.router, &context.mesh, now);
         let outputs = resumed.into_iter().map(Output::Client);
         context.outputs.extend(outputs);
+    }
+
+    /// Disconnects stalled clients if the unread replies fill their budget.
+    pub(super) fn review_replies(&mut self) {
+        let replies = self.base.clients.replies_mut();
+        replies.make_room(self.budgets.reply_bytes(), self.base.context.now);
     }
 
     fn other_key_bytes(&self) -> usize {

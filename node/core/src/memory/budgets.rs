@@ -12,10 +12,28 @@ const MOST_RANGES: usize = 1_000_000;
 /// The most bytes of pages that wait for a node's followers to read them.
 const MOST_PAGE_BYTES: usize = 256 << 20;
 
-/// The fractions of the memory limit for idempotency keys, finished ids and pages.
+/// The most bytes of replies and values that wait for a node's clients to read them.
+const MOST_REPLY_BYTES: usize = 2 << 30;
+
+/// The bounds of the budget for the state of partitions. The least has room for all of them, each
+/// with a few origins.
+const LEAST_PARTITION_BYTES: usize = 24 << 20;
+const MOST_PARTITION_BYTES: usize = 256 << 20;
+
+/// The most bytes of the prefixes that a node's clients subscribe to.
+const MOST_PREFIX_BYTES: usize = 64 << 20;
+
+/// The most bytes of messages that a node holds back for subscriptions that are moving to it.
+const MOST_MOVING_BYTES: usize = 256 << 20;
+
+/// The fraction of the memory limit for each table.
 const KEYS_FRACTION: usize = 4;
 const RANGES_FRACTION: usize = 32;
 const PAGES_FRACTION: usize = 32;
+const REPLIES_FRACTION: usize = 8;
+const PARTITIONS_FRACTION: usize = 8;
+const PREFIXES_FRACTION: usize = 8;
+const MOVING_FRACTION: usize = 8;
 
 /// The budgets of a node with a certain memory limit.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,6 +51,17 @@ pub struct Usage {
     pub bytes: usize,
     /// Its budget.
     pub budget: usize,
+}
+
+impl Usage {
+    /// The usage of the table with this name.
+    pub fn new(table: &'static str, bytes: usize, budget: usize) -> Self {
+        Self {
+            table,
+            bytes,
+            budget,
+        }
+    }
 }
 
 impl Budgets {
@@ -62,6 +91,23 @@ impl Budgets {
 
     pub(crate) fn page_bytes(self) -> usize {
         MOST_PAGE_BYTES.min(self.part(PAGES_FRACTION))
+    }
+
+    pub(crate) fn reply_bytes(self) -> usize {
+        MOST_REPLY_BYTES.min(self.part(REPLIES_FRACTION))
+    }
+
+    pub(crate) fn partition_bytes(self) -> usize {
+        let bytes = self.part(PARTITIONS_FRACTION);
+        bytes.clamp(LEAST_PARTITION_BYTES, MOST_PARTITION_BYTES)
+    }
+
+    pub(crate) fn prefix_bytes(self) -> usize {
+        MOST_PREFIX_BYTES.min(self.part(PREFIXES_FRACTION))
+    }
+
+    pub(crate) fn moving_bytes(self) -> usize {
+        MOST_MOVING_BYTES.min(self.part(MOVING_FRACTION))
     }
 
     fn part(self, fraction: usize) -> usize {

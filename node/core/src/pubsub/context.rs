@@ -49,6 +49,7 @@ pub(super) const EXEMPT_SHARE: usize = 4;
 pub(super) struct Context {
     pub(super) me: Instance,
     pub(super) limits: Limits,
+    pub(super) budgets: crate::memory::Budgets,
     /// The time of the current input.
     pub(super) now: Time,
     /// The offset from this node's monotonic time to the clock that the nodes share, in
@@ -100,6 +101,7 @@ impl Context {
         Self {
             me,
             limits,
+            budgets: crate::memory::Budgets::default(),
             now,
             clock_start: Stamp::ZERO,
             next_tick: now + TICK,

@@ -66,6 +66,10 @@ impl Router {
         }
     }
 
+    pub(crate) fn handle_budgets(&mut self, budgets: crate::memory::Budgets) {
+        self.context.budgets = budgets;
+    }
+
     pub(crate) fn limits(&self) -> Limits {
         self.context.limits
     }

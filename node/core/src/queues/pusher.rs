@@ -28,6 +28,7 @@ use super::context::Context;
 use super::inquiries::Inquiries;
 use super::{Counts, Limits, Stats};
 use crate::invariants::invariant;
+use crate::memory::Usage;
 use crate::memory::compact;
 use crate::mesh::ClientId;
 use crate::output::{Inner, Output, PushError, PushId};
@@ -62,6 +63,13 @@ pub(super) struct Pushes {
 }
 
 impl Pushes {
+    pub(super) fn tables(&self, budget: usize) -> [Usage; 2] {
+        [
+            Usage::new("pushes", self.budget.pushed_bytes(), budget),
+            Usage::new("group_messages", self.budget.grouped_bytes(), budget),
+        ]
+    }
+
     pub(super) fn budget(&self) -> &Budget {
         &self.budget
     }

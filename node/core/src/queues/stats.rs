@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::copy::QueueCopy;
 use super::{DropReason, Queues};
 use crate::copies::Moving;
+use crate::memory::{RANGE_BYTES, Usage};
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::wire::queues::TaskId;
 use crate::workers::OutboundStats;
@@ -278,10 +279,19 @@ impl Queues {
         self.copies().map(QueueCopy::key_bytes).sum()
     }
 
-    pub(crate) fn finished_bytes(&self) -> usize {
-        let witnessed = self.context.witnessed.copies().map(|it| it.1);
+    pub(crate) fn tables(&self) -> Vec<Usage> {
+        let (context, limits) = (&self.context, &self.context.limits);
+        let witnessed = context.witnessed.copies().map(|it| it.1);
         let copies = self.copies().chain(witnessed);
-        copies.map(QueueCopy::finished_bytes).sum()
+        let finished = copies.map(QueueCopy::finished_bytes).sum();
+        let most_finished = context.budgets.ranges() * RANGE_BYTES;
+        let most_replicated = limits.all_bytes.saturating_add(limits.all_dead_bytes);
+        let mut tables = vec![
+            Usage::new("finished_ids", finished, most_finished),
+            Usage::new("replicas", self.replicas.bytes(), most_replicated),
+        ];
+        tables.extend(self.pushes.tables(limits.uncommitted_bytes));
+        tables
     }
 
     fn copies(&self) -> impl Iterator<Item = &QueueCopy> {

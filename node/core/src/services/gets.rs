@@ -2,11 +2,14 @@
 //!
 //! A DEALER socket gets one message for each value, as fast as it reads, and then an end marker. A
 //! REQ socket can only receive one reply. So it gets one page of values, and asks for the next page
-//! with another get.
+//! with another get. All gets wait while the unread replies of the node's clients fill their budget.
+
+mod turns;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame, message};
 
+use self::turns::Turns;
 use super::context::Context;
 use super::reply::{Form, Reply};
 use super::timers::GET_TIMEOUT;
@@ -25,11 +28,12 @@ use crate::wire::{PartitionId, PartitionSet};
 /// nodes.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
+const NO_ROOM: &str = "this node has had no room for the values for 5 s, because other clients \
+                       read too slowly: ask again";
 const MISSING: &str = "some values may be missing, because their nodes are down or cut \
      off: bring them back, run `zmesh accept-loss`, or wait for up to ten minutes";
 
-/// How many `$zmesh.get` commands can be unfinished at this node. This limits memory, because each
-/// can await a page of values from every node.
+/// How many `$zmesh.get` commands can be unfinished at this node.
 const MOST_OPEN: usize = 1000;
 
 /// The most unfinished `$zmesh.get` commands of one client. So a client that does not read its
@@ -80,6 +84,9 @@ pub(super) struct Gets {
     /// How many requests for pages of last values this node has sent. The id of the next request is
     /// derived from it.
     asked: u64,
+    turns: Turns,
+    /// The sum of the `page_bytes` of the open gets.
+    collected_bytes: usize,
     next_tick: Option<Time>,
     owners: Owners,
     /// The node is disconnecting its clients, and refuses new gets.
@@ -160,6 +167,10 @@ impl Gets {
         self.next_tick
     }
 
+    pub(super) fn collected_bytes(&self) -> usize {
+        self.collected_bytes
+    }
+
     /// Starts fetching the last values that a client has asked for, or refuses with an error.
     pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, get: Get) {
         if let Some((code, text)) = self.refusal(client, &get) {
@@ -207,29 +218,67 @@ impl Gets {
     }
 
     /// Asks the nodes for the next pages of last values for the get `self.open[at]`, unless too
-    /// many bytes already wait for its client.
+    /// many bytes already wait for its client, or for all clients.
     fn advance(&mut self, context: &mut Context, at: usize) {
+        let has_room = self.has_room(context, at);
         let open = &mut self.open[at];
         let client = context.clients.get(&open.client);
         if client.is_some_and(|it| it.out.bytes() >= READ_AHEAD_BYTES) {
             open.until = context.now + GET_TIMEOUT;
             return;
         }
-        if open.is_full() {
+        if open.is_full() || !has_room {
             return;
         }
         let nodes = context.mesh.live().iter().copied().chain([context.me]);
         let mut last_id = FetchKind::Get.id(self.asked);
-        let asked = open.reading.reader.ask(nodes, &mut last_id, context.now);
-        self.asked += asked.len() as u64;
-        let asked = asked.into_iter();
-        let asked = asked.map(|(node, fetch)| Output::Inner(Inner::Fetch(node, fetch)));
-        context.outputs.extend(asked);
+        let has_turn = |node| self.turns.is_free(context, node);
+        let reader = &mut open.reading.reader;
+        for (node, fetch) in reader.ask_some(nodes, has_turn, &mut last_id, context.now) {
+            self.asked += 1;
+            self.turns.begin(node, fetch.id, context.now);
+            let output = Output::Inner(Inner::Fetch(node, fetch));
+            context.outputs.push_back(output);
+        }
+    }
+
+    /// Whether the node's budget for replies has room for more values of the get `self.open[at]`.
+    fn has_room(&self, context: &Context, at: usize) -> bool {
+        let client = context.clients.get(&self.open[at].client);
+        let unread = client.map_or(0, |it| it.out.memory_of_all());
+        unread + self.collected_bytes < context.budgets.reply_bytes()
+    }
+
+    /// Lets the oldest gets that wait for their turn at `node` ask it.
+    fn give_turns(&mut self, context: &mut Context, node: Instance) {
+        for at in 0..self.open.len() {
+            if !self.turns.is_free(context, node) {
+                break;
+            }
+            if self.open[at].reading.reader.wants(node) {
+                self.advance(context, at);
+            }
+        }
     }
 
     /// Passes a page of last values from node `from` to the get that has asked for it. Its values
     /// in the `stale` partitions are ignored, because newer messages have already arrived here.
     pub(super) fn handle_page(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        page: &Page,
+        stale: &PartitionSet,
+    ) {
+        let was_busy = !self.turns.is_free(context, from);
+        self.turns.end(from, page, context.now);
+        self.take_page(context, from, page, stale);
+        if was_busy {
+            self.give_turns(context, from);
+        }
+    }
+
+    fn take_page(
         &mut self,
         context: &mut Context,
         from: Instance,
@@ -247,7 +296,9 @@ impl Gets {
         }
         let mut doubted = self.owners.foreign(&context.mesh, from, page);
         doubted.extend(stale.iter());
+        let before = open.page_bytes;
         open.take(context, (from, page), &doubted);
+        self.collected_bytes += open.page_bytes - before;
         let is_full = open.is_full() && !open.reading.reader.is_waiting();
         match is_full || open.reading.reader.pending.is_empty() {
             true => self.end(context, at).finish(context),
@@ -262,6 +313,7 @@ impl Gets {
 
     fn end(&mut self, context: &mut Context, at: usize) -> Open {
         let open = self.open.remove(at);
+        self.collected_bytes -= open.page_bytes;
         context.end_request(open.client, &open.reply.address);
         open
     }
@@ -299,11 +351,19 @@ impl Gets {
         if self.next_tick.is_none_or(|at| at > context.now) {
             return;
         }
-        for at in (0..self.open.len()).rev() {
+        self.turns.expire(context.now);
+        for at in 0..self.open.len() {
             self.advance(context, at);
-            let open = &self.open[at];
+        }
+        for at in (0..self.open.len()).rev() {
+            let has_room = self.has_room(context, at);
+            let open = &mut self.open[at];
+            let reader = &open.reading.reader;
+            if has_room && self.turns.answering().any(|node| reader.wants(node)) {
+                open.until = context.now + GET_TIMEOUT;
+            }
             let is_late = open.until <= context.now;
-            if open.is_full() || is_late && !open.page.is_empty() {
+            if open.is_full() || (is_late || !has_room) && !open.page.is_empty() {
                 // Send the REQ socket the values that are collected so far, even after a timeout.
                 // It loses nothing: its next get asks for the remaining partitions, and fails if
                 // they still do not arrive.
@@ -311,7 +371,7 @@ impl Gets {
                 continue;
             }
             if is_late {
-                self.fail(context, at, LATE);
+                self.fail(context, at, if has_room { LATE } else { NO_ROOM });
             }
         }
         let is_open = !self.open.is_empty();
@@ -320,7 +380,9 @@ impl Gets {
 
     /// Drops the unfinished gets of a client that has disconnected.
     pub(super) fn forget(&mut self, client: ClientId) {
-        self.open.retain(|open| open.client != client);
+        for open in self.open.extract_if(.., |open| open.client == client) {
+            self.collected_bytes -= open.page_bytes;
+        }
     }
 }
 

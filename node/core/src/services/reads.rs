@@ -110,7 +110,7 @@ impl Read {
     fn answer(&self, context: &mut Context, client: ClientId, page: &Bytes) {
         let mut head = self.reply.envelope();
         head.extend([b"$zmesh.messages", &self.id[..]].map(Into::into));
-        context.push(client, &head, page);
+        context.push_page(client, &head, page);
     }
 
     /// Answers the read with an error. It does not count as a failed request, because each planned

@@ -135,6 +135,14 @@ impl Context {
         }
     }
 
+    /// Like [`Self::push`], for a page that followers share.
+    pub(super) fn push_page(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], page: &Bytes) {
+        let client = self.clients.get(&id);
+        if client.is_some_and(|it| it.out.push_page(frames, page)) {
+            self.outputs.push_back(Output::Client(id));
+        }
+    }
+
     /// Counts an error, and sends it to a client as `[$zmesh.error, code, text, id]`. Sends nothing
     /// if the client's endpoint is configured without error messages.
     pub(super) fn write_error(

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{AskedStats, Failing, Services};
+use crate::memory::Usage;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::stats::Times;
 use crate::wire::services::{Code, RequestId};
@@ -70,7 +71,27 @@ pub enum Step {
     Ended(Option<Code>),
 }
 
+/// The buffers of requests at a node, without those of its links, in multiples of `Limits::bytes`:
+/// for workers, for retries, for held requests, and two for those without a deadline.
+const REQUEST_BUFFERS: usize = 5;
+
 impl Services {
+    /// The memory of requests and replies. `unread` is that of the clients' reply queues.
+    pub(crate) fn tables(&self, unread: usize) -> [Usage; 3] {
+        let (context, budgets) = (&self.context, self.context.budgets);
+        let peers = context.mesh.live();
+        let on_links: usize = peers.iter().map(|it| context.links.bytes(*it)).sum();
+        let requests = self.pools.bytes + self.asks.stored_bytes() + on_links;
+        let buffers = REQUEST_BUFFERS + peers.len();
+        let most_requests = context.limits.bytes.saturating_mul(buffers);
+        let replies = unread + self.gets.collected_bytes();
+        [
+            Usage::new("pages", self.reads.page_bytes(), budgets.page_bytes()),
+            Usage::new("replies", replies, budgets.reply_bytes()),
+            Usage::new("requests", requests, most_requests),
+        ]
+    }
+
     /// The statistics of up to `most` services that this node owns, sorted by name.
     pub fn list(&self, most: usize) -> Vec<ServiceStats> {
         self.pools.list(most)

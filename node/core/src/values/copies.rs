@@ -45,8 +45,7 @@ pub(super) struct Copies {
     /// The partitions with records that are not yet delivered to all subscribers, or whose delivery
     /// is not yet reported to the replica.
     busy: PartitionSet,
-    /// The slice of the partitions that was last chosen for a search for expired topics.
-    slice: u16,
+    slices: sweeping::Slices,
     own_records: u64,
 }
 

@@ -23,6 +23,11 @@ impl LastValues {
         self.copies.values().tombstones(self.context.now)
     }
 
+    /// The memory of the state of this node's partitions, without their topics.
+    pub(crate) fn partition_bytes(&self) -> usize {
+        self.copies.state_bytes()
+    }
+
     pub(crate) fn key_bytes(&self) -> usize {
         self.copies.values().key_count() * KEY_BYTES
     }

@@ -11,7 +11,7 @@ use crate::stats::Amount;
 
 /// Message bodies up to this size are copied into a common buffer, so that many small messages can
 /// be written to the socket as one slice. Larger bodies are queued without copying.
-const COPIED_BYTES: usize = 4 << 10;
+pub(super) const COPIED_BYTES: usize = 4 << 10;
 
 /// When the buffer that collects small messages reaches this size, it is queued for writing, and a
 /// new buffer begins.
@@ -25,17 +25,26 @@ const NO_FRAMES: &[u8] = &[0, 0];
 /// socket.
 #[derive(Debug, Default)]
 pub(crate) struct Outbound {
-    /// The byte slices that are ready for the client's socket, oldest first. Each comes with the
-    /// number of messages whose last byte it contains.
-    out: VecDeque<(Bytes, u64)>,
+    /// The byte slices that are ready for the client's socket, oldest first.
+    out: VecDeque<Slice>,
     tail: BytesMut,
     /// The number of messages in `tail`, the slice that is still being filled.
     tail_messages: u64,
     /// The total size in bytes of the messages in this queue.
     bytes: usize,
+    /// The part of `bytes` in large bodies, which were not copied.
+    body_bytes: usize,
     /// How many messages have been taken from this queue so far, to be written to the client's
     /// socket.
     popped: u64,
+}
+
+#[derive(Debug)]
+struct Slice {
+    bytes: Bytes,
+    /// The number of messages whose last byte it contains.
+    messages: u64,
+    is_body: bool,
 }
 
 /// Counts the messages that have left a client's outgoing queue for its socket, and those that are
@@ -67,7 +76,12 @@ impl Outbound {
             self.tail_messages += 1;
         } else {
             self.close_slice();
-            self.out.push_back((body.clone(), 1));
+            self.body_bytes += body.len();
+            self.out.push_back(Slice {
+                bytes: body.clone(),
+                messages: 1,
+                is_body: true,
+            });
         }
         if self.tail.len() >= SLICE_BYTES {
             self.close_slice();
@@ -95,24 +109,32 @@ impl Outbound {
         if self.out.is_empty() {
             self.close_slice();
         }
-        let (slice, messages) = self.out.pop_front()?;
-        self.bytes -= slice.len();
-        self.popped += messages;
+        let slice = self.out.pop_front()?;
+        self.bytes -= slice.bytes.len();
+        if slice.is_body {
+            self.body_bytes -= slice.bytes.len();
+        }
+        self.popped += slice.messages;
         invariant(
             "only waiting messages take room in a client's queue",
             || (self.bytes == 0) == (self.out.is_empty() && self.tail.is_empty()),
         );
-        Some(slice)
+        Some(slice.bytes)
     }
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
+    /// The part of [`Self::bytes`] that this queue has copied into its own buffers.
+    pub(super) fn copied_bytes(&self) -> usize {
+        self.bytes - self.body_bytes
+    }
+
     /// Counts the messages that have left this queue for the client's socket, and those that are
     /// still queued.
     pub(crate) fn stats(&self) -> OutboundStats {
-        let slices = self.out.iter().map(|(_, messages)| messages);
+        let slices = self.out.iter().map(|it| it.messages);
         OutboundStats {
             messages: self.popped,
             waiting: Amount {
@@ -131,8 +153,11 @@ impl Outbound {
 
     fn close_slice(&mut self) {
         if !self.tail.is_empty() {
-            let messages = std::mem::take(&mut self.tail_messages);
-            self.out.push_back((self.tail.split().freeze(), messages));
+            self.out.push_back(Slice {
+                bytes: self.tail.split().freeze(),
+                messages: std::mem::take(&mut self.tail_messages),
+                is_body: false,
+            });
         }
     }
 }

@@ -16,6 +16,7 @@ mod news;
 mod pages;
 mod parking;
 mod repairs;
+mod replies;
 mod room;
 mod rules;
 mod stale;

@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use tokio::sync::Notify;
+use zmesh_core::memory::Usage;
 
 use crate::zmtp::CloseReason;
 
@@ -68,6 +69,10 @@ impl Incomplete {
             budget,
             ..Self::default()
         }
+    }
+
+    pub(super) fn usage(&self) -> Usage {
+        Usage::new("incomplete", self.bytes.get(), MEDIUM_BUDGETS * self.budget)
     }
 
     /// The limit for one read, if there is one.

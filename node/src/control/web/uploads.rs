@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
+use zmesh_core::memory::Usage;
 
 use crate::zmtp::CloseReason;
 use crate::zmtp::local::unread::{SMALL_BYTES, holding};
@@ -21,6 +22,7 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The memory of all uploads.
 #[derive(Clone, Debug)]
 pub(super) struct Uploads {
+    budget: usize,
     blocks: Arc<Semaphore>,
     /// One upload at a time may exceed the budget, because otherwise none might complete.
     overdraft: Arc<Semaphore>,
@@ -38,9 +40,15 @@ pub(super) struct Upload {
 impl Uploads {
     pub(super) fn new(budget: usize) -> Self {
         Self {
+            budget,
             blocks: Arc::new(Semaphore::new(budget.div_ceil(BLOCK_BYTES))),
             overdraft: Arc::new(Semaphore::new(1)),
         }
+    }
+
+    pub(super) fn usage(&self) -> Usage {
+        let free = self.blocks.available_permits() * BLOCK_BYTES;
+        Usage::new("web_uploads", self.budget.saturating_sub(free), self.budget)
     }
 
     pub(super) fn begin(&self) -> Upload {
@@ -91,7 +99,9 @@ impl Upload {
     async fn add_block(&mut self) {
         let mut permit = None;
         if !self.blocks.is_empty() && self.overdraft.is_none() {
-            let Uploads { blocks, overdraft } = self.all.clone();
+            let Uploads {
+                blocks, overdraft, ..
+            } = self.all.clone();
             // Otherwise the scheduler could make a free block look taken.
             permit = Arc::clone(&blocks).try_acquire_owned().ok();
             if permit.is_none() {

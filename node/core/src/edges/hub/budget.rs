@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::Hub;
-use crate::edges::context::{Context, SessionId};
+use crate::edges::context::{Common, Context, SessionId};
 use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::Output;
@@ -32,6 +32,14 @@ struct Usage<T> {
 type Connections = BTreeMap<Option<ClientId>, Usage<BinaryHeap<(usize, Buffer)>>>;
 
 impl Hub {
+    /// The memory of the buffers of all uplinks.
+    pub(in crate::edges) fn memory(&self, common: &Common) -> usize {
+        let sessions = self.sessions.values().map(|it| it.memory());
+        let connections = self.connections.keys();
+        let unwritten = connections.filter_map(|it| common.unwritten(*it));
+        sessions.chain(unwritten).sum()
+    }
+
     pub(super) fn check_growth(&mut self, context: &mut Context<'_>) {
         if context.common.grown > context.common.settings.budget / CHECKS {
             self.check_budget(context);

@@ -321,6 +321,7 @@ impl Messages {
                 // lowers to the current time.
                 key = WriteStamp::LATEST.put_into(key);
             }
+            base.clients.pacing.note_write(client, context.now);
             let router = &mut base.patterns.router;
             router.set_sibling(client, Some(*subscriber));
             let name = Address::NONE.join(&name);

@@ -198,6 +198,8 @@ impl HubValues {
                     Some(time) => dated_key(time, name_of(&span, message)),
                     None => rights.message_key(self.publisher, b"", &id),
                 };
+                let pacing = &mut context.base.clients.pacing;
+                pacing.note_write(self.publisher, context.now);
                 context.base.patterns.router.handle_acked_publish(
                     &mut context.base.context.sessions,
                     self.publisher,

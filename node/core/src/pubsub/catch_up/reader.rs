@@ -52,6 +52,17 @@ impl Reader {
         last_id: &mut FetchId,
         now: Time,
     ) -> Vec<(Instance, Fetch)> {
+        self.ask_some(nodes, |_| true, last_id, now)
+    }
+
+    /// Like [`Self::ask`], but a node is asked only if `may_ask` allows it. The others stay due.
+    pub(crate) fn ask_some(
+        &mut self,
+        nodes: impl Iterator<Item = Instance>,
+        may_ask: impl Fn(Instance) -> bool,
+        last_id: &mut FetchId,
+        now: Time,
+    ) -> Vec<(Instance, Fetch)> {
         let since = |at| now.saturating_sub(at);
         let is_late = |after| self.active_at.is_none_or(|at| since(at) >= after);
         let has_no_owner = self.more.is_empty() && self.asked.is_empty();
@@ -65,6 +76,7 @@ impl Reader {
         if is_lost {
             self.patience *= 2;
         }
+        self.more.extend(to.iter().filter(|node| !may_ask(**node)));
         let ask = |node| {
             *last_id = last_id.next();
             self.asked.entry(node).or_default().push(*last_id);
@@ -76,7 +88,13 @@ impl Reader {
             };
             (node, fetch)
         };
-        to.into_iter().map(ask).collect()
+        let allowed = to.into_iter().filter(|node| may_ask(*node));
+        allowed.map(ask).collect()
+    }
+
+    /// Whether a request to this node is due.
+    pub(crate) fn wants(&self, node: Instance) -> bool {
+        self.more.contains(&node)
     }
 
     /// Handles a change of the ring. Stops waiting for pages from nodes that are not in `live`.

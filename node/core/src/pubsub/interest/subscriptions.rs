@@ -22,10 +22,9 @@ use crate::pubsub::limits::Limits;
 use crate::pubsub::remote::Remote;
 use crate::wire::PartitionSet;
 
-/// The most bytes of subscribed prefixes for one client and, in the next constant, for a whole
-/// node. They are limited because every other node stores these prefixes, too.
+/// The most bytes of subscribed prefixes for one client. They are limited because every other node
+/// stores these prefixes, too.
 const CLIENT_PREFIX_BYTES: usize = 8 << 20;
-const NODE_PREFIX_BYTES: usize = 64 << 20;
 
 /// Why a subscription was refused. The connection is then closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -140,10 +139,11 @@ impl Subscriptions {
     /// Whether the limits on subscriptions allow a client to add this prefix. Also `true` if the
     /// client already subscribes to it.
     fn has_room_for(&self, context: &Context, client: ClientId, prefix: &[u8]) -> bool {
-        let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
+        let budget = context.budgets.prefix_bytes();
+        let free = budget.checked_sub(self.interest.bytes() + prefix.len());
         // Once half of the node's memory for prefixes is used, refuse a restricted client that has
         // more bytes of prefixes than remain free. This leaves room for other clients.
-        let is_fair = |free| free >= NODE_PREFIX_BYTES / 2 || share_of(context, client) <= free;
+        let is_fair = |free| free >= budget / 2 || share_of(context, client) <= free;
         let node = free.is_some_and(is_fair);
         let limits = context.limits;
         context.clients.get(client).is_none_or(|state| {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Router;
 use super::announcements::ANNOUNCED;
+use crate::memory::Usage;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::groups::GROUP;
 use crate::names::{SYSTEM, is_reserved};
@@ -95,6 +96,15 @@ impl Router {
     pub(crate) fn held_bytes(&self) -> usize {
         let context = &self.context;
         context.publishers.undone() + context.clients.memory().bytes()
+    }
+
+    pub(crate) fn tables(&self) -> [Usage; 2] {
+        let (budgets, moving) = (self.context.budgets, self.context.gates.held_bytes());
+        let prefixes = self.subscriptions.interest().bytes();
+        [
+            Usage::new("prefixes", prefixes, budgets.prefix_bytes()),
+            Usage::new("moving_subscribers", moving, budgets.moving_bytes()),
+        ]
     }
 
     /// The busiest topics of this node's publishers, the busiest first; at most 20.

@@ -17,9 +17,8 @@ use crate::wire::edges::{Passed, Source};
 use crate::wire::{Header, MessageSeq, StreamId};
 
 /// The most bytes of messages that this node holds back for one client whose subscription is moving
-/// here from another node. `MAX_ALL_HELD` limits the sum over all such clients.
+/// here from another node. All such clients together have a budget, too.
 const MAX_HELD: usize = 16 << 20;
-const MAX_ALL_HELD: usize = 256 << 20;
 
 /// The estimated memory overhead of one segment that is held back, in addition to the bytes of its
 /// messages.
@@ -59,6 +58,10 @@ impl Gates {
         !self.all.is_empty()
     }
 
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.held
+    }
+
     /// Begins to track up to which sequence numbers this leaving node has delivered messages. Call
     /// this before any client is told to move to another node, which needs these numbers to skip
     /// duplicates.
@@ -92,12 +95,12 @@ impl Gates {
     /// Whether `segment` may enter a client's queue now. Always true unless the client is moving
     /// between nodes. For such a client, the segment is skipped if the other node delivers it, and
     /// held back while that is still unknown.
-    pub(super) fn admits(&mut self, client: u32, segment: &Segment) -> bool {
+    pub(super) fn admits(&mut self, client: u32, segment: &Segment, budget: usize) -> bool {
         let bytes = SEGMENT_BYTES + segment.bytes.len();
         match self.all.get_mut(&client) {
             None => return true,
             Some(Gate::Open(passed, _)) => return is_new(passed, self.current),
-            Some(Gate::Holding(segments, held)) if *held < MAX_HELD && self.held < MAX_ALL_HELD => {
+            Some(Gate::Holding(segments, held)) if *held < MAX_HELD && self.held < budget => {
                 segments.push((self.current, segment.clone()));
                 (*held, self.held) = (*held + bytes, self.held + bytes);
             }

@@ -414,7 +414,8 @@ fn put(
         ids.retain(|it| *it != muted);
     }
     if context.gates.is_any() && place.is_none() {
-        ids.retain(|it| context.gates.admits(*it, &segment));
+        let budget = context.budgets.moving_bytes();
+        ids.retain(|it| context.gates.admits(*it, &segment, budget));
     }
     match place.filter(|_| !ids.is_empty()) {
         Some(place) if context.catching_up.is_any_of(&ids) => {

@@ -140,6 +140,10 @@ impl Budget {
         pusher.is_some_and(|it| it.used.is_full(&limits)) || self.fullness(&limits) == 2
     }
 
+    pub(super) fn pushed_bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn grouped_bytes(&self) -> usize {
         self.grouped_bytes
     }

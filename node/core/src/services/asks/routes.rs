@@ -85,6 +85,11 @@ impl Routes {
 }
 
 impl Asks {
+    /// The bytes of the requests that are held back, or stored to be sent again.
+    pub(in crate::services) fn stored_bytes(&self) -> usize {
+        self.routes.held_bytes + self.retry_bytes + self.pending.bytes
+    }
+
     /// Queues a request for sending. [`Self::route`] sends it once the core has handled its current
     /// input.
     pub(super) fn send(&mut self, number: RequestSeq, body: Bytes) {

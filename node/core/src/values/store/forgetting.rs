@@ -17,7 +17,7 @@ use crate::pubsub::{Orders, for_each_message};
 use crate::settings::Shares;
 use crate::values::Tombstones;
 use crate::values::budget::Budget;
-use crate::values::timers::{DELETION_LIFETIME, EARLY_DROP_REPORTED_FOR, ORIGIN_LISTED_FOR};
+use crate::values::timers::{DELETION_LIFETIME, EARLY_DROP_REPORTED_FOR};
 use crate::values::topic::Topic;
 use crate::wire::PartitionId;
 use crate::wire::values::Record;
@@ -242,17 +242,21 @@ impl Store {
         }
     }
 
-    /// Forgets a partition's sequence numbers of origins that have long gone.
+    /// Forgets a partition's sequence numbers of origins that have long gone, unless they have
+    /// written to it within `listed_for`. Returns how many origins remain.
     pub(crate) fn forget_origins(
         &mut self,
         partition: PartitionId,
         mut is_long_gone: impl FnMut(Instance) -> bool,
+        listed_for: Time,
         now: Time,
-    ) {
-        if let Some(numbers) = self.copies.get_mut(&partition).map(|it| &mut it.numbers) {
-            numbers.forget_until_except(clock(now) - ORIGIN_LISTED_FOR, |it| !is_long_gone(it));
-            numbers.forget_oldest(numbers.len().saturating_sub(MOST_ORIGINS));
-        }
+    ) -> usize {
+        let Some(numbers) = self.copies.get_mut(&partition).map(|it| &mut it.numbers) else {
+            return 0;
+        };
+        numbers.forget_until_except(clock(now) - listed_for, |it| !is_long_gone(it));
+        numbers.forget_oldest(numbers.len().saturating_sub(MOST_ORIGINS));
+        numbers.len()
     }
 
     /// Forgets a whole partition, because other nodes have it.

@@ -10,6 +10,7 @@ use zmesh_zmtp::frames::message;
 use super::*;
 use crate::mesh::Instance;
 use crate::settings::TopicRule;
+use crate::values::timers::ORIGIN_LISTED_FOR;
 use crate::wire::values::Contents;
 use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 
@@ -277,7 +278,7 @@ fn the_numbers_of_an_origin_end_an_hour_after_its_last_message_if_it_has_gone() 
     (1..=2).for_each(|origin| write(&mut values, (origin, 1), TOPICS[0], "x", 1));
     let mut after = |seconds| {
         let now = NOW + Time::from_secs(seconds);
-        values.forget_origins(partition(), |it| it == Instance(1), now);
+        values.forget_origins(partition(), |it| it == Instance(1), ORIGIN_LISTED_FOR, now);
         Vec::from_iter(values.last_seen(partition()).map(|it| it.0.0))
     };
     assert_eq!((after(3599), after(3600)), (vec![1, 2], vec![2]));

@@ -66,6 +66,37 @@ fn writes_at_another_node_are_slowed_and_no_young_key_is_forgotten() {
 }
 
 #[test]
+fn a_worker_that_writes_is_slowed_too_but_is_read_every_second() {
+    let mut stored = Stored::new(1);
+    stored.send(1, &["$zmesh.push", "task", "jobs", "task"]);
+    stored.send(1, &["$zmesh.work", "jobs", "1"]);
+    stored.mesh.input(1, memory_for(2000));
+    stored.write_values(0..1600);
+    stored.pass(1);
+    assert!(stored.mesh.nodes[&1].slows_writes());
+
+    stored.write_values(1600..1900);
+    let may_read = |stored: &mut Stored| stored.mesh.at(1, |it, _| it.may_read(CLIENT));
+    assert!(!may_read(&mut stored));
+    stored.pass(1);
+    assert!(may_read(&mut stored));
+}
+
+#[test]
+fn partitions_show_their_memory_and_forget_departed_origins() {
+    let mut stored = Stored::new(2);
+    for node in [1, 2] {
+        stored.send(node, &["$zmesh.publish", "id", "v", &node.to_string()]);
+    }
+    stored.pass(20);
+    let before = stored.table_bytes(1, "partitions");
+    stored.leave(2);
+    stored.pass_in_steps(300, Time::from_secs(30));
+    let after = stored.table_bytes(1, "partitions");
+    assert!(0 < after && after < before, "{before} {after}");
+}
+
+#[test]
 fn tombstones_that_go_early_are_counted_and_reported() {
     let mut stored = Stored::new(1);
     let tombstones = |stored: &Stored| stored.mesh.nodes[&1].values().tombstones();

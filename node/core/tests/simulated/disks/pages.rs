@@ -44,7 +44,7 @@ impl Stored {
         answer.split(' ').nth(3).unwrap().into()
     }
 
-    fn closed_clients(&self) -> Vec<u32> {
+    pub(super) fn closed_clients(&self) -> Vec<u32> {
         let closed = self.mesh.outputs.iter().filter_map(|it| match it.1 {
             Output::CloseClient(client) => Some(client.0),
             _ => None,

@@ -1,5 +1,7 @@
 //! Last values across uplinks. The wall clocks of the edges are wrong by a day.
 
+use zmesh_core::core::{ClientKind, Input};
+
 use super::site::DAY;
 use super::{A, B, HUB, NOTHING, STEP, World, assert_error};
 
@@ -21,6 +23,25 @@ fn each_write_reaches_each_subscriber_once() {
             .into_iter()
             .for_each(|it| assert_eq!(world.read(it), writes, "{node} to {it:?}"));
     }
+}
+
+#[test]
+fn an_edge_is_slowed_while_the_hub_lacks_the_memory_for_its_keys() {
+    let mut world = World::new(&[1, 1]);
+    // The budget holds 1000 keys.
+    world.mesh(HUB).input(HUB, Input::Memory(Some(600_000)));
+    let publisher = world.open(A, ClientKind::Dealer);
+    for id in 0..2000 {
+        world.send(publisher, &format!("$zmesh.publish {id} v{id} a"));
+        if id % 50 == 49 {
+            world.step(STEP);
+        }
+    }
+    world.pass(1);
+    let arrived = |world: &World| world.core(HUB).values().stats().topics;
+    assert!(arrived(&world) < 1500, "{}", arrived(&world));
+    world.pass(30);
+    assert_eq!(arrived(&world), 2000);
 }
 
 #[test]

@@ -6,8 +6,8 @@ use crate::metrics::metric::{Metric, counter, gauge};
 pub const TABLE_BYTES: Metric = gauge(
     "zmesh_table_bytes",
     &["table"],
-    "Estimated memory of the tables that have no setting: keys (idempotency keys), tombstones (of \
-     last values), finished_ids (of tasks) and pages (that followers have yet to read).",
+    "Estimated memory of each table or buffer that has no setting of its own, such as keys \
+     (idempotency keys) or replies (that clients have yet to read).",
 );
 pub const TABLE_BUDGET: Metric = gauge(
     "zmesh_table_budget_bytes",

@@ -65,6 +65,14 @@ impl Unread {
         })
     }
 
+    pub fn budget(&self) -> usize {
+        self.budget
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.ledger().bytes
+    }
+
     /// Opens the account of a connection, which this function closes.
     pub fn open(self: &Arc<Self>, close: impl Fn() + Send + Sync + 'static) -> Arc<Account> {
         Arc::new(Account {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{NODE_PREFIX_BYTES, SubscribeError, Subscriptions};
+use super::{SubscribeError, Subscriptions};
 use crate::mesh::ClientId;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::GROUP;
@@ -106,7 +106,7 @@ impl Subscriptions {
     }
 
     fn inherit(&mut self, context: &mut Context, name: &[u8], how: Departure, has_credit: bool) {
-        let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
+        let has_room = self.interest.bytes() + name.len() <= context.budgets.prefix_bytes();
         // Take the group over only while fewer than half of the allowed number of groups wait here
         // for absent clients. The other half is reserved for the groups of this node's own clients.
         if has_room && self.absent.has_room_for(name, MOST_ABSENT / 2) {

@@ -1,0 +1,71 @@
+//! Limits the pages that a node's gets await at a time, because their sizes are unknown.
+//!
+//! Each node has its own share of that limit. So a node that hangs delays no get of other values.
+
+use std::collections::BTreeMap;
+
+use super::READ_AHEAD_BYTES;
+use crate::mesh::{Instance, Time};
+use crate::services::context::Context;
+use crate::services::timers::GET_TURN_LASTS;
+use crate::wire::values::{FetchId, Page};
+
+/// The assumed size of a node's pages until it has sent one.
+const FIRST_PAGE_BYTES: usize = 2 << 20;
+
+/// The recent requests for pages that are not answered yet, also those of gets that have ended.
+#[derive(Debug, Default)]
+pub(super) struct Turns(BTreeMap<Instance, Asked>);
+
+#[derive(Debug, Default)]
+struct Asked {
+    open: BTreeMap<FetchId, Time>,
+    /// When the node last sent a page.
+    answered_at: Option<Time>,
+    /// The size of its largest recent page. It halves with each tick.
+    page_bytes: usize,
+}
+
+impl Turns {
+    /// Whether another page from this node is likely to fit into its share.
+    pub(super) fn is_free(&self, context: &Context, node: Instance) -> bool {
+        let Some(asked) = self.0.get(&node) else {
+            return true;
+        };
+        let page_bytes = match asked.answered_at {
+            Some(_) => asked.page_bytes.max(READ_AHEAD_BYTES),
+            None => FIRST_PAGE_BYTES,
+        };
+        let share = context.budgets.page_bytes() / (context.mesh.live().len() + 1);
+        asked.open.len() < (share / page_bytes).max(1)
+    }
+
+    pub(super) fn begin(&mut self, node: Instance, id: FetchId, now: Time) {
+        self.0.entry(node).or_default().open.insert(id, now);
+    }
+
+    /// Notes that a page has arrived. A warning only comes before the answer.
+    pub(super) fn end(&mut self, node: Instance, page: &Page, now: Time) {
+        if let Some(asked) = self.0.get_mut(&node).filter(|_| !page.is_warning()) {
+            asked.open.remove(&page.id);
+            asked.answered_at = Some(now);
+            asked.page_bytes = asked.page_bytes.max(page.batch.bytes());
+        }
+    }
+
+    /// The nodes that keep sending pages, so that a get which waits for its turn there will get it.
+    pub(super) fn answering(&self) -> impl Iterator<Item = Instance> {
+        let answering = self.0.iter().filter(|it| it.1.answered_at.is_some());
+        answering.map(|it| *it.0)
+    }
+
+    /// Frees the turns of requests that are lost, or that their node holds back.
+    pub(super) fn expire(&mut self, now: Time) {
+        self.0.retain(|_, asked| {
+            asked.open.retain(|_, since| now < *since + GET_TURN_LASTS);
+            asked.page_bytes /= 2;
+            asked.answered_at.take_if(|at| now >= *at + GET_TURN_LASTS);
+            !asked.open.is_empty() || asked.answered_at.is_some()
+        });
+    }
+}
