@@ -19,7 +19,7 @@ TOPICS = [
     {"prefix": "session.", "keep": 1, "keep-for": "10s"},
     {"prefix": "scan", "keep": 2},
 ]
-TABLES = ["keys", "tombstones", "finished_ids", "pages", "replies", "partitions"]
+SHOWN_TABLES = ["keys", "tombstones", "finished_ids", "pages", "replies", "partitions"]
 # An operator waits for their end before the next restart.
 UNSETTLED = {"data_moving", "data_missing", "node_joining", "queue_without_replica", "views_differ"}
 
@@ -56,9 +56,10 @@ class Host(lab.Node):
 
         free = metric("zmesh_kept_limit_bytes") - metric("zmesh_kept_bytes")
         tables = {}
-        for name in TABLES:
-            budget = metric("zmesh_table_budget_bytes", name) + free * (name == "tombstones")
-            tables[name] = (metric("zmesh_table_bytes", name), budget)
+        for name in re.findall(r'zmesh_table_bytes\{.*table="(\w+)"', "\n".join(lines)):
+            label = f'table="{name}"'
+            budget = metric("zmesh_table_budget_bytes", label) + free * (name == "tombstones")
+            tables[name] = (metric("zmesh_table_bytes", label), budget)
         return tables
 
 
@@ -104,14 +105,15 @@ class Hosts:
 
     def show(self, title: str, seconds: float) -> None:
         print(f"\n{title} ({seconds / 60:.0f} min), in MiB")
-        heads = ["memory", "peak", "file", "start (s)", *TABLES]
+        heads = ["memory", "peak", "file", "start (s)", *SHOWN_TABLES]
         print(" ", *(f"{it:>13}" for it in heads))
         for node in self._running:
             file = (node.disk / "zmesh.redb").stat().st_size
             sizes = [node.memory("RssAnon"), node.memory("VmHWM"), file]
             cells = [*(f"{it / MIB:.0f}" for it in sizes), f"{node.start_seconds:.1f}"]
-            tables = node.tables().values()
-            cells += [f"{used / MIB:.1f} of {budget / MIB:.0f}" for used, budget in tables]
+            tables = node.tables()
+            shown = [tables[it] for it in SHOWN_TABLES]
+            cells += [f"{used / MIB:.1f} of {budget / MIB:.0f}" for used, budget in shown]
             print(node.name, *(f"{it:>13}" for it in cells), flush=True)
 
     def _settle(self) -> None:

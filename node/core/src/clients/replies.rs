@@ -24,9 +24,17 @@ pub(crate) struct Replies {
     /// A client is disconnected when this many bytes wait in its queue.
     max_bytes: usize,
     memory: ReplyMemory,
-    /// While half of the budget is used: since when each client has been behind at every tick.
-    behind: BTreeMap<ClientId, Time>,
+    /// While half of the budget is used, the clients that have been behind at every tick.
+    behind: BTreeMap<ClientId, Behind>,
     outputs: VecDeque<Output>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Behind {
+    since: Time,
+    /// How many messages had left the client's queue at the last tick, and when that last changed.
+    messages: u64,
+    read_at: Time,
 }
 
 impl Replies {
@@ -82,8 +90,9 @@ impl Replies {
         self.memory.bytes()
     }
 
-    /// If the unread replies fill their budget, disconnects stalled clients until half of it is
-    /// free. It begins with those that hold the most.
+    /// If the unread replies fill their budget, disconnects clients that have stopped reading until
+    /// half of it is free. It begins with those that hold the most. At twice the budget, it also
+    /// disconnects slow readers.
     pub(crate) fn make_room(&mut self, budget: usize, now: Time) {
         let mut bytes = self.bytes();
         let before = std::mem::take(&mut self.behind);
@@ -93,12 +102,23 @@ impl Replies {
 
         let mut stalled = Vec::new();
         for (client, queue) in &self.queues {
-            if queue.memory() >= BEHIND_BYTES {
-                let since = before.get(client).copied().unwrap_or(now);
-                self.behind.insert(*client, since);
-                if now >= since + REPLIES_STALLED_AFTER {
-                    stalled.push((Reverse(queue.memory()), *client));
-                }
+            if queue.memory() < BEHIND_BYTES {
+                continue;
+            }
+            let (last, messages) = (before.get(client), queue.stats().messages);
+            let unchanged = last.filter(|it| it.messages == messages);
+            let behind = Behind {
+                since: last.map_or(now, |it| it.since),
+                messages,
+                read_at: unchanged.map_or(now, |it| it.read_at),
+            };
+            self.behind.insert(*client, behind);
+            let since = match bytes / 2 < budget {
+                true => behind.read_at,
+                false => behind.since,
+            };
+            if now >= since + REPLIES_STALLED_AFTER {
+                stalled.push((Reverse(queue.memory()), *client));
             }
         }
         if bytes < budget {

@@ -19,7 +19,6 @@ pub(super) const MOST_WRITE_DEBT: Time = Time::from_secs(20);
 /// writes, so this is well below the time for a task or a request.
 pub(super) const MOST_WORKER_PAUSE: Time = Time::from_secs(1);
 
-/// A client that has been behind with its replies for this long is disconnected, if all unread
-/// replies fill their budget. The gets that wait for that memory then continue before they time
-/// out.
+/// A client that has read none of its replies for this long is disconnected, if all unread replies
+/// fill their budget. The gets that wait for that memory then continue before they time out.
 pub(super) const REPLIES_STALLED_AFTER: Time = Time::from_secs(3);

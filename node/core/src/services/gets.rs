@@ -69,6 +69,9 @@ struct Open {
     /// When the get times out. This is postponed whenever values arrive, and while the get waits
     /// for its client to read.
     until: Time,
+    /// Whether the last page has brought nothing new. The get then times out even while it waits for
+    /// its turn.
+    is_stuck: bool,
     /// The number of values that the get has found.
     count: u64,
     /// The last values that are collected for the single reply to a REQ socket. `page_bytes` is
@@ -87,6 +90,8 @@ pub(super) struct Gets {
     turns: Turns,
     /// The sum of the `page_bytes` of the open gets.
     collected_bytes: usize,
+    /// Whether a get may be waiting for room in the node's budget for replies.
+    lacks_room: bool,
     next_tick: Option<Time>,
     owners: Owners,
     /// The node is disconnecting its clients, and refuses new gets.
@@ -112,7 +117,9 @@ impl Open {
     /// whose values are outdated or which that node may no longer own.
     fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
         let (mut found, now) = (Vec::new(), context.now);
-        if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
+        self.is_stuck =
+            !(self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it));
+        if !self.is_stuck {
             self.until = now + GET_TIMEOUT;
         }
         self.count += found.len() as u64;
@@ -188,6 +195,7 @@ impl Gets {
                 is_exact: get.is_exact,
             },
             until: context.now + GET_TIMEOUT,
+            is_stuck: false,
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
@@ -227,6 +235,7 @@ impl Gets {
             open.until = context.now + GET_TIMEOUT;
             return;
         }
+        self.lacks_room |= !has_room;
         if open.is_full() || !has_room {
             return;
         }
@@ -243,10 +252,13 @@ impl Gets {
     }
 
     /// Whether the node's budget for replies has room for more values of the get `self.open[at]`.
+    /// A get's first values may exceed it by a quarter, so that long gets hold up no short ones.
     fn has_room(&self, context: &Context, at: usize) -> bool {
-        let client = context.clients.get(&self.open[at].client);
+        let (open, budget) = (&self.open[at], context.budgets.reply_bytes());
+        let extra = if open.count == 0 { budget / 4 } else { 0 };
+        let client = context.clients.get(&open.client);
         let unread = client.map_or(0, |it| it.out.memory_of_all());
-        unread + self.collected_bytes < context.budgets.reply_bytes()
+        unread + self.collected_bytes < budget + extra
     }
 
     /// Lets the oldest gets that wait for their turn at `node` ask it.
@@ -319,10 +331,11 @@ impl Gets {
     }
 
     /// Fetches more last values for a client's gets, because the client has read some of the
-    /// messages that were queued for it.
+    /// messages that were queued for it. If gets wait for that room, the oldest go first.
     pub(super) fn handle_read(&mut self, context: &mut Context, client: ClientId) {
+        let lacked_room = std::mem::take(&mut self.lacks_room);
         for at in 0..self.open.len() {
-            if self.open[at].client == client {
+            if lacked_room || self.open[at].client == client {
                 self.advance(context, at);
             }
         }
@@ -359,9 +372,12 @@ impl Gets {
             let has_room = self.has_room(context, at);
             let open = &mut self.open[at];
             let reader = &open.reading.reader;
-            if has_room && self.turns.answering().any(|node| reader.wants(node)) {
+            let mut answering = self.turns.answering(context.now);
+            let is_due = !reader.is_waiting() && !has_room;
+            if !open.is_stuck && answering.any(|node| is_due || reader.wants(node)) {
                 open.until = context.now + GET_TIMEOUT;
             }
+            drop(answering);
             let is_late = open.until <= context.now;
             if open.is_full() || (is_late || !has_room) && !open.page.is_empty() {
                 // Send the REQ socket the values that are collected so far, even after a timeout.

@@ -115,8 +115,8 @@ pub(super) const SLOW_REQUEST_AFTER: Time = Time::from_millis(300);
 pub(super) const GET_TIMEOUT: Time = Time::from_secs(5);
 
 /// A get's request for a page counts against the node's limit of such requests for at most this
-/// long. So the requests for values that are still moving hold up no other get.
-pub(super) const GET_TURN_LASTS: Time = Time::from_secs(1);
+/// long. So the requests for values that are still moving delay other gets only briefly.
+pub(super) const GET_TURN_LASTS: Time = Time::from_millis(500);
 
 /// A follower's read (`$zmesh.read`) waits this long for a new message, and is then answered
 /// without one. So a follower can tell a quiet topic from a silent node.

@@ -4,14 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use super::READ_AHEAD_BYTES;
 use crate::mesh::{Instance, Time};
 use crate::services::context::Context;
-use crate::services::timers::GET_TURN_LASTS;
+use crate::services::timers::{GET_TIMEOUT, GET_TURN_LASTS};
 use crate::wire::values::{FetchId, Page};
 
 /// The assumed size of a node's pages until it has sent one.
 const FIRST_PAGE_BYTES: usize = 2 << 20;
+
+/// The least assumed size of a page. Large pages can follow small ones without warning.
+const LEAST_PAGE_BYTES: usize = 64 << 10;
 
 /// The recent requests for pages that are not answered yet, also those of gets that have ended.
 #[derive(Debug, Default)]
@@ -22,7 +24,7 @@ struct Asked {
     open: BTreeMap<FetchId, Time>,
     /// When the node last sent a page.
     answered_at: Option<Time>,
-    /// The size of its largest recent page. It halves with each tick.
+    /// The size of its largest recent page. It shrinks by an eighth with each tick.
     page_bytes: usize,
 }
 
@@ -33,7 +35,7 @@ impl Turns {
             return true;
         };
         let page_bytes = match asked.answered_at {
-            Some(_) => asked.page_bytes.max(READ_AHEAD_BYTES),
+            Some(_) => asked.page_bytes.max(LEAST_PAGE_BYTES),
             None => FIRST_PAGE_BYTES,
         };
         let share = context.budgets.page_bytes() / (context.mesh.live().len() + 1);
@@ -54,8 +56,10 @@ impl Turns {
     }
 
     /// The nodes that keep sending pages, so that a get which waits for its turn there will get it.
-    pub(super) fn answering(&self) -> impl Iterator<Item = Instance> {
-        let answering = self.0.iter().filter(|it| it.1.answered_at.is_some());
+    pub(super) fn answering(&self, now: Time) -> impl Iterator<Item = Instance> {
+        let is_recent = move |at| now < at + GET_TURN_LASTS;
+        let all = self.0.iter();
+        let answering = all.filter(move |it| it.1.answered_at.is_some_and(is_recent));
         answering.map(|it| *it.0)
     }
 
@@ -63,8 +67,8 @@ impl Turns {
     pub(super) fn expire(&mut self, now: Time) {
         self.0.retain(|_, asked| {
             asked.open.retain(|_, since| now < *since + GET_TURN_LASTS);
-            asked.page_bytes /= 2;
-            asked.answered_at.take_if(|at| now >= *at + GET_TURN_LASTS);
+            asked.page_bytes -= asked.page_bytes / 8;
+            asked.answered_at.take_if(|at| now >= *at + GET_TIMEOUT);
             !asked.open.is_empty() || asked.answered_at.is_some()
         });
     }

@@ -86,7 +86,7 @@ fn clients_that_do_not_read_are_disconnected_only_when_the_budget_is_full() {
     assert!(stored.table_bytes(1, "replies") > 0);
     assert_eq!(stored.close_stalled(), 0);
 
-    (10..32).for_each(|it| stored.begin_get(it, "v"));
+    (10..40).for_each(|it| stored.begin_get(it, "v"));
     stored.pass(1);
     assert!(stored.table_bytes(1, "replies") >= BUDGET);
     stored.begin_get(100, "v00");
@@ -95,8 +95,31 @@ fn clients_that_do_not_read_are_disconnected_only_when_the_budget_is_full() {
         stored.pass_in_steps(1, Time::from_millis(250));
         closed += stored.close_stalled();
     }
-    assert!((1..30).contains(&closed), "{closed}");
+    assert!((1..38).contains(&closed), "{closed}");
     assert_eq!(stored.verbs(100), ["$zmesh.value", "$zmesh.end"]);
+}
+
+#[test]
+fn slow_readers_that_fill_the_budget_stay_connected_and_get_everything() {
+    let mut stored = Stored::with_large_values();
+    let clients = 2..62;
+    clients.clone().for_each(|it| stored.begin_get(it, "v"));
+    let (mut read, mut most) = (BTreeMap::<u32, usize>::new(), 0);
+    for _ in 0..400 {
+        stored.pass_in_steps(1, Time::from_millis(250));
+        most = most.max(stored.table_bytes(1, "replies"));
+        for client in clients.clone() {
+            let take = |node: &mut Core, now| node.take_segment(ClientId(client), now);
+            let segment = stored.mesh.at(1, take);
+            *read.entry(client).or_default() += segment.map_or(0, |it| it.bytes().len());
+        }
+    }
+    assert!((BUDGET..2 * BUDGET).contains(&most), "{most}");
+    assert_eq!(stored.close_stalled(), 0);
+    assert!(
+        read.values().all(|it| it / VALUE_BYTES == TOPICS),
+        "{read:?}"
+    );
 }
 
 #[test]
