@@ -49,9 +49,7 @@ impl Queues {
             }
             Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
             Message::Unreplicated { queue, number } => self.handle_unreplicated(&queue, number),
-            Message::LastTasks { queue, number } => {
-                owner.handle_last(context, from, &queue, number)
-            }
+            Message::LastTasks { queue, number } => self.handle_last_tasks(from, &queue, number),
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
             Message::TellRegistrations => self.handle_linked_back(from),
@@ -104,6 +102,11 @@ impl Queues {
             | Message::Has { .. }
             | Message::AskPieces { .. } => self.dispatch_copy(from, message),
         }
+    }
+
+    fn handle_last_tasks(&mut self, from: Instance, queue: &Bytes, number: u64) {
+        self.owner
+            .handle_last(&mut self.context, from, queue, number);
     }
 
     /// Passes a message about the replication, hand-off or parking of a queue to its handler.

@@ -2,7 +2,7 @@
 //!
 //! A DEALER socket gets one message for each value, as fast as it reads, and then an end marker. A
 //! REQ socket can only receive one reply. So it gets one page of values, and asks for the next page
-//! with another get. All gets wait while the unread replies of the node's clients fill their budget.
+//! with another get. All gets wait while unread replies fill their budget.
 
 mod turns;
 
@@ -69,8 +69,8 @@ struct Open {
     /// When the get times out. This is postponed whenever values arrive, and while the get waits
     /// for its client to read.
     until: Time,
-    /// Whether the last page has brought nothing new. The get then times out even while it waits for
-    /// its turn.
+    /// Whether the last page has brought nothing new. The get then times out even while it waits
+    /// for its turn.
     is_stuck: bool,
     /// The number of values that the get has found.
     count: u64,

@@ -61,3 +61,22 @@ impl Recent {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expired_rows_stay_only_while_they_fit_and_young_ones_always() {
+        let young = millis(KEY_LIFETIME);
+        // Each row has one key, and so weighs four.
+        let first_kept = |most_held| {
+            let rows = [(1, 0, 1), (2, 0, 1), (3, young, 1), (4, young, 1)].into();
+            let (mut recent, mut batch) = (Recent { rows, ids: 4 }, Rows::default());
+            batch.header.clocks.elapsed = young + 1;
+            recent.add(&mut batch, RecentIds::default(), most_held);
+            batch.recent_from
+        };
+        assert_eq!([16, 12, 0].map(first_kept), [None, Some(2), Some(3)]);
+    }
+}
