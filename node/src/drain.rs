@@ -219,6 +219,13 @@ impl Drain {
         let Some(mut report) = self.report("leaving").await else {
             return Ok(());
         };
+        // The last step has found all data safe. If another node has left since, this one has taken
+        // up its parked copies again, and these stay on its disk.
+        let has_disk = |driver: &Driver| driver.read(|core| core.mesh().has_intact_disk());
+        if is_complete && !is_disk_lost && self.data.ask(has_disk).await == Some(true) {
+            report.tasks = 0;
+            report.topics = 0;
+        }
         let left = [report.undone, report.unacked, report.queued];
         let nothing_left = left == [Amount::default(); 3]
             && report.requests == 0

@@ -39,7 +39,7 @@ impl Mesh {
     }
 
     /// Whether this node has a disk, and that disk has lost none of the data that was synced to it.
-    pub(crate) fn has_intact_disk(&self) -> bool {
+    pub fn has_intact_disk(&self) -> bool {
         self.has_own_disk && !self.is_disk_lost
     }
 
