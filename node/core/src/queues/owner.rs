@@ -9,6 +9,7 @@ mod admission;
 mod backup;
 mod capacity;
 mod copies;
+mod former;
 mod groups;
 mod inquiries;
 mod interleaving;
@@ -27,6 +28,7 @@ use bytes::Bytes;
 
 use self::admission::Admission;
 pub(crate) use self::backup::Cursor;
+use self::former::Searches;
 use self::groups::Groups;
 pub(super) use self::inquiries::Asker;
 use self::inquiries::Unconfirmed;
@@ -41,7 +43,7 @@ use crate::mesh::{Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::names::groups::GROUP;
 use crate::settings::Shares;
-use crate::wire::queues::{AckedTask, NewEntry};
+use crate::wire::queues::{AckedTask, NewEntry, TaskId};
 
 /// This node in its role as the owner of work queues.
 ///
@@ -53,6 +55,7 @@ pub(super) struct QueueOwner {
     queues: Registry,
     admission: Admission,
     groups: Groups,
+    searches: Searches,
     moves: Moves,
     unconfirmed: Unconfirmed,
     /// The queue for which this node last asked a former owner to send more pieces of a hand-off.
@@ -66,6 +69,7 @@ impl QueueOwner {
             queues: Registry::default(),
             admission: Admission::new(limits),
             groups: Groups::default(),
+            searches: Searches::default(),
             moves: Moves::default(),
             unconfirmed: Unconfirmed::default(),
             asked: Bytes::new(),
@@ -241,6 +245,7 @@ impl QueueOwner {
     /// which can reduce the room for new tasks.
     pub(super) fn check(&mut self, context: &mut Context, replica_bytes: usize) {
         self.groups.observe(context);
+        self.searches.review(&self.queues);
         self.moves.check(context, &mut self.queues);
         let mut due = self.queues.begin_check(context, self.admission.refused());
         self.admission.limit_dead_letters(context, &mut self.queues);
@@ -292,6 +297,9 @@ impl QueueOwner {
             return;
         };
         // Moved messages would lose their place in the order.
+        review.until = self
+            .unordered_until(context, queue)
+            .filter(|_| !review.needs_room);
         if !review.needs_room && self.awaits_consumer(context, queue) {
             self.groups
                 .end_review(context, &self.queues.all()[queue], review);
@@ -303,16 +311,7 @@ impl QueueOwner {
         let mut gone = Vec::new();
         for (fallback, tasks) in review.next(context, &self.queues, queue) {
             if let Some(fallback) = fallback {
-                let copy = self.queues.all()[queue].copy();
-                let pieces = self.groups.renumber(context, copy, &tasks);
-                self.moves
-                    .note((queue, &fallback), &copy.store, &tasks, &pieces);
-                for piece in pieces {
-                    self.merge(context, &fallback, |context, it| {
-                        it.merge(context, piece, Source::Paced)
-                    });
-                }
-                self.advance(context, &fallback);
+                self.copy_to_sibling(context, queue, &fallback, &tasks);
             } else if !self.groups.give_up(
                 context,
                 &self.queues.all()[queue],
@@ -336,6 +335,19 @@ impl QueueOwner {
         if review.needs_room && self.queues.all()[queue].is_empty(false) {
             self.queues.evict(context, queue);
         }
+    }
+
+    /// Adds messages of a group's queue to another queue of that group, under new ids.
+    fn copy_to_sibling(&mut self, context: &mut Context, from: &Bytes, to: &Bytes, ids: &[TaskId]) {
+        let copy = self.queues.all()[from].copy();
+        let pieces = self.groups.renumber(context, copy, ids);
+        self.moves.note((from, to), &copy.store, ids, &pieces);
+        for piece in pieces {
+            self.merge(context, to, |context, it| {
+                it.merge(context, piece, Source::Paced)
+            });
+        }
+        self.advance(context, to);
     }
 
     /// Runs `merge`, which adds pieces of another copy to a queue. Creates the queue first if this

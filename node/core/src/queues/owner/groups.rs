@@ -14,7 +14,7 @@ use crate::names::groups::{GROUP, name, parts};
 use crate::output::Output;
 use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
-use crate::queues::copy::{Order, QueueCopy, State, topic_of};
+use crate::queues::copy::{Order, QueueCopy, State, Task, topic_of};
 use crate::queues::disk::origin_of_moved;
 use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{
@@ -58,6 +58,8 @@ pub(super) struct Groups {
 pub(super) struct Review {
     /// The position of the last message that this pass over the group's queue has examined.
     after: Order,
+    /// If set, this pass leaves the messages behind this position to the group's only consumer.
+    pub(super) until: Option<Order>,
     /// Whether this pass drops the group's messages early, because other queues need the room.
     pub(super) needs_room: bool,
     dropped: usize,
@@ -108,7 +110,7 @@ impl Groups {
         }
     }
 
-    fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
+    pub(super) fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
         owned.name().starts_with(GROUP)
             && owned.activity().unattended_for(context.awake_time()) >= GROUP_ABANDONED_AFTER
             && (context.now >= self.keep_until || context.mesh.coverage() == Coverage::Complete)
@@ -183,7 +185,7 @@ impl Groups {
     /// Ends this tick's part of a pass that moves or drops a group's messages. An unfinished pass
     /// is stored for the next tick. A finished pass reports how many messages it has dropped.
     pub(super) fn end_review(&mut self, context: &mut Context, owned: &OwnedQueue, review: Review) {
-        match owned.store().after(review.after).next() {
+        match review.rest(owned).next() {
             None => review.report(context, owned.name()),
             Some(_) => drop(self.reviews.insert(owned.name().clone(), review)),
         }
@@ -283,7 +285,7 @@ impl Review {
             Some(_) => 0,
         };
         let mut waiting = Vec::new();
-        for (id, task) in owned.store().after(self.after).take(BATCH_IDS) {
+        for (id, task) in self.rest(owned).take(BATCH_IDS) {
             if left == 0 {
                 break;
             }
@@ -292,6 +294,12 @@ impl Review {
                 .extend((!matches!(task.state(), State::Uncommitted | State::Dead)).then_some(id));
         }
         by_fallback(queues, owned, &waiting)
+    }
+
+    /// The messages that this pass has yet to examine.
+    fn rest(self, owned: &OwnedQueue) -> impl Iterator<Item = (TaskId, &Task)> {
+        let later = owned.store().after(self.after);
+        later.take_while(move |(_, task)| self.until.is_none_or(|it| task.order <= it))
     }
 
     fn report(self, context: &mut Context, queue: &Bytes) {

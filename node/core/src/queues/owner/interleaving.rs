@@ -9,10 +9,12 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::former::Former;
 use super::queue::OwnedQueue;
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, State, Task};
+use crate::queues::disk::origin_of_moved;
 use crate::wire::queues::TaskId;
 
 /// Each delivery is compared with all queues. A step makes about so many comparisons.
@@ -29,6 +31,8 @@ struct Lane<'a> {
     may_commit: bool,
     /// Whether a former owner still sends earlier messages.
     is_incoming: bool,
+    /// Whether unknown messages follow those in `rest`.
+    is_cut: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -41,37 +45,81 @@ struct Head {
 impl QueueOwner {
     /// Delivers the ready messages of a group's queue, and of the queues that share its order.
     pub(in crate::queues) fn interleave(&mut self, context: &mut Context, queue: &Bytes) {
-        let consumer = self.queues.get(queue).and_then(OwnedQueue::only_consumer);
-        let mut names = consumer.map_or(Vec::new(), |it| self.queues_of(context, queue, it));
-        if !names.contains(queue) {
+        let Some(owned) = self.queues.get(queue) else {
+            return;
+        };
+        let is_attended = !owned.workers().is_empty();
+        let consumer = match is_attended {
+            true => owned.only_consumer(),
+            false => self.consumer_of_group(queue),
+        };
+        let Some(consumer) = consumer else {
+            self.give(context, queue, usize::MAX);
+            return;
+        };
+        let mut names = self.queues_of(context, queue, consumer);
+        if is_attended && !names.contains(queue) {
             names.push(queue.clone());
         }
-        if names.len() == 1 {
-            self.give(context, queue, usize::MAX);
+        let former = self.former_queues(context, queue, consumer, &names);
+        if names.len() <= 1 && former.is_empty() {
+            names
+                .iter()
+                .for_each(|it| _ = self.give(context, it, usize::MAX));
             return;
         }
 
+        names.extend(former.iter().map(|it| it.name.clone()));
         names
             .iter()
             .for_each(|it| _ = context.interleaved.remove(it));
-        let most = COMPARISONS.div_ceil(names.len());
-        let plan = self.plan(context, &names, most);
+        let (plan, has_more) = self.plan(context, &names, &former);
+        if self.execute(context, &plan, &names, &former) && has_more {
+            let last = plan.last().map_or(names.len() - 1, |it| *it);
+            context.steps.defer(&names[last], context.now);
+        }
+    }
+
+    /// Makes the planned deliveries. Returns whether it has made them all.
+    fn execute(
+        &mut self,
+        context: &mut Context,
+        plan: &[usize],
+        names: &[Bytes],
+        former: &[Former],
+    ) -> bool {
+        let mut inherited = Vec::from_iter(former.iter().map(|it| &it.messages[..]));
         for run in plan.chunk_by(|one, next| one == next) {
-            if self.give(context, &names[run[0]], run.len()) < run.len() {
-                return;
+            let name = &names[run[0]];
+            let Some(index) = run[0].checked_sub(names.len() - former.len()) else {
+                if self.give(context, name, run.len()) < run.len() {
+                    return false;
+                }
+                continue;
+            };
+            let (due, rest) = inherited[index].split_at(run.len());
+            inherited[index] = rest;
+            for messages in due.chunk_by(|one, next| one.1 == next.1) {
+                let ids = Vec::from_iter(messages.iter().map(|it| it.0));
+                let target = &messages[0].1;
+                self.inherit(context, name, target, &ids);
+                if self.give(context, target, ids.len()) < ids.len() {
+                    return false;
+                }
             }
         }
-        if plan.len() == most {
-            context.steps.defer(&names[plan[most - 1]], context.now);
-        }
+        true
+    }
+
+    /// The only consumer of some queue of `queue`'s group.
+    pub(super) fn consumer_of_group(&mut self, queue: &Bytes) -> Option<WorkerId> {
+        let mut all = self.queues.group_mut(queue);
+        all.find_map(|it| it.only_consumer())
     }
 
     /// Whether this queue without workers waits for the only consumer of its group's other queues.
     pub(super) fn awaits_consumer(&mut self, context: &Context, queue: &Bytes) -> bool {
-        let consumer = self
-            .queues
-            .group_mut(queue)
-            .find_map(|it| it.only_consumer());
+        let consumer = self.consumer_of_group(queue);
         consumer.is_some_and(|it| self.queues_of(context, queue, it).contains(queue))
     }
 
@@ -103,35 +151,57 @@ impl QueueOwner {
         names
     }
 
-    /// For each of the next deliveries, its queue as an index of `names`.
-    fn plan(&self, context: &Context, names: &[Bytes], most: usize) -> Vec<usize> {
-        let lanes = names.iter().map(|it| self.lane(context, it));
-        let mut lanes: Vec<Lane> = Option::from_iter(lanes).unwrap_or_default();
+    /// For each of the next deliveries, its queue as an index of `names`, which end with those of
+    /// `former`. Also returns whether another step could plan more.
+    fn plan(&self, context: &Context, names: &[Bytes], former: &[Former]) -> (Vec<usize>, bool) {
+        let own = names[..names.len() - former.len()].iter();
+        let own = own.map(|it| self.lane(context, it, None));
+        let inherited = former
+            .iter()
+            .map(|it| self.lane(context, &it.name, Some(it)));
+        let mut lanes: Vec<Lane> = Option::from_iter(own.chain(inherited)).unwrap_or_default();
 
-        let mut plan = Vec::new();
-        while plan.len() < most
-            && let Some(index) = next_lane(context, &lanes).filter(|it| lanes[*it].credit > 0)
-        {
+        let (mut plan, most) = (Vec::new(), COMPARISONS.div_ceil(names.len()));
+        while plan.len() < most && !lanes.iter().any(|it| it.is_cut && it.head.is_none()) {
+            let Some(index) = next_lane(context, &lanes).filter(|it| lanes[*it].credit > 0) else {
+                return (plan, false);
+            };
             lanes[index].credit -= 1;
             lanes[index].advance(context.now);
             plan.push(index);
         }
-        plan
+        (plan, true)
     }
 
     /// Returns `None` while the order within the queue is not settled.
-    fn lane(&self, context: &Context, queue: &Bytes) -> Option<Lane<'_>> {
+    fn lane<'a>(
+        &'a self,
+        context: &Context,
+        queue: &Bytes,
+        former: Option<&'a Former>,
+    ) -> Option<Lane<'a>> {
         let owned = self.queues.get(queue).filter(|it| it.is_settled(context))?;
         let store = owned.store();
+        let is_draining = match former {
+            Some(former) => !former.messages.is_empty(),
+            None => store.has_ready() || store.given() > 0,
+        };
         let capacity = || self.admission.capacity_of(context, &self.queues, queue);
         let mut lane = Lane {
             owned,
             head: None,
             rest: Box::new(store.ready_tasks()),
             credit: owned.free_credit(),
-            may_commit: store.has_ready() || store.given() > 0 || !capacity().is_full(store),
+            may_commit: is_draining || !capacity().is_full(store),
             is_incoming: context.incoming.precedes(queue),
+            is_cut: false,
         };
+        if let Some(former) = former {
+            let ids = former.messages.iter().map(|it| it.0);
+            lane.rest = Box::new(ids.map_while(|id| Some((id, store.get(id)?))));
+            lane.credit = if former.may_move { usize::MAX } else { 0 };
+            lane.is_cut = former.is_cut;
+        }
         lane.advance(context.now);
         Some(lane)
     }
@@ -140,7 +210,10 @@ impl QueueOwner {
 /// The lane whose head is due. Returns `None` if the due message is not ready yet.
 fn next_lane(context: &Context, lanes: &[Lane]) -> Option<usize> {
     let heads = (0..).zip(lanes).filter_map(|(at, it)| Some((at, it.head?)));
-    let (mut index, mut head) = heads.min_by_key(|(_, it)| (Reverse(it.age), it.id.number))?;
+    // A message that has moved here from a former prefix was due when it moved.
+    let moved = origin_of_moved(context.me);
+    let rank = |it: &Head| (it.id.origin != moved, Reverse(it.age), it.id.number);
+    let (mut index, mut head) = heads.min_by_key(|(_, it)| rank(it))?;
 
     // After a merge of copies, queues can disagree on the order of origins, and form a circle.
     for _ in lanes {

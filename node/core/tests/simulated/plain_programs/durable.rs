@@ -161,3 +161,47 @@ fn a_prefix_that_was_given_up_delays_only_one_start() {
     let numbers = world.read_numbers_for(member, Time::from_millis(500));
     assert_eq!(numbers, wanted(100..200));
 }
+
+/// A deployment changes the prefixes while 40 messages a second are published for a minute.
+fn change_prefixes(old: &[&str], new: &[&str], backlog: usize) -> Vec<usize> {
+    let mut world = World::new(0);
+    world.found_group(old);
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 0..backlog);
+    world.mesh.pass(seconds(1));
+
+    let member = world.member(new);
+    world.mesh.pass(seconds(1));
+    let mut numbers = Vec::new();
+    for first in (backlog..backlog + 2400).step_by(20) {
+        world.publish(publisher, first..first + 20);
+        numbers.extend(world.read_numbers_for(member, Time::from_millis(500)));
+    }
+    numbers
+}
+
+#[test]
+fn a_deployment_that_widens_the_prefixes_keeps_the_order() {
+    let numbers = change_prefixes(&PREFIXES[1..], &[""], 100);
+    let wanted = (0..2500).filter(|it| *it >= 100 || prefix_of(*it) != "raised");
+    assert_eq!(numbers, Vec::from_iter(wanted));
+}
+
+#[test]
+fn a_deployment_that_narrows_the_prefixes_keeps_the_order() {
+    let numbers = change_prefixes(&[""], &PREFIXES[1..], 10_000);
+    let wanted = (0..12_400).filter(|it| prefix_of(*it) != "raised");
+    assert_eq!(numbers, Vec::from_iter(wanted));
+}
+
+#[test]
+fn a_running_consumer_does_not_wait_for_the_lost_consumer_of_a_longer_prefix() {
+    let mut world = World::new(0);
+    let general = world.member(&[""]);
+    world.found_group(&["cleared"]);
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 0..100);
+    let numbers = world.read_numbers_for(general, seconds(2));
+    let wanted = (0..100).filter(|it| prefix_of(*it) != "cleared");
+    assert_eq!(numbers, Vec::from_iter(wanted));
+}

@@ -8,7 +8,10 @@ use crate::queues::context::Context;
 impl OwnedQueue {
     /// Gives ready tasks to workers, now or at the end of this input.
     pub(super) fn give(&mut self, context: &mut Context) {
-        if self.only_consumer().is_none() {
+        if self.workers().is_empty() && groups::parts(self.name()).is_some() {
+            // The consumer of another prefix may inherit these messages, or wait for their commit.
+            context.interleaved.insert(self.name().clone());
+        } else if self.only_consumer().is_none() {
             self.give_at_most(context, usize::MAX);
         } else if self.has_deliveries(context) {
             context.interleaved.insert(self.name().clone());

@@ -1,0 +1,185 @@
+//! Finds the messages that a group's only consumer inherits from prefixes without members, as after
+//! a deployment that has changed its prefixes.
+//!
+//! Each of them moves to the consumer's queue just when it is due in the group's order (see
+//! `interleaving.rs`). It enters ahead of the messages that were published to that queue.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::QueueOwner;
+use super::queue::OwnedQueue;
+use super::registry::Registry;
+use crate::mesh::WorkerId;
+use crate::names::groups::{RENEWAL_TIMEOUT, parts};
+use crate::queues::context::Context;
+use crate::queues::copy::{Order, State, topic_of};
+use crate::queues::sequences::ChangeSeq;
+use crate::queues::timers::GROUP_ABANDONED_AFTER;
+use crate::wire::queues::TaskId;
+
+/// The queue of a prefix without members, with the next messages that the consumer inherits.
+pub(super) struct Former {
+    pub(super) name: Bytes,
+    /// Each with the consumer's queue to which it moves.
+    pub(super) messages: Vec<(TaskId, Bytes)>,
+    /// Whether the search has ended before the end of the queue.
+    pub(super) is_cut: bool,
+    /// Whether the messages may move now. Otherwise, later ones wait for them.
+    pub(super) may_move: bool,
+    /// The consumer inherits no message up to this position.
+    pub(super) searched: Order,
+}
+
+/// The progress in each queue from which messages are inherited.
+#[derive(Debug, Default)]
+pub(super) struct Searches(BTreeMap<Bytes, Search>);
+
+#[derive(Debug, Default)]
+struct Search {
+    /// The consumer's queues. The search begins again if they change.
+    targets: Vec<Bytes>,
+    searched: Order,
+    /// The bytes that have moved since the replica was last up to date, and their last change.
+    moved_bytes: usize,
+    change: ChangeSeq,
+}
+
+impl Searches {
+    /// Forgets the queues that are gone, or have members again.
+    pub(super) fn review(&mut self, queues: &Registry) {
+        let is_unattended = |it: &OwnedQueue| it.workers().is_empty();
+        self.0
+            .retain(|name, _| queues.get(name).is_some_and(is_unattended));
+    }
+}
+
+impl Search {
+    /// The next messages that match one of the targets, as many as fit into one step.
+    fn next(&mut self, context: &Context, owned: &OwnedQueue, is_abandoned: bool) -> Former {
+        let most_bytes = context.limits.window_bytes.div_ceil(4);
+        if self.moved_bytes > 0 && owned.feeds().is_replicated(context, self.change) {
+            self.moved_bytes = 0;
+        }
+
+        let (mut messages, mut bytes, mut is_cut) = (Vec::new(), 0, false);
+        for (count, (id, task)) in owned.store().after(self.searched).enumerate() {
+            if task.state() == State::Uncommitted {
+                break;
+            }
+            is_cut = count == context.limits.step_tasks() || bytes >= most_bytes;
+            if is_cut {
+                break;
+            }
+            // The targets are sorted, so the last match has the longest prefix.
+            let topic = topic_of(&task.body);
+            let mut targets = self.targets.iter();
+            let target = targets.rfind(|it| topic.starts_with(prefix_of(it)));
+            match target.filter(|_| task.state() != State::Dead) {
+                Some(target) => {
+                    messages.push((id, target.clone()));
+                    bytes += task.cost();
+                }
+                None if messages.is_empty() => self.searched = task.order,
+                None => {}
+            }
+        }
+        Former {
+            name: owned.name().clone(),
+            messages,
+            is_cut,
+            may_move: is_abandoned && self.moved_bytes < most_bytes,
+            searched: self.searched,
+        }
+    }
+}
+
+impl QueueOwner {
+    /// The queues of `queue`'s group from which `consumer` inherits messages, if it is the group's
+    /// only consumer. It may still join the `awaited` queues itself.
+    pub(super) fn former_queues(
+        &mut self,
+        context: &Context,
+        queue: &Bytes,
+        consumer: WorkerId,
+        awaited: &[Bytes],
+    ) -> Vec<Former> {
+        let all = self.queues.group_mut(queue).map(|it| &*it);
+        let (unattended, own): (Vec<_>, Vec<_>) = all.partition(|it| it.workers().is_empty());
+        if unattended.is_empty() || own.iter().any(|it| it.only_consumer() != Some(consumer)) {
+            return Vec::new();
+        }
+        let now = context.awake_time();
+        let joined = own.iter().chain(&unattended);
+        let started_at = joined.filter_map(|it| it.joined_at(consumer)).min();
+
+        let mut found = Vec::new();
+        for owned in unattended {
+            let (name, absence) = (owned.name(), owned.activity().unattended_for(now));
+            // The prefix's members may yet return. Only a consumer that has started since they left
+            // waits for them, because it may be their successor.
+            let is_successor =
+                started_at.is_some_and(|it| now.since(it) < absence + RENEWAL_TIMEOUT);
+            let is_abandoned = self.groups.is_abandoned(context, owned);
+            let is_held = is_successor && absence < GROUP_ABANDONED_AFTER && context.owns(name);
+            if !is_abandoned && !is_held || owned.is_paused() || awaited.contains(name) {
+                continue;
+            }
+
+            let running = own.iter().filter(|it| !it.is_paused()).map(|it| it.name());
+            let targets = Vec::from_iter(running.filter(|it| overlap(it, name)).cloned());
+            if targets.is_empty() {
+                continue;
+            }
+            let search = self.searches.0.entry(name.clone()).or_default();
+            if search.targets != targets {
+                search.targets = targets;
+                search.searched = Order::default();
+            }
+            let former = search.next(context, owned, is_abandoned);
+            if !former.messages.is_empty() || former.is_cut || owned.store().uncommitted() > 0 {
+                found.push(former);
+            }
+        }
+        found
+    }
+
+    /// Up to which position a queue's messages may move or be dropped regardless of their order.
+    /// `None` if that applies to all.
+    pub(super) fn unordered_until(&mut self, context: &Context, queue: &Bytes) -> Option<Order> {
+        let consumer = self.consumer_of_group(queue);
+        let all = consumer.map_or(Vec::new(), |it| self.former_queues(context, queue, it, &[]));
+        let former = all.iter().find(|it| it.name == queue);
+        former.map(|it| it.searched)
+    }
+
+    /// Moves the next inherited messages of the queue `from` to the consumer's queue `to`.
+    pub(super) fn inherit(
+        &mut self,
+        context: &mut Context,
+        from: &Bytes,
+        to: &Bytes,
+        ids: &[TaskId],
+    ) {
+        self.copy_to_sibling(context, from, to, ids);
+        let Some(owned) = self.queues.get_mut(from) else {
+            return;
+        };
+        let bytes: usize = ids.iter().map(|id| owned.store().cost(*id)).sum();
+        owned.forget(context, ids);
+
+        let search = self.searches.0.entry(from.clone()).or_default();
+        search.moved_bytes += bytes;
+        search.change = owned.feeds().last_change();
+    }
+}
+
+fn prefix_of(queue: &[u8]) -> &[u8] {
+    parts(queue).unwrap_or_default().1
+}
+
+/// Whether some topic matches the prefixes of both queues of a group.
+fn overlap(one: &[u8], other: &[u8]) -> bool {
+    one.starts_with(other) || other.starts_with(one)
+}
