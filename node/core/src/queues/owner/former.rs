@@ -56,19 +56,22 @@ impl Searches {
 }
 
 impl Search {
-    /// The next messages that match one of the targets, as many as fit into one step.
-    fn next(&mut self, context: &Context, owned: &OwnedQueue, is_abandoned: bool) -> Former {
-        let most_bytes = context.limits.window_bytes.div_ceil(4);
+    /// The next messages that match one of the targets, as many as fit into one step. The consumer
+    /// has room for `credit` of them. That is `None` while they must stay in this queue.
+    fn next(&mut self, context: &Context, owned: &OwnedQueue, credit: Option<usize>) -> Former {
+        let most_bytes = step_bytes(context);
         if self.moved_bytes > 0 && owned.feeds().is_replicated(context, self.change) {
             self.moved_bytes = 0;
         }
+        let credit = credit.filter(|_| self.moved_bytes < most_bytes);
 
         let (mut messages, mut bytes, mut is_cut) = (Vec::new(), 0, false);
         for (count, (id, task)) in owned.store().after(self.searched).enumerate() {
             if task.state() == State::Uncommitted {
                 break;
             }
-            is_cut = count == context.limits.step_tasks() || bytes >= most_bytes;
+            let has_enough = messages.len() > credit.unwrap_or(0) || bytes >= most_bytes;
+            is_cut = has_enough || count == context.limits.step_tasks();
             if is_cut {
                 break;
             }
@@ -89,7 +92,7 @@ impl Search {
             name: owned.name().clone(),
             messages,
             is_cut,
-            may_move: is_abandoned && self.moved_bytes < most_bytes,
+            may_move: credit.is_some(),
             searched: self.searched,
         }
     }
@@ -115,7 +118,7 @@ impl QueueOwner {
         let started_at = joined.filter_map(|it| it.joined_at(consumer)).min();
 
         let mut found = Vec::new();
-        for owned in unattended {
+        for owned in unattended.into_iter().filter(|it| it.store().len() > 0) {
             let (name, absence) = (owned.name(), owned.activity().unattended_for(now));
             // The prefix's members may yet return. Only a consumer that has started since they left
             // waits for them, because it may be their successor.
@@ -137,7 +140,8 @@ impl QueueOwner {
                 search.targets = targets;
                 search.searched = Order::default();
             }
-            let former = search.next(context, owned, is_abandoned);
+            let credit = is_abandoned.then(|| own.iter().map(|it| it.free_credit()).sum());
+            let former = search.next(context, owned, credit);
             if !former.messages.is_empty() || former.is_cut || owned.store().uncommitted() > 0 {
                 found.push(former);
             }
@@ -151,6 +155,7 @@ impl QueueOwner {
         let consumer = self.consumer_of_group(queue);
         let all = consumer.map_or(Vec::new(), |it| self.former_queues(context, queue, it, &[]));
         let former = all.iter().find(|it| it.name == queue);
+        let former = former.filter(|it| !it.messages.is_empty() || it.is_cut);
         former.map(|it| it.searched)
     }
 
@@ -172,7 +177,17 @@ impl QueueOwner {
         let search = self.searches.0.entry(from.clone()).or_default();
         search.moved_bytes += bytes;
         search.change = owned.feeds().last_change();
+        if search.moved_bytes >= step_bytes(context)
+            && let Some(journal) = &mut context.journal
+        {
+            journal.hurry(from, search.change);
+        }
     }
+}
+
+/// How many bytes may move before the replica has them.
+fn step_bytes(context: &Context) -> usize {
+    context.limits.window_bytes.div_ceil(4)
 }
 
 fn prefix_of(queue: &[u8]) -> &[u8] {

@@ -314,11 +314,14 @@ impl Review {
 }
 
 /// The other queues of `queue`'s group that have clients. A group has one queue for each topic
-/// prefix, and the result is sorted by these prefixes.
+/// prefix, and the result is sorted by these prefixes. It is empty while `queue` is paused, because
+/// a move would deliver its messages.
 fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a Bytes> {
     let all = name(parts(queue).unwrap_or_default().0, b"");
     let others = queues.all().range(all.clone()..);
     let others = others.take_while(move |(name, _)| name.starts_with(&all));
+    let is_paused = queues.get(queue).is_some_and(OwnedQueue::is_paused);
+    let others = others.take_while(move |_| !is_paused);
     let others = others.filter(move |(name, it)| *name != queue && !it.workers().is_empty());
     others.map(|(name, _)| name)
 }
@@ -353,7 +356,7 @@ mod tests {
     use super::*;
     use crate::mesh::{ClientId, Instance};
     use crate::output::Grouped;
-    use crate::queues::{Limits, Queues};
+    use crate::queues::{Limits, Operation, Queues};
 
     fn grouped(receipt: Option<crate::output::Receipt>) -> Grouped {
         Grouped {
@@ -383,6 +386,17 @@ mod tests {
         (45..47).for_each(|at| queues.handle_timeout(second(at)));
         assert_eq!(queues.stats().given, 6);
         assert_eq!(queues.stats().counts.unclaimed, 0);
+    }
+
+    #[test]
+    fn messages_of_a_paused_prefix_do_not_move() {
+        let mut queues = Queues::new(Instance(1), Limits::default());
+        let (queue, second) = (grouped(None).queue, Time::from_secs);
+        queues.handle_grouped(&vec![grouped(None); 5], second(0));
+        queues.operate(&queue, Operation::Pause(second(1)), second(1));
+        queues.handle_member(ClientId(2), name(b"g", b""), Some(9), false, second(1));
+        (1..45).for_each(|at| queues.handle_timeout(second(at)));
+        assert_eq!((queues.stats().ready, queues.stats().given), (5, 0));
     }
 
     #[test]
