@@ -365,13 +365,22 @@ fn a_group_keeps_its_messages_while_its_members_node_drains() {
 
 #[test]
 fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
+    assert_eq!(moved_to_members(&[7, 8]), 2000);
+    // The only member inherits them as it has room, which keeps their order.
+    assert_eq!(moved_to_members(&[7]), 2);
+}
+
+/// How many of 2000 messages move to these members. The replica must have each at all times.
+fn moved_to_members(members: &[u32]) -> usize {
     let mut net = Net::new(2, Limits::default());
     let owners = owners("$group.g", &nodes(2));
     let (owner, replica) = (owners[0], owners[1]);
     let longer = groups::name(b"g", b"A");
-    net.at(owner, |it, now| {
-        it.handle_member(ClientId(7), group(), Some(1), false, now);
-    });
+    for member in members {
+        net.at(owner, |it, now| {
+            it.handle_member(ClientId(*member), group(), Some(1), false, now);
+        });
+    }
     let grouped = Grouped {
         queue: longer.clone(),
         body: message(&[b"A"]),
@@ -382,7 +391,7 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
         it.handle_grouped(&vec![grouped; 2000], now)
     });
     net.carry_all();
-    let mut added = 0;
+    let (mut added, mut gone) = (0, 0);
     for _ in 0..310 {
         net.wait(ms(100));
         while let Some(message) = net.at(owner, |it, _| it.take_message(Instance(replica))) {
@@ -392,7 +401,10 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
                         assert!(tasks.len() < 1000, "{} in one message", tasks.len());
                         added += tasks.len();
                     }
-                    Change::Gone(_) if *queue == longer => assert_eq!(added, 2000),
+                    Change::Gone(ids) if *queue == longer => {
+                        gone += ids.len();
+                        assert!(gone <= added, "{gone} are gone, and {added} were added");
+                    }
                     _ => {}
                 }
             }
@@ -402,7 +414,7 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
         }
         net.carry(replica, owner);
     }
-    assert_eq!(added, 2000);
+    added
 }
 
 #[test]
