@@ -38,12 +38,14 @@ impl Limits {
 
     pub(super) fn of_process(memory_limit: Option<usize>) -> Self {
         #[cfg(unix)]
-        let hard = rustix::process::getrlimit(rustix::process::Resource::Data).current;
+        let hard = rustix::process::getrlimit(rustix::process::Resource::Data)
+            .current
+            .unwrap_or(u64::MAX);
         #[cfg(not(unix))]
-        let hard = None;
+        let hard = u64::MAX;
         memory_limit.map_or(Self::NONE, |soft| Self {
             soft: soft as u64,
-            hard: hard.unwrap_or(u64::MAX),
+            hard,
         })
     }
 
