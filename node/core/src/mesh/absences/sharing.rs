@@ -63,6 +63,11 @@ impl Absences {
                 continue;
             }
             let it = self.processes.entry(id).or_insert(Process::of(id));
+            // A newer statement shows that the process has run since it seemed gone. Its former
+            // absence must not count towards giving up its data.
+            if it.away.is_some() && record.statement.version > it.record.statement.version {
+                it.away = Some((now, age));
+            }
             it.record.merge(&record);
             if id == from {
                 it.is_current |= it.away.is_some() && mesh.gap_of(id) != Some(Gap::Pause);

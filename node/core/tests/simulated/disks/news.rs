@@ -160,3 +160,24 @@ fn a_node_that_was_alone_with_min_copies_has_spoiled_no_cursor() {
     set(&mut stored, node, "b");
     assert_eq!(follow(&mut stored, node, &mut cursor), "ok b");
 }
+
+#[test]
+fn a_node_whose_link_returns_before_its_gossip_has_spoiled_no_cursor() {
+    let (mut stored, node, mut cursor) = left_alone(2);
+    // After a pause, the others cannot vouch for the last statement of the absent node.
+    stored.mesh.wait(Time::from_secs(5));
+    stored.pass(5);
+
+    stored.mesh.unheard.clear();
+    let pairs = std::mem::take(&mut stored.mesh.separated);
+    stored.mesh.update_view(node);
+    for (from, to) in pairs {
+        stored.mesh.input(to, Input::LinkAccepted(Instance(from)));
+        stored.mesh.link(from, to);
+    }
+    stored.pass(2);
+    stored.view_at_once();
+    stored.pass(10);
+    set(&mut stored, node, "b");
+    assert_eq!(follow(&mut stored, node, &mut cursor), "ok b");
+}
