@@ -1,6 +1,7 @@
 //! Starts the drain of a node, limits its time, and reports its result. The core takes its steps.
 
 mod account;
+mod verdict;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,11 +9,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 pub use zmesh_core::life::{Act, Facts, Steps};
 use zmesh_core::pubsub::DropReason;
-use zmesh_core::stats::Amount;
 
 use self::account::{
     Circumstances, Remaining, Unread, failure_text, log_result, log_waiting, lost_disk_text,
 };
+use self::verdict::{Ending, Verdict};
 use crate::driver::{DataHandle, Driver};
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -214,43 +215,29 @@ impl Drain {
     async fn conclude(&self, is_complete: bool) -> Result<(), String> {
         let unread = self.data.ask(Unread::of).await.unwrap_or_default();
         let is_disk_lost = self.data.ask(Driver::update_disk_loss).await == Some(true);
-        let is_alone = |driver: &Driver| driver.read(|core| core.mesh().live().is_empty());
-        let is_alone = self.data.ask(is_alone).await == Some(true);
         let Some(mut report) = self.report("leaving").await else {
             return Ok(());
         };
-        // The last step has found all data safe. If another node has left since, this one has taken
-        // up its parked copies again, and these stay on its disk.
-        let has_disk = |driver: &Driver| driver.read(|core| core.mesh().has_intact_disk());
-        if is_complete && !is_disk_lost && self.data.ask(has_disk).await == Some(true) {
-            report.tasks = 0;
-            report.topics = 0;
-        }
-        let left = [report.undone, report.unacked, report.queued];
-        let nothing_left = left == [Amount::default(); 3]
-            && report.requests == 0
-            && report.topics == 0
-            && !report.unsynced
-            && report.clients.is_empty();
-        // Without another node, nobody can take tasks and values, however long this one waits.
-        let is_stranded = report.tasks > 0 || is_alone && report.topics > 0;
-        let abandoned = |driver: &Driver| driver.read(|core| core.values().topics_abandoned());
-        let abandoned = self.data.ask(abandoned).await.unwrap_or_default();
-        report.topics = report.topics.max(abandoned as u64);
-        let needed_disk = is_disk_lost && report.tasks + report.topics > 0;
-        let has_delivered = is_complete && !unread.has_backlog;
-        let drained = (has_delivered || nothing_left) && !is_stranded && !needed_disk;
-        report.state = if drained { "drained" } else { "cut_short" }.into();
-        report.waits_for.clear();
-
-        let result = if drained {
-            Ok(())
-        } else if needed_disk {
-            Err(lost_disk_text(&report))
-        } else {
-            let circumstances = self.data.ask(Circumstances::of).await;
-            Err(failure_text(&report, circumstances.unwrap_or_default()))
+        let ending = Ending {
+            is_complete,
+            is_disk_lost,
+            has_backlog: unread.has_backlog,
+            ..self.data.ask(Ending::of).await.unwrap_or_default()
         };
+        let result = match ending.judge(&mut report) {
+            Verdict::Drained => Ok(()),
+            Verdict::NeededDisk => Err(lost_disk_text(&report)),
+            Verdict::CutShort => {
+                let circumstances = self.data.ask(Circumstances::of).await;
+                Err(failure_text(&report, circumstances.unwrap_or_default()))
+            }
+        };
+        report.state = if result.is_ok() {
+            "drained".into()
+        } else {
+            "cut_short".into()
+        };
+        report.waits_for.clear();
         unread.count_as_dropped(&mut report);
         report.abandoned = self.data.ask(account::abandoned).await.unwrap_or_default();
         log_result(&report);
