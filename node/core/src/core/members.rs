@@ -18,6 +18,7 @@ impl Core {
         router.count_unheard(&self.base.context.mesh, is_cut_off, has_met_all);
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
+        queues.note_presence(router.presence(), now);
     }
 
     pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {

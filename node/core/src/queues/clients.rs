@@ -288,6 +288,16 @@ impl Queues {
         self.owner.note_durable_groups(is_durable);
     }
 
+    /// Notes for each queue of the groups with several prefixes whether it has members now.
+    pub(crate) fn note_presence<'a>(
+        &mut self,
+        queues: impl Iterator<Item = (&'a Bytes, bool)> + Clone,
+        now: Time,
+    ) {
+        let now = self.context.mesh.awake_time(now);
+        self.owner.presence.observe(queues, now);
+    }
+
     /// Whether a client is a worker.
     pub fn works(&self, client: ClientId) -> bool {
         self.workers.works(client)

@@ -17,6 +17,7 @@ mod jobs;
 mod moves;
 mod operations;
 mod outboxes;
+mod presence;
 mod queue;
 mod registry;
 mod releases;
@@ -33,6 +34,7 @@ use self::groups::Groups;
 pub(super) use self::inquiries::Asker;
 use self::inquiries::Unconfirmed;
 use self::moves::Moves;
+use self::presence::Presence;
 use self::queue::{OwnedQueue, Source};
 use self::registry::Registry;
 use super::Limits;
@@ -56,6 +58,7 @@ pub(super) struct QueueOwner {
     admission: Admission,
     groups: Groups,
     searches: Searches,
+    pub(super) presence: Presence,
     moves: Moves,
     unconfirmed: Unconfirmed,
     /// The queue for which this node last asked a former owner to send more pieces of a hand-off.
@@ -70,6 +73,7 @@ impl QueueOwner {
             admission: Admission::new(limits),
             groups: Groups::default(),
             searches: Searches::default(),
+            presence: Presence::default(),
             moves: Moves::default(),
             unconfirmed: Unconfirmed::default(),
             asked: Bytes::new(),
@@ -310,17 +314,18 @@ impl QueueOwner {
         }
         let mut gone = Vec::new();
         for (fallback, tasks) in review.next(context, &self.queues, queue) {
-            if let Some(fallback) = fallback {
-                self.copy_to_sibling(context, queue, &fallback, &tasks);
-            } else if !self.groups.give_up(
-                context,
-                &self.queues.all()[queue],
-                tasks.len(),
-                &mut review,
-            ) {
-                continue;
+            match fallback {
+                // A move would deliver the messages of a paused queue.
+                Some(_) if self.queues.all()[queue].is_paused() => {}
+                Some(fallback) => {
+                    self.copy_to_sibling(context, queue, &fallback, &tasks);
+                    gone.extend(tasks);
+                }
+                None => {
+                    let (groups, queues) = (&mut self.groups, &self.queues);
+                    gone.extend(groups.give_up(context, queues, queue, tasks, &mut review));
+                }
             }
-            gone.extend(tasks);
         }
         // Remove the moved messages from this queue only now, after they have entered the group's
         // other queues. In this order, the replica's node has each message at all times.

@@ -90,6 +90,20 @@ impl Groups {
         }
     }
 
+    /// The queues of the groups with several prefixes, and whether each has clients.
+    pub(crate) fn presence<'a>(
+        &'a mut self,
+        nodes: &PrefixIndex,
+    ) -> impl Iterator<Item = (&'a Bytes, bool)> + Clone + use<'a> {
+        self.refresh(nodes);
+        let by_group = self.groups.chunk_by(|one, next| one == next);
+        let has_several = by_group.flat_map(|it| std::iter::repeat_n(it.len() > 1, it.len()));
+        let queues = self.names.iter().zip(&self.departures).zip(has_several);
+        queues.filter_map(|((name, departure), has_several)| {
+            has_several.then_some((name, departure.is_none()))
+        })
+    }
+
     /// Matches published messages against the groups. Returns one entry for each message and each
     /// matching group, with the work queue into which the message must be pushed.
     pub(crate) fn share_out(

@@ -55,6 +55,11 @@ impl Router {
         has_credit(&self.context.nodes, name) || self.has_expired(name)
     }
 
+    /// The queues of the groups with several prefixes, and whether each has members.
+    pub(crate) fn presence(&mut self) -> impl Iterator<Item = (&Bytes, bool)> + Clone {
+        self.origin.groups.presence(&self.context.nodes)
+    }
+
     fn has_expired(&self, name: &[u8]) -> bool {
         announcement(name).is_some_and(|it| !self.context.nodes.ids_of(&it).is_empty())
     }

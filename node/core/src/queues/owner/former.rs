@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::groups::prefix_of;
 use super::queue::OwnedQueue;
 use super::registry::Registry;
 use crate::mesh::WorkerId;
-use crate::names::groups::{RENEWAL_TIMEOUT, parts};
+use crate::names::groups::RENEWAL_TIMEOUT;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, State, topic_of};
 use crate::queues::sequences::ChangeSeq;
@@ -115,16 +116,20 @@ impl QueueOwner {
         }
         let now = context.awake_time();
         let joined = own.iter().chain(&unattended);
-        let started_at = joined.filter_map(|it| it.joined_at(consumer)).min();
+        let joined = joined.filter_map(|it| it.joined_at(consumer));
+        let attended = own.iter().map(|it| it.name());
+        let attended = attended.filter_map(|it| self.presence.attended_since(it));
+        let started_at = joined.chain(attended).min();
 
         let mut found = Vec::new();
         for owned in unattended.into_iter().filter(|it| it.store().len() > 0) {
-            let (name, absence) = (owned.name(), owned.activity().unattended_for(now));
+            let (name, absence_here) = (owned.name(), owned.activity().unattended_for(now));
+            let absence = absence_here.max(self.presence.absence(name, now));
             // The prefix's members may yet return. Only a consumer that has started since they left
             // waits for them, because it may be their successor.
             let is_successor =
                 started_at.is_some_and(|it| now.since(it) < absence + RENEWAL_TIMEOUT);
-            let is_abandoned = self.groups.is_abandoned(context, owned);
+            let is_abandoned = self.groups.is_abandoned_after(context, owned, absence);
             let is_held = is_successor && absence < GROUP_ABANDONED_AFTER && context.owns(name);
             if !is_abandoned && !is_held || owned.is_paused() || awaited.contains(name) {
                 continue;
@@ -136,11 +141,15 @@ impl QueueOwner {
                 continue;
             }
             let search = self.searches.0.entry(name.clone()).or_default();
-            if search.targets != targets {
+            // The pieces of a former owner enter ahead of the messages that are here.
+            let is_arriving =
+                context.incoming.contains(name) && absence_here < GROUP_ABANDONED_AFTER;
+            if search.targets != targets || is_arriving {
                 search.targets = targets;
                 search.searched = Order::default();
             }
-            let credit = is_abandoned.then(|| own.iter().map(|it| it.free_credit()).sum());
+            let may_move = is_abandoned && !is_arriving;
+            let credit = may_move.then(|| own.iter().map(|it| it.free_credit()).sum());
             let former = search.next(context, owned, credit);
             if !former.messages.is_empty() || former.is_cut || owned.store().uncommitted() > 0 {
                 found.push(former);
@@ -188,10 +197,6 @@ impl QueueOwner {
 /// How many bytes may move before the replica has them.
 fn step_bytes(context: &Context) -> usize {
     context.limits.window_bytes.div_ceil(4)
-}
-
-fn prefix_of(queue: &[u8]) -> &[u8] {
-    parts(queue).unwrap_or_default().1
 }
 
 /// Whether some topic matches the prefixes of both queues of a group.

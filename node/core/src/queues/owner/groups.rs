@@ -29,9 +29,9 @@ const SHORT_BACKLOG: usize = 1000;
 
 /// Decides whether to move or drop the messages in a group's queue that has lost all its clients.
 ///
-/// **Invariant:** a message is dropped only if no client of the group subscribes to another prefix
-/// that matches it, and no client may be hidden by a network partition. Each dropped message is
-/// counted. Each moved message gets a unique new task id.
+/// **Invariant:** a message is dropped only if no other prefix of the group that matches it has
+/// clients or still waits for them, and no client may be hidden by a network partition. Each
+/// dropped message is counted. Each moved message gets a unique new task id.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     /// The counter for the new task ids that messages get when they move to another queue of their
@@ -111,8 +111,19 @@ impl Groups {
     }
 
     pub(super) fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
+        let absence = owned.activity().unattended_for(context.awake_time());
+        self.is_abandoned_after(context, owned, absence)
+    }
+
+    /// The same for a queue whose clients have been gone for `absence`.
+    pub(super) fn is_abandoned_after(
+        &self,
+        context: &Context,
+        owned: &OwnedQueue,
+        absence: Time,
+    ) -> bool {
         owned.name().starts_with(GROUP)
-            && owned.activity().unattended_for(context.awake_time()) >= GROUP_ABANDONED_AFTER
+            && absence >= GROUP_ABANDONED_AFTER
             && (context.now >= self.keep_until || context.mesh.coverage() == Coverage::Complete)
             && context.owns(owned.name())
     }
@@ -147,8 +158,12 @@ impl Groups {
             return None;
         }
         let backlogs = queues.active().filter(|it| it.store().open().items > 0);
+        let is_claimed = |it: &OwnedQueue| {
+            it.is_paused() && attended_siblings(queues, it.name()).next().is_some()
+                || !self.awaited_heirs(context, queues, it, true).is_empty()
+        };
         let oldest = backlogs
-            .filter(is_abandoned)
+            .filter(|it| is_abandoned(it) && !is_claimed(it))
             .max_by_key(|it| it.activity().unattended_for(context.awake_time()))?;
         Some(oldest.name().clone())
     }
@@ -174,6 +189,7 @@ impl Groups {
             false => GROUP_ABANDONED_AFTER,
         };
         let may_move = context.awake_time() >= owned.activity().reviewed_at() + pause
+            && !owned.is_paused()
             && attended_siblings(queues, queue).next().is_some();
         let is_due = may_move || needs_room || self.has_ended(context, owned);
         begun.or(is_due.then_some(Review {
@@ -210,22 +226,47 @@ impl Groups {
             && !self.may_return(context.now)
     }
 
-    /// Decides whether a group's queue without clients drops the `messages` that no other queue of
-    /// the group can take. If so, counts them as dropped and returns `true`. The caller removes
-    /// them.
+    /// The prefixes that inherit messages of `owned` if their clients return. These clients have
+    /// left later than those of `owned`, and their own backlog would not be dropped yet.
+    fn awaited_heirs<'a>(
+        &self,
+        context: &Context,
+        queues: &'a Registry,
+        owned: &OwnedQueue,
+        needs_room: bool,
+    ) -> Vec<&'a [u8]> {
+        let absence = |it: &OwnedQueue| it.activity().unattended_for(context.awake_time());
+        let is_over = |it: &OwnedQueue| match needs_room {
+            true => self.is_abandoned(context, it),
+            false => self.has_ended(context, it),
+        };
+        siblings(queues, owned.name())
+            .filter(|it| it.workers().is_empty() && absence(it) < absence(owned) && !is_over(it))
+            .map(|it| prefix_of(it.name()))
+            .collect()
+    }
+
+    /// Decides which of these `messages` a group's queue without clients drops. No other queue of
+    /// the group can take them now. Counts the result as dropped, and the caller removes it.
     pub(super) fn give_up(
         &mut self,
-        context: &mut Context,
-        owned: &OwnedQueue,
-        messages: usize,
+        context: &Context,
+        queues: &Registry,
+        queue: &Bytes,
+        mut messages: Vec<TaskId>,
         review: &mut Review,
-    ) -> bool {
-        let is_due = review.needs_room || self.has_ended(context, owned);
-        if is_due {
-            self.unclaimed += messages as u64;
-            review.dropped += messages;
+    ) -> Vec<TaskId> {
+        let owned = &queues.all()[queue];
+        if !review.needs_room && !self.has_ended(context, owned) {
+            return Vec::new();
         }
-        is_due
+        let heirs = self.awaited_heirs(context, queues, owned, review.needs_room);
+        let has_heir = |task: &Task| heirs.iter().any(|it| topic_of(&task.body).starts_with(it));
+        messages.retain(|id| !owned.store().get(*id).is_some_and(has_heir));
+
+        self.unclaimed += messages.len() as u64;
+        review.dropped += messages.len();
+        messages
     }
 
     /// Copies the tasks `ids` into pieces for another queue of the same group, which has the same
@@ -313,17 +354,24 @@ impl Review {
     }
 }
 
-/// The other queues of `queue`'s group that have clients. A group has one queue for each topic
-/// prefix, and the result is sorted by these prefixes. It is empty while `queue` is paused, because
-/// a move would deliver its messages.
-fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a Bytes> {
+/// The other queues of `queue`'s group. A group has one queue for each topic prefix, and the result
+/// is sorted by these prefixes.
+fn siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a OwnedQueue> {
     let all = name(parts(queue).unwrap_or_default().0, b"");
     let others = queues.all().range(all.clone()..);
     let others = others.take_while(move |(name, _)| name.starts_with(&all));
-    let is_paused = queues.get(queue).is_some_and(OwnedQueue::is_paused);
-    let others = others.take_while(move |_| !is_paused);
-    let others = others.filter(move |(name, it)| *name != queue && !it.workers().is_empty());
-    others.map(|(name, _)| name)
+    others.filter(move |it| it.0 != queue).map(|it| it.1)
+}
+
+/// The names of the [`siblings`] that have clients.
+fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a Bytes> {
+    let attended = siblings(queues, queue).filter(|it| !it.workers().is_empty());
+    attended.map(OwnedQueue::name)
+}
+
+/// The topic prefix of a group's queue.
+pub(super) fn prefix_of(queue: &[u8]) -> &[u8] {
+    parts(queue).unwrap_or_default().1
 }
 
 /// Finds a new queue for each of these messages of a group. Among the group's other queues that
@@ -352,70 +400,4 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::mesh::{ClientId, Instance};
-    use crate::output::Grouped;
-    use crate::queues::{Limits, Operation, Queues};
-
-    fn grouped(receipt: Option<crate::output::Receipt>) -> Grouped {
-        Grouped {
-            queue: Bytes::from_static(b"$group.g A"),
-            body: Bytes::from_static(b"\0\x01A"),
-            receipt,
-            publisher: None,
-        }
-    }
-
-    #[test]
-    fn messages_of_an_abandoned_prefix_go_to_members_with_a_shorter_one() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let queue = grouped(None).queue;
-        let shorter = name(b"g", b"");
-        let second = Time::from_secs;
-        // Begin the grace period that follows a node's start. Groups drop no messages during it,
-        // but must still move them to queues that have clients.
-        queues.keep_groups(Time::MAX, second(0));
-        queues.handle_member(ClientId(1), queue.clone(), Some(9), false, second(0));
-        queues.handle_client_closed(ClientId(1), second(10));
-        queues.handle_grouped(&vec![grouped(None); 5], second(10));
-        queues.handle_member(ClientId(2), shorter, Some(9), false, second(11));
-        (11..45).for_each(|at| queues.handle_timeout(second(at)));
-        assert_eq!(queues.stats().given, 5);
-        queues.handle_grouped(&[grouped(None)], second(45));
-        (45..47).for_each(|at| queues.handle_timeout(second(at)));
-        assert_eq!(queues.stats().given, 6);
-        assert_eq!(queues.stats().counts.unclaimed, 0);
-    }
-
-    #[test]
-    fn messages_of_a_paused_prefix_do_not_move() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let (queue, second) = (grouped(None).queue, Time::from_secs);
-        queues.handle_grouped(&vec![grouped(None); 5], second(0));
-        queues.operate(&queue, Operation::Pause(second(1)), second(1));
-        queues.handle_member(ClientId(2), name(b"g", b""), Some(9), false, second(1));
-        (1..45).for_each(|at| queues.handle_timeout(second(at)));
-        assert_eq!((queues.stats().ready, queues.stats().given), (5, 0));
-    }
-
-    #[test]
-    fn a_message_that_was_published_twice_is_one_task_of_a_group() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let topic = format!("$zmesh.once {:032x} A", 7);
-        let mut body = vec![0, topic.len() as u8];
-        body.extend_from_slice(topic.as_bytes());
-        let message = |queue: &'static str| Grouped {
-            queue: queue.into(),
-            body: body.clone().into(),
-            receipt: None,
-            publisher: None,
-        };
-        queues.handle_grouped(&vec![message("$group.g A"); 2], Time::ZERO);
-        assert_eq!(queues.stats().ready, 1);
-        // Send the same body twice to a plain work queue. Both become tasks, because such a queue
-        // ignores an idempotency key in the body.
-        queues.handle_grouped(&vec![message("jobs"); 2], Time::ZERO);
-        assert_eq!(queues.stats().ready, 3);
-    }
-}
+mod tests;

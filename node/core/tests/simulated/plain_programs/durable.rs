@@ -205,3 +205,32 @@ fn a_running_consumer_does_not_wait_for_the_lost_consumer_of_a_longer_prefix() {
     let wanted = (0..100).filter(|it| prefix_of(*it) != "cleared");
     assert_eq!(numbers, Vec::from_iter(wanted));
 }
+
+/// The group's only consumer has widened its prefix so long ago that the former queue is dormant.
+fn widened_long_ago() -> (World, At) {
+    let mut world = World::new(0);
+    world.found_group(&["cleared"]);
+    let member = world.member(&[""]);
+    world.mesh.pass(seconds(700));
+    (world, member)
+}
+
+#[test]
+fn a_quiet_former_prefix_keeps_its_place_in_the_order() {
+    let (mut world, member) = widened_long_ago();
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 0..100);
+    let numbers = world.read_numbers_for(member, seconds(2));
+    assert_eq!(numbers, Vec::from_iter(0..100));
+}
+
+#[test]
+fn a_new_owner_does_not_wait_again_for_a_former_prefix() {
+    let (mut world, member) = widened_long_ago();
+    world.mesh.end(world.owner);
+    world.mesh.pass(seconds(4));
+    let publisher = world.open(world.near, ClientKind::Publisher);
+    world.publish(publisher, 0..100);
+    let numbers = world.read_numbers_for(member, seconds(2));
+    assert_eq!(numbers, Vec::from_iter(0..100));
+}
