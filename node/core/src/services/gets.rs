@@ -69,9 +69,9 @@ struct Open {
     /// When the get times out. This is postponed whenever values arrive, and while the get waits
     /// for its client to read.
     until: Time,
-    /// Whether the last page has brought nothing new. The get then times out even while it waits
-    /// for its turn.
-    is_stuck: bool,
+    /// The nodes whose pages have brought nothing new since the last progress. Waiting for another
+    /// turn at one of them does not postpone the timeout.
+    fruitless: Vec<Instance>,
     /// The number of values that the get has found.
     count: u64,
     /// The last values that are collected for the single reply to a REQ socket. `page_bytes` is
@@ -117,10 +117,11 @@ impl Open {
     /// whose values are outdated or which that node may no longer own.
     fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
         let (mut found, now) = (Vec::new(), context.now);
-        self.is_stuck =
-            !(self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it));
-        if !self.is_stuck {
+        if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
             self.until = now + GET_TIMEOUT;
+            self.fruitless.clear();
+        } else if !self.fruitless.contains(&page.0) {
+            self.fruitless.push(page.0);
         }
         self.count += found.len() as u64;
         if self.is_paged() {
@@ -195,7 +196,7 @@ impl Gets {
                 is_exact: get.is_exact,
             },
             until: context.now + GET_TIMEOUT,
-            is_stuck: false,
+            fruitless: Vec::new(),
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
@@ -372,12 +373,11 @@ impl Gets {
             let has_room = self.has_room(context, at);
             let open = &mut self.open[at];
             let reader = &open.reading.reader;
-            let mut answering = self.turns.answering(context.now);
-            let is_due = !reader.is_waiting() && !has_room;
-            if !open.is_stuck && answering.any(|node| is_due || reader.wants(node)) {
+            let is_due = !reader.is_waiting() && !has_room && open.fruitless.is_empty();
+            let awaits = |node| is_due || reader.wants(node) && !open.fruitless.contains(&node);
+            if self.turns.answering(context.now).any(awaits) {
                 open.until = context.now + GET_TIMEOUT;
             }
-            drop(answering);
             let is_late = open.until <= context.now;
             if open.is_full() || (is_late || !has_room) && !open.page.is_empty() {
                 // Send the REQ socket the values that are collected so far, even after a timeout.
