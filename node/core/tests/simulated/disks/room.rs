@@ -101,3 +101,30 @@ fn a_paused_queue_fills_no_disk_and_can_be_purged_while_its_move_waits() {
     assert_eq!((second.tasks, second.change), (0, first.change));
     assert_eq!(first.tasks + stored.mesh.at(replica, purge).tasks, TASKS);
 }
+
+#[test]
+fn a_delayed_task_runs_when_it_is_due_although_its_move_waits_for_room() {
+    let (mut stored, body) = (Stored::new(3), "x".repeat(100_000));
+    let [owner, _, third] = stored.row().try_into().unwrap();
+    for number in 0..TASKS {
+        let (delay, body) = match number == TASKS / 2 {
+            true => ("120000", "soon"),
+            false => ("86400000", &body[..]),
+        };
+        let id = number.to_string();
+        let frames = ["$zmesh.push-later", &id, "jobs", delay, body].map(str::as_bytes);
+        stored.mesh.send_frames(1, CLIENT, &frames);
+        stored.pass_in_steps(2, Time::from_millis(10));
+    }
+    assert_eq!(stored.read(1).len(), TASKS);
+    stored.fill_disk(third);
+    stored.mesh.leaving.insert(owner);
+    stored.mesh.update_views();
+    stored.pass(30);
+    assert_eq!(stored.send(third, &["$zmesh.work", "jobs", "1"]), [""; 0]);
+
+    stored.pass(90);
+    let tasks = stored.read(third);
+    assert!(tasks.len() == 1 && tasks[0].ends_with("soon"), "{tasks:?}");
+    assert!(stored.tasks_at(third) < TASKS / 10);
+}

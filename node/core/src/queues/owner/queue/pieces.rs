@@ -16,6 +16,8 @@ pub(super) struct Pieces {
     postponed: Vec<TaskId>,
     /// The index of the next postponed task, once the reader has ended.
     next: Option<usize>,
+    /// Whether the postponed tasks that are left are sorted by the time at which they are due.
+    is_sorted: bool,
 }
 
 /// A place in a hand-off, from which its pieces can be repeated.
@@ -32,6 +34,7 @@ impl Pieces {
             reader,
             postponed: Vec::new(),
             next: None,
+            is_sorted: false,
         }
     }
 
@@ -54,6 +57,23 @@ impl Pieces {
         self.next.is_some()
     }
 
+    /// Sorts the postponed tasks that are left by the time at which they are due, with dead letters
+    /// last. Earlier places become invalid, so all pieces must be acked.
+    pub(super) fn sort_postponed(&mut self, store: &Store) {
+        if let Some(next) = self.next.filter(|_| !self.is_sorted) {
+            let is_dead = |id| store.state(id) == Some(State::Dead);
+            let left = &mut self.postponed[next..];
+            left.sort_by_cached_key(|id| (is_dead(*id), store.notes().of(*id).due_at));
+            self.is_sorted = true;
+        }
+    }
+
+    /// Whether the next piece begins with a postponed task that workers cannot use yet.
+    pub(super) fn can_wait(&self, context: &Context, copy: &ReplicatedCopy) -> bool {
+        let mut unread = self.unread(copy.store());
+        self.has_read_due() && (unread.next()).is_some_and(|it| can_wait(context, copy, it.0))
+    }
+
     pub(super) fn place(&self) -> Place {
         Place {
             reader: self.reader.clone(),
@@ -66,6 +86,7 @@ impl Pieces {
         self.reader = place.reader;
         self.postponed.truncate(place.postponed);
         self.next = place.next;
+        self.is_sorted &= self.next.is_some();
     }
 
     pub(super) fn read(&mut self, context: &Context, copy: &ReplicatedCopy) -> Read {

@@ -147,9 +147,13 @@ impl Transfer {
 
     /// Sends a few pieces beyond the window, because the next owner has run out of tasks.
     pub(super) fn send_asked(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        if self.unacked.is_empty() && self.would_fill_disk(context, copy) {
+            self.pieces.sort_postponed(copy.store());
+        }
         for _ in 0..ASKED_PIECES {
-            // Workers make room by finishing due tasks, but have no use for postponed ones.
-            let must_wait = self.pieces.has_read_due() && self.would_fill_disk(context, copy);
+            // Workers make room by finishing due tasks, but have no use for the others.
+            let must_wait =
+                self.would_fill_disk(context, copy) && self.pieces.can_wait(context, copy);
             if !self.is_sent && !must_wait {
                 self.send_piece(context, copy);
             }
