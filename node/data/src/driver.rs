@@ -80,6 +80,7 @@ use crate::listen::Pending;
 use crate::metrics::Metrics;
 use crate::settings::{Limits, LinkCompression, NodeConfig};
 use crate::zmtp::CloseReason;
+use crate::zmtp::curve::budget::SealedBudget;
 use crate::zmtp::intake::Arena;
 
 /// The core has the ids after this one.
@@ -182,6 +183,7 @@ pub struct Driver {
     pub(crate) ahead: Cell<usize>,
     pub(crate) most_ahead: usize,
     pub(crate) incomplete: Incomplete,
+    pub(crate) sealed: SealedBudget,
     pub clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
     pub early_ends: RefCell<EarlyEnds>,
     pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
@@ -273,6 +275,7 @@ impl Driver {
             ahead: Cell::default(),
             most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
             incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
+            sealed: SealedBudget::new(config.fitted(settings::SEALED_BYTES, 16)),
             clients: RefCell::default(),
             early_ends: RefCell::default(),
             endpoints: RefCell::default(),

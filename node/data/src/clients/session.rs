@@ -111,6 +111,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         denied: BTreeMap::new(),
     };
     let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(driver, &info.kind));
+    let pipe = pipe.within(&driver.sealed);
     let mut session = Session::new(driver, id, &info, pipe, remote.answers_pings);
     session.successor = shaken.successor;
     if !remote.identity.is_empty() {

@@ -11,6 +11,7 @@ impl Driver {
         let mut tables = self.read(Core::tables);
         tables.push(Usage::new("read_ahead", self.ahead.get(), self.most_ahead));
         tables.push(self.incomplete.usage());
+        tables.push(self.sealed.usage());
         let tunnels = self.tunnels.ahead_bytes().get();
         tables.push(Usage::new(
             "tunnels",

@@ -15,6 +15,9 @@ pub(super) const AHEAD_BYTES: usize = 512 << 20;
 /// The budget of large messages that have not arrived completely.
 pub(super) const INCOMPLETE_BYTES: usize = 128 << 20;
 
+/// The budget of the encrypted copies of large frames for clients.
+pub(super) const SEALED_BYTES: usize = 512 << 20;
+
 /// The budget of the data on its way to and from edges.
 const UPLINK_BYTES: usize = 512 << 20;
 

@@ -1,6 +1,7 @@
 //! CURVE on a connection of the node: `stream` applies the cipher of a handshake, through `opener`
 //! and `sealer`.
 
+pub(crate) mod budget;
 mod sealer;
 pub(crate) mod stream;
 

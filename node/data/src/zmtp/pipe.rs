@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{Interest, Ready};
 use zmesh_core::connection::Host;
 
+use super::curve::budget::SealedBudget;
 use super::curve::cipher::Cipher;
 use super::curve::stream::Encrypted;
 use super::encryption::Encryption;
@@ -80,6 +81,14 @@ impl Pipe {
             intake: Intake::lenient(),
             ..Self::new(stream, cipher, limits)
         }
+    }
+
+    /// Counts the copies of large frames in a budget, if the connection encrypts them with CURVE.
+    pub(crate) fn within(mut self, budget: &SealedBudget) -> Self {
+        if let Some(Encryption::Curve(curve)) = &mut self.encrypted {
+            curve.set_budget(budget);
+        }
+        self
     }
 
     /// Changes the limits for the peer's messages.
@@ -269,8 +278,12 @@ impl Pipe {
         self.queue(held.into());
     }
 
-    /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.
+    /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory. Also
+    /// frees most of the encrypted copy of a large frame.
     pub(crate) fn compact(&mut self) {
+        if let Some(Encryption::Curve(curve)) = &mut self.encrypted {
+            curve.trim();
+        }
         if matches!(self.stream, Transport::Local(_)) {
             // A local connection has adopted them.
             return;

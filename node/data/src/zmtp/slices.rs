@@ -44,6 +44,22 @@ pub(crate) fn move_front(slices: &mut VecDeque<Bytes>, most: usize, to: &mut Byt
     take_front(slices, most, |bytes| to.extend_from_slice(bytes))
 }
 
+/// Takes up to `most` bytes from the front, without copying them.
+pub(super) fn split_front(slices: &mut VecDeque<Bytes>, mut most: usize) -> Vec<Bytes> {
+    let mut taken = Vec::new();
+    while most > 0
+        && let Some(first) = slices.front_mut()
+    {
+        let count = most.min(first.len());
+        taken.push(first.split_to(count));
+        most -= count;
+        if first.is_empty() {
+            slices.pop_front();
+        }
+    }
+    taken
+}
+
 fn take_front(slices: &mut VecDeque<Bytes>, most: usize, mut each: impl FnMut(&[u8])) -> usize {
     let mut left = most;
     while let Some(first) = slices.front_mut() {

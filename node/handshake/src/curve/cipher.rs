@@ -29,6 +29,8 @@ pub struct Cipher {
     sent: u64,
     /// The counter of the last received nonce. It must increase, so that frames cannot be replayed.
     received: u64,
+    /// The tag of the last sent frame.
+    last_tag: [u8; TAG_BYTES],
 }
 
 impl Cipher {
@@ -39,6 +41,7 @@ impl Cipher {
             receives: FROM_CLIENT,
             sent: 0,
             received,
+            last_tag: [0; TAG_BYTES],
         }
     }
 
@@ -49,6 +52,7 @@ impl Cipher {
             receives: FROM_SERVER,
             sent,
             received: 0,
+            last_tag: [0; TAG_BYTES],
         }
     }
 
@@ -84,7 +88,39 @@ impl Cipher {
         out: &mut BytesMut,
         put: impl FnOnce(&mut BytesMut),
     ) {
-        let count = self.next_count();
+        self.next_count();
+        self.last_tag = self.encrypt(flags, length, out, put);
+    }
+
+    /// Appends the same bytes as the last call of [`Self::seal`], for a caller that has not kept
+    /// them.
+    ///
+    /// # Panics
+    ///
+    /// If the frame is not the same, because its nonce would then be used for two.
+    pub fn seal_again(
+        &self,
+        flags: u8,
+        length: usize,
+        out: &mut BytesMut,
+        put: impl FnOnce(&mut BytesMut),
+    ) {
+        let tag = self.encrypt(flags, length, out, put);
+        assert!(
+            tag == self.last_tag,
+            "a frame has changed since it was sealed"
+        );
+    }
+
+    /// Encrypts a frame with the last nonce, and returns its tag.
+    fn encrypt(
+        &self,
+        flags: u8,
+        length: usize,
+        out: &mut BytesMut,
+        put: impl FnOnce(&mut BytesMut),
+    ) -> [u8; TAG_BYTES] {
+        let count = self.sent;
         put_header(out, false, OVERHEAD_BYTES + length);
         out.put_slice(NAME);
         out.put_u64(count);
@@ -98,9 +134,10 @@ impl Cipher {
         };
         out.put_u8(more | command);
         put(out);
-        let (tag, content) = out[tag..].split_at_mut(TAG_BYTES);
-        let nonce = counted(self.sends, count);
-        tag.copy_from_slice(&self.key.encrypt_detached(&nonce, content));
+        let (place, content) = out[tag..].split_at_mut(TAG_BYTES);
+        let tag = (self.key).encrypt_detached(&counted(self.sends, count), content);
+        place.copy_from_slice(&tag);
+        tag
     }
 
     /// Decrypts a frame in place, and writes an unencrypted frame header before its body. Returns

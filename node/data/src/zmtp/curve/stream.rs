@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::Ready;
 
+use super::budget::SealedBudget;
 use super::cipher::Cipher;
 use super::opener::Opener;
 use super::sealer::Sealer;
@@ -55,6 +56,20 @@ impl Encrypted {
         Self {
             offloads_from: WORTHWHILE_BYTES,
             ..Self::new(cipher, most)
+        }
+    }
+
+    /// Counts the encrypted copies of large frames in a budget. Call it before the first write.
+    pub(crate) fn set_budget(&mut self, budget: &SealedBudget) {
+        if let Some(sealer) = self.sealer.get() {
+            sealer.budget = Some(budget.clone());
+        }
+    }
+
+    /// Frees most of the encrypted copy of a large frame.
+    pub(crate) fn trim(&mut self) {
+        if let Some(sealer) = self.sealer.get() {
+            sealer.trim();
         }
     }
 
@@ -133,7 +148,7 @@ impl Encrypted {
 
     /// Whether frames are being encrypted or written.
     pub(crate) fn is_writing(&self) -> bool {
-        self.sealer.peek().is_none_or(|it| !it.outgoing.is_empty())
+        self.sealer.peek().is_none_or(Sealer::is_writing)
     }
 
     /// The directions that wait for another thread instead of the socket.
@@ -158,11 +173,18 @@ impl Encrypted {
         out: &mut VecDeque<Bytes>,
         write: impl FnOnce(&[u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        if let Some(sealer) = self.sealer.get().filter(|it| it.outgoing.is_empty()) {
-            let waits = out.iter().map(Bytes::len).sum();
-            std::mem::swap(&mut sealer.plain, out);
-            let offloads = waits >= self.offloads_from;
-            self.sealer.run(offloads, move |it| it.seal(waits));
+        match self.sealer.get().filter(|it| it.outgoing.is_empty()) {
+            Some(sealer) if sealer.is_writing() => {
+                let offloads = self.offloads_from < usize::MAX;
+                self.sealer.run(offloads, Sealer::seal_rest);
+            }
+            Some(sealer) => {
+                let waits = out.iter().map(Bytes::len).sum();
+                std::mem::swap(&mut sealer.plain, out);
+                let offloads = waits >= self.offloads_from;
+                self.sealer.run(offloads, move |it| it.seal(waits));
+            }
+            None => {}
         }
         let sealer = self.sealer.get().ok_or(io::ErrorKind::WouldBlock)?;
         while let Some(left) = sealer.plain.pop_back() {
@@ -170,11 +192,10 @@ impl Encrypted {
         }
         let written = write(&sealer.outgoing)?;
         sealer.outgoing.advance(written);
-        if !sealer.outgoing.is_empty() {
-            return Ok(0);
+        match sealer.is_writing() {
+            true => Ok(0),
+            false => Ok(sealer.finish()),
         }
-        sealer.outgoing = BytesMut::new();
-        Ok(std::mem::take(&mut sealer.outgoing_plain))
     }
 }
 
@@ -284,6 +305,60 @@ mod tests {
             Ok(header.len())
         });
         assert_eq!(error.unwrap_err().kind(), io::ErrorKind::InvalidData);
+    }
+
+    /// Decrypts all frames in `wire`.
+    fn opened(to: &mut Encrypted, mut wire: &[u8]) -> Vec<u8> {
+        let mut frames = Vec::new();
+        while !wire.is_empty() || to.has_open() {
+            let mut buffer = BytesMut::with_capacity(MOST);
+            let read = to.read(&mut buffer, |incoming| {
+                let count = wire.len().min(incoming.capacity() - incoming.len());
+                incoming.extend_from_slice(&wire[..count]);
+                wire = &wire[count..];
+                Ok(count)
+            });
+            assert!(
+                read.err()
+                    .is_none_or(|it| it.kind() == io::ErrorKind::WouldBlock)
+            );
+            frames.extend_from_slice(&buffer);
+        }
+        frames
+    }
+
+    #[test]
+    fn large_frames_stay_within_their_budget_and_arrive_unchanged() {
+        const LARGE: usize = 700_000;
+        let body = Vec::from_iter((0..LARGE).map(|it| (it % 251) as u8));
+        let frames = [
+            frame(true, b"topic"),
+            frame(true, &body),
+            frame(false, &body),
+        ];
+        let frames = Bytes::from(frames.concat());
+        let budget = SealedBudget::new(2 * LARGE);
+        let mut stalled = Vec::new();
+        for _ in 0..4 {
+            let (client, mut server) = pair();
+            server.set_budget(&budget);
+            let mut out = VecDeque::from([frames.clone()]);
+            assert_eq!(server.write(&mut out, |_| Ok(0)).unwrap(), 0);
+            stalled.push((client, server, out));
+        }
+        let is_whole = |it: &Encrypted| it.sealer.peek().unwrap().outgoing.len() > LARGE;
+        let wholes = Vec::from_iter(stalled.iter().map(|it| is_whole(&it.1)));
+        assert_eq!(wholes, [true, true, false, false]);
+
+        // The last connection finds no room at all, and the others find some later.
+        for index in [3, 0, 0, 0] {
+            let (mut client, mut server, out) = stalled.remove(index);
+            server.trim();
+            assert!(!is_whole(&server));
+            let wire = sealed(&mut server, out.into());
+            assert!(opened(&mut client, &wire) == frames);
+        }
+        assert_eq!(budget.usage().bytes, 0);
     }
 
     /// Lengths of frames. Most are short.
