@@ -32,6 +32,8 @@ pub(crate) struct Pacing {
     /// For each recent writer, when its next write is due.
     due: BTreeMap<ClientId, Time>,
     paused: BTreeMap<ClientId, Pause>,
+    /// When the next write is due among the clients that connect for only one.
+    single_due: Time,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +69,17 @@ impl Pacing {
         if due > now + WRITE_CREDIT {
             self.paused.insert(client, Pause::Since(now));
         }
+    }
+
+    /// How long a client must wait before its only write. A pause after that write would slow
+    /// nothing, so all such clients together count as one writer.
+    pub(crate) fn take_turn(&mut self, now: Time) -> Time {
+        let Some(interval) = self.interval else {
+            return Time::ZERO;
+        };
+        let due = self.single_due.max(now) + interval * (self.due.len() as u32 + 1);
+        self.single_due = due.min(now + MOST_WRITE_DEBT);
+        self.single_due.saturating_sub(now + WRITE_CREDIT)
     }
 
     /// Announces a rate if this node's keys, which take `bytes`, nearly fill their budget.

@@ -3,6 +3,7 @@
 use super::Core;
 use crate::copies::MOST_KEYS;
 use crate::memory::{Budgets, KEY_BYTES, Usage};
+use crate::mesh::Time;
 use crate::output::Output;
 
 /// Tasks, values and delivered messages each have a limit on their number of keys.
@@ -35,6 +36,12 @@ impl Core {
     /// fill their budget.
     pub fn slows_writes(&self) -> bool {
         self.base.clients.pacing.is_short()
+    }
+
+    /// How long a client that connects for one acked write must wait before it sends that write.
+    /// That is zero unless some member [slows writes](Self::slows_writes).
+    pub fn take_write_turn(&mut self, now: Time) -> Time {
+        self.base.clients.pacing.take_turn(now)
     }
 
     pub(super) fn take_memory(&mut self, limit: Option<usize>) {

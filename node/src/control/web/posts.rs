@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt;
 use serde_json::json;
+use zmesh_core::core::Core;
 use zmesh_core::text;
 
 use super::json::Encoder;
@@ -47,6 +48,7 @@ pub(in crate::control) async fn publish(
     request: Request,
 ) -> Result<Response, Failure> {
     let command = Command::new("$zmesh.publish", &["topic"], &request)?;
+    await_turn(&shared).await;
     let (ack, _) = exchange(&shared, &caller, command, request).await?;
     let receivers = ack
         .first()
@@ -86,6 +88,7 @@ pub(in crate::control) async fn push(
     command
         .frames
         .extend(delay.or_else(|| is_tracked.then(|| b"0".into())));
+    await_turn(&shared).await;
     let (ack, _) = exchange(&shared, &caller, command, request).await?;
     let id = ack.first().filter(|it| !it.is_empty());
     let answer = match is_tracked {
@@ -155,6 +158,16 @@ impl Command {
         };
         let frames = vec![verb.into(), id.into(), name];
         Ok(Self { frames, identity })
+    }
+}
+
+/// Waits while acked writes are slowed. The node cannot pause a session that writes only once.
+async fn await_turn(shared: &Shared) {
+    let turn = shared
+        .data
+        .ask(|driver| driver.input(Core::take_write_turn));
+    if let Some(wait) = turn.await.filter(|it| !it.is_zero()) {
+        tokio::time::sleep(wait).await;
     }
 }
 

@@ -83,6 +83,22 @@ fn a_worker_that_writes_is_slowed_too_but_is_read_every_second() {
 }
 
 #[test]
+fn clients_that_write_once_take_turns_while_writes_are_slowed() {
+    let mut stored = Stored::new(1);
+    let last_of_200 = |stored: &mut Stored| {
+        let turns = (0..200).map(|_| stored.mesh.at(1, Core::take_write_turn));
+        turns.max().unwrap()
+    };
+    stored.mesh.input(1, memory_for(2000));
+    assert_eq!(last_of_200(&mut stored), Time::ZERO);
+
+    stored.write_values(0..1600);
+    stored.pass(1);
+    // The rate is 64 writes a second, and the credit half a second.
+    assert_eq!(last_of_200(&mut stored), Time::from_millis(2625));
+}
+
+#[test]
 fn partitions_show_their_memory_and_forget_departed_origins() {
     let mut stored = Stored::new(2);
     for node in [1, 2] {
