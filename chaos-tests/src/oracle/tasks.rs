@@ -67,11 +67,12 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
         flaws.push((Kind::Unmarked, is_allowed));
     }
 
-    if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
+    if is_purge_known(history, task, it) {
+        flaws.push((Kind::TaskReturned, false));
+    } else if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
         let is_allowed =
             may_return(history, task, finished, it) || may_be_late() || has_entered_twice();
-        let is_known = is_purge_known(history, task, it);
-        flaws.push((Kind::TaskReturned, is_allowed && !is_known));
+        flaws.push((Kind::TaskReturned, is_allowed));
     }
 
     if !earlier.is_empty() && history.is_quiet(sent.at) {

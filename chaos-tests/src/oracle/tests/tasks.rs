@@ -251,6 +251,8 @@ fn tasks_keep_their_order_across_workers_only_if_they_are_sticky() {
 
 #[test]
 fn a_purged_task_may_return_only_where_no_node_knows_of_the_purge() {
-    let history = with(tasks(&[task(&[(100, true)])]), fault("Crash", false));
-    allows(Kind::TaskReturned, history).unless("tasks/0/deliveries/0/reaches_witness", true);
+    for (effect, time) in [("Crash", 100), ("Outage", 25)] {
+        let history = with(tasks(&[task(&[(time, true)])]), fault(effect, false));
+        allows(Kind::TaskReturned, history).unless("tasks/0/deliveries/0/reaches_witness", true);
+    }
 }
