@@ -7,7 +7,7 @@ use super::acked::AckedPlan;
 use super::groups::GroupPlan;
 use super::state::WritePlan;
 use super::tasks::TaskPlan;
-use super::values::ValuePlan;
+use super::values::{KEPT, ValuePlan};
 use super::{Node, Program, Socket};
 use crate::oracle::{self, Kind, Page};
 use crate::sim::Time;
@@ -53,6 +53,10 @@ impl Plan {
 
     /// Adds the rules of the followed topics, if the run has followers.
     pub(in crate::sim) fn add_followed_rules(&self, rules: &mut Vec<TopicRule>) {
+        // A lowered budget may evict the followed topics, but not the values that gets must find.
+        if let Some(kept) = rules.iter_mut().find(|it| it.prefix == KEPT) {
+            kept.is_protected |= self.writes.has_followers;
+        }
         for (topic, keep, keep_for) in FOLLOWED {
             if self.writes.has_followers && rules.iter().all(|it| it.prefix != topic[..3]) {
                 let (order, rule) = (TopicOrder::Topic, TopicRule::new(&topic[..3]));
