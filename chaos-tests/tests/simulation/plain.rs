@@ -16,7 +16,16 @@ fn plain_programs_lose_nothing_and_never_hang() {
     }
 }
 
-/// The manual asks for a `drain-timeout` of the longest request plus 5 s.
+#[test]
+fn a_queue_keeps_its_order_while_the_nodes_disagree_on_its_owner() {
+    // A push reaches the former owner after its last piece, and a consumer leaves it first.
+    for seed in [9_230_131, 9_230_116] {
+        let outcome = plain::run(Plan::of_seed(seed, None), &mut Tables::default());
+        assert_eq!(outcome.violations, [], "sim --plain --seed {seed}");
+    }
+}
+
+/// No second request of 24 s fits into the drain.
 #[test]
 fn a_requester_goes_on_if_only_one_of_its_requests_fits_into_a_drain() {
     let (plan, work) = (Plan::of_seed(first_seed(), Some(3)), Time::from_secs(24));

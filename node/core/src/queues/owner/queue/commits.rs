@@ -44,6 +44,9 @@ struct UnackedTask {
     /// from an edge keeps the id that it had there, and a duplicate has the id of the original
     /// task.
     id: TaskId,
+    /// The task arrived while another node owned the queue. It may miss the hand-off for which that
+    /// node waits, so an early ack would let the pusher's later tasks overtake it there.
+    is_stray: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -162,6 +165,7 @@ impl Commits {
         let mut piece = Piece::of_message_ids(Vec::with_capacity(acked.len()));
         piece.tasks.reserve(tasks.len());
         let (origin, first) = (from.0, self.unacked.len());
+        let is_stray = !context.owns(copy.name());
         copy.ids().messages.expire(context.now);
         for NewEntry { previous, task } in tasks {
             let (copy, number) = (copy.content(), task.number);
@@ -169,8 +173,12 @@ impl Commits {
             let age = AckedTask::age_in(acked, number);
             let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
             let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
-            let change = ChangeSeq::ZERO;
-            self.unacked.push_back(UnackedTask { pushed, change, id });
+            self.unacked.push_back(UnackedTask {
+                pushed,
+                change: ChangeSeq::ZERO,
+                id,
+                is_stray,
+            });
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
             }
@@ -242,11 +250,13 @@ impl Commits {
         invariant("no task is acked without a required replica", || {
             !context.mesh.needs_replica() || copy.feeds().replica().is_some()
         });
+        let has_moved = !self.unacked.is_empty() && !context.owns(copy.name());
         let store = copy.states();
         let (origins, unacked) = (&mut self.origins, &mut self.unacked);
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
-        let mut try_commit = |&UnackedTask { pushed, change, id }: &UnackedTask, is_last: bool| {
-            if change > acked {
+        let mut try_commit = |task: &UnackedTask, is_last: bool| {
+            let UnackedTask { pushed, id, .. } = *task;
+            if task.change > acked || task.is_stray && has_moved && store.contains(id) {
                 return false;
             }
             if store.state(id) == Some(State::Uncommitted) {

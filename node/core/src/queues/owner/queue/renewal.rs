@@ -14,6 +14,8 @@ pub(super) struct Renewal {
     awaited: Option<WorkerId>,
     starts: usize,
     is_given_up: bool,
+    /// When the queue first noticed that the worker that has joined last has left.
+    left_at: Option<Awake>,
 }
 
 impl Renewal {
@@ -28,11 +30,12 @@ impl Renewal {
         self.joined.filter(|it| it.0 == worker_id).map(|it| it.1)
     }
 
-    /// Whether a consumer that has joined the group at `started_at` may still join this queue.
+    /// Whether a consumer that has joined the group at `started_at` may still join this queue. One
+    /// that has just left it is probably leaving the others too, which must not get ahead meanwhile.
     pub(super) fn awaits(&mut self, worker_id: WorkerId, started_at: Awake, now: Awake) -> bool {
         let has_left = self.joined_at(worker_id).is_some();
         if has_left {
-            return false;
+            return now < *self.left_at.get_or_insert(now) + SUBSCRIPTIONS_ARRIVE_WITHIN;
         }
         if self.awaited.replace(worker_id) != Some(worker_id) {
             self.starts += 1;
