@@ -1,5 +1,6 @@
 //! A node that was away, or is alone, does not act on what it believes.
 
+use zmesh_core::names::CURRENT_TOPIC;
 use zmesh_partition::Partition;
 
 use super::followers::{first_cursor, follow, set};
@@ -143,6 +144,22 @@ fn a_node_that_is_alone_with_min_copies_reports_a_gap_only_after_accept_loss() {
     assert_eq!(stored.mesh.at(node, Core::accept_loss).len(), 2);
     stored.pass(1);
     assert_eq!(follow(&mut stored, node, &mut cursor), "gap");
+}
+
+#[test]
+fn a_node_that_is_alone_with_min_copies_completes_no_snapshot_of_a_watcher() {
+    const WATCHER: ClientId = ClientId(2);
+    for (min_copies, completes) in [(1, true), (2, false)] {
+        let (mut stored, node, _) = left_alone(min_copies);
+        stored.mesh.open(node, WATCHER, ClientKind::Subscriber);
+        for prefix in [CURRENT_TOPIC, b"v"] {
+            stored.mesh.subscribe(node, WATCHER, prefix);
+        }
+        stored.pass(3);
+        let marks = stored.mesh.read(node, WATCHER).concat();
+        assert!(marks.contains(&b"begin".to_vec()));
+        assert_eq!(marks.contains(&b"complete".to_vec()), completes);
+    }
 }
 
 #[test]

@@ -1,3 +1,5 @@
+//! Tests of the messages of prefixes without members.
+
 use std::ops::Range;
 
 use super::*;
