@@ -49,6 +49,18 @@ struct UnackedTask {
     is_stray: bool,
 }
 
+impl UnackedTask {
+    /// The caller sets `change` when it has made that change.
+    fn new(pushed: TaskId, id: TaskId, is_stray: bool) -> Self {
+        Self {
+            pushed,
+            change: ChangeSeq::ZERO,
+            id,
+            is_stray,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Origin {
     /// The number of the last task received from this pusher's node. `committed` is the number of
@@ -159,8 +171,7 @@ impl Commits {
         };
         // Mark tasks as redelivered if their sender was cut off: another owner may have them, too.
         let is_in_doubt = context.mesh.is_apart_from(from);
-        let is_group = copy.name().starts_with(GROUP)
-            || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
+        let is_group = holds_published_messages(copy.name());
         let mut keys = HashSet::with_capacity_and_hasher(acked.len(), RandomState::default());
         let mut piece = Piece::of_message_ids(Vec::with_capacity(acked.len()));
         piece.tasks.reserve(tasks.len());
@@ -173,12 +184,8 @@ impl Commits {
             let age = AckedTask::age_in(acked, number);
             let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
             let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
-            self.unacked.push_back(UnackedTask {
-                pushed,
-                change: ChangeSeq::ZERO,
-                id,
-                is_stray,
-            });
+            let unacked = UnackedTask::new(pushed, id, is_stray);
+            self.unacked.push_back(unacked);
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
             }
@@ -370,4 +377,8 @@ impl Commits {
             origin.gone_since.is_none() || context.now < since + GONE_PUSHER_LIFETIME
         });
     }
+}
+
+fn holds_published_messages(queue: &[u8]) -> bool {
+    queue.starts_with(GROUP) || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&queue)
 }

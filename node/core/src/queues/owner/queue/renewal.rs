@@ -31,7 +31,7 @@ impl Renewal {
     }
 
     /// Whether a consumer that has joined the group at `started_at` may still join this queue. One
-    /// that has just left it is probably leaving the others too, which must not get ahead meanwhile.
+    /// that has just left it is probably leaving the others too, which must not get ahead.
     pub(super) fn awaits(&mut self, worker_id: WorkerId, started_at: Awake, now: Awake) -> bool {
         let has_left = self.joined_at(worker_id).is_some();
         if has_left {
