@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use chaos_tests::live::socket::{connect, receive, receive_data, subscriber};
 use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::web::Call;
 use chaos_tests::live::{Mesh, Node};
+use serde_json::Value;
 
 use crate::jobs::{printed, run};
 
@@ -94,4 +96,45 @@ fn the_commands_explain_a_task_that_waits_for_a_replica() {
     let push = run(node, &["push", "--ack", "--timeout=1s", "jobs", "crop"]);
     let error = String::from_utf8_lossy(&push.stderr);
     assert!(error.contains("min-copies = 2"), "{error}");
+}
+
+#[test]
+fn a_retry_that_waits_for_a_replica_names_the_place_to_continue_at() {
+    const LETTERS: u64 = 100;
+    let mesh = Mesh::start_with(2, &FLAGS);
+    let (owner, replica) = (&mesh.nodes[0], &mesh.nodes[1]);
+    let (queue, body) = (mesh.topic_owned_by(0, "jobs"), "x".repeat(100_000));
+    let worker = client(owner, &[&["$zmesh.work", &queue, "1"]]);
+    for id in 0..LETTERS {
+        let pusher = client(owner, &[&["$zmesh.push", &id.to_string(), &queue, &body]]);
+        assert_eq!(next(&pusher)[0], "$zmesh.pushed");
+        let reject = ["$zmesh.reject", &next(&worker)[0], "broken"];
+        worker.send_multipart(reject, 0).unwrap();
+    }
+    let counts = || owner.queues().first().map(|it| (it.dead, it.workers.len()));
+    wait::until_true("the dead letters", || counts() == Some((LETTERS, 1)));
+    drop(worker);
+    wait::until_true("the worker to leave", || counts() == Some((LETTERS, 0)));
+
+    let retry = |route: &str, after: &str| {
+        let line = format!("POST /api/v1/{route}?queue={queue}&after={after}");
+        let (status, body) = Call::new(&owner.client, &line).send().text();
+        assert_eq!(status, 200, "{body}");
+        let answer: Value = serde_json::from_str(&body).unwrap();
+        let next = answer["next"].as_str().map(str::to_owned);
+        (answer["tasks"].as_u64().unwrap(), next)
+    };
+    replica.signal("STOP");
+    let (mut retried, mut after) = retry("dead-tasks-here", "");
+    replica.signal("CONT");
+    assert!((1..LETTERS).contains(&retried) && after.is_some());
+
+    while let Some(place) = after {
+        let (tasks, next) = retry("dead-tasks", &place);
+        (retried, after) = (retried + tasks, next);
+    }
+    assert_eq!(retried, LETTERS);
+    wait::until_true("the tasks", || {
+        owner.queues().first().is_some_and(|it| it.ready == LETTERS)
+    });
 }

@@ -135,3 +135,18 @@ fn tombstones_that_go_early_are_counted_and_reported() {
     stored.pass(600);
     assert!(!tombstones(&stored).are_dropping);
 }
+
+#[test]
+fn subscribed_prefixes_take_at_most_an_eighth_of_the_memory() {
+    const SUBSCRIBER: ClientId = ClientId(2);
+    let mut stored = Stored::new(1);
+    stored.mesh.input(1, Input::Memory(Some(8 * 20_000)));
+    stored.mesh.open(1, SUBSCRIBER, ClientKind::Subscriber);
+    let is_taken = |number: &usize| {
+        let prefix = format!("{number:x<200}");
+        let subscribe = |it: &mut Core, now| it.subscribe(SUBSCRIBER, prefix.as_bytes(), now);
+        stored.mesh.at(1, subscribe).is_ok()
+    };
+    assert_eq!((0..200).take_while(is_taken).count(), 100);
+    assert_eq!(stored.table_bytes(1, "prefixes"), 20_000);
+}

@@ -1,11 +1,12 @@
 //! A node that was away, or is alone, does not act on what it believes.
 
 use zmesh_core::names::CURRENT_TOPIC;
+use zmesh_gossip::{Role, Standby};
 use zmesh_partition::Partition;
 
 use super::followers::{first_cursor, follow, set};
 use super::*;
-use crate::support::ring;
+use crate::support::{member, ring};
 
 const QUEUES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -94,6 +95,22 @@ fn a_returning_owner_does_not_wait_for_a_dead_peer() {
     stored.pass(3);
     assert!(!stored.read(3).is_empty());
     assert_eq!(stored.overdue_news(3), []);
+}
+
+#[test]
+fn a_returning_owner_does_not_wait_for_a_flapping_peer() {
+    for (reason, is_awaited) in [(Standby::Weightless, true), (Standby::Flapping, false)] {
+        let mut stored = Stored::with_slow_return();
+        let mut record = member(1);
+        record.set_role(Role::new(false, Some(reason), 0));
+        let mut view = topology(3, &stored.mesh.ids(), &[3].into());
+        view.record = member(3).encode().into();
+        view.peers[0].record = record.encode().into();
+        stored.mesh.input(3, Input::Topology(view));
+        stored.pass(15);
+        assert_eq!(!stored.overdue_news(3).is_empty(), is_awaited, "{reason:?}");
+        assert_eq!(stored.read(3).is_empty(), is_awaited, "{reason:?}");
+    }
 }
 
 #[test]

@@ -149,3 +149,29 @@ fn gets_that_wait_for_a_hung_node_delay_no_get_of_other_values() {
     stored.mesh.carry_all();
     assert_eq!(stored.verbs(200), ["$zmesh.value"]);
 }
+
+#[test]
+fn gets_wait_for_their_turn_at_a_slow_owner_although_other_nodes_have_nothing() {
+    let mut stored = Stored::with_large_values();
+    let view = stored.mesh.nodes[&1].mesh();
+    let is_remote = |it: &String| view.live_owner_of(Partition::of_topic(it.as_bytes())).0 == 2;
+    let topic = (0..TOPICS).map(|it| format!("v{it:02}")).find(is_remote);
+    let clients = 2..502;
+    stored.mesh.separated.insert((2, 1));
+    for client in clients.clone() {
+        stored.begin_get(client, topic.as_ref().unwrap());
+    }
+
+    // The owner's pages arrive only four times a second, so the last get waits for over 10 s.
+    let mut verbs = Vec::new();
+    for _ in 0..400 {
+        stored.pass_in_steps(1, Time::from_millis(250));
+        stored.mesh.separated.clear();
+        stored.mesh.carry(2, 1);
+        stored.mesh.separated.insert((2, 1));
+        verbs.extend(clients.clone().flat_map(|it| stored.verbs(it)));
+    }
+    let count = |verb: &str| verbs.iter().filter(|it| *it == verb).count();
+    let counts = ["$zmesh.value", "$zmesh.end", "$zmesh.error"].map(count);
+    assert_eq!(counts, [500, 500, 0]);
+}

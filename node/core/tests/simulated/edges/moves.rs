@@ -113,6 +113,30 @@ fn a_move_that_breaks_off_is_reported_as_a_gap() {
 }
 
 #[test]
+fn a_move_that_exceeds_its_memory_is_reported_as_a_gap() {
+    for (budget, has_gap) in [(100_000, true), (1_000_000, false)] {
+        let mut world = World::new(&[2, 1]);
+        let memory = Input::Memory(Some(8 * budget));
+        world.mesh(HUB).input(HUB + 1, memory);
+        let subscriber = world.subscriber(A, &["t", "$zmesh.dropped"]);
+        world.receive(subscriber);
+        world.announce_leaving();
+        world.connect_next();
+        world.line(FORMER).is_stalled = [true; 2];
+        world.pass(1);
+        for _ in 0..20 {
+            world.publish(HUB + 1, &format!("t {}", "x".repeat(10_000)));
+            world.step(STEP);
+        }
+        world.line(FORMER).is_stalled = [false; 2];
+        world.pass(10);
+        let messages = world.receive(subscriber);
+        assert_eq!(messages.iter().any(|it| it == GAP), has_gap, "{budget}");
+        assert!(has_gap || messages.len() == 20, "{}", messages.len());
+    }
+}
+
+#[test]
 fn open_requests_finish_at_the_leaving_node_and_new_ones_use_the_next() {
     for edge in [A, A + 1] {
         let mut world = World::new(&[2, 2]);
