@@ -12,8 +12,12 @@ from typing import Any
 import lab
 from full.mesh import KEY, settings_of_init
 
+from .programs import SCAN_BYTES
+
 MIB = 1 << 20
 MEMORY_BYTES = 256 * MIB
+# The four pages that are on their way when the budget fills can exceed it.
+ARRIVING_BYTES = 4 * SCAN_BYTES
 TOPICS = [
     {"prefix": "state.", "keep": 1},
     {"prefix": "session.", "keep": 1, "keep-for": "10s"},
@@ -101,7 +105,8 @@ class Hosts:
         for node in self._running:
             assert node.is_ready()
             for table, (used, budget) in node.tables().items():
-                assert used <= budget, f"{table} take {used} of {budget} bytes at {node.name}"
+                most = budget + ARRIVING_BYTES * (table == "pages")
+                assert used <= most, f"{table} take {used} of {budget} bytes at {node.name}"
 
     def show(self, title: str, seconds: float) -> None:
         print(f"\n{title} ({seconds / 60:.0f} min), in MiB")
