@@ -153,6 +153,7 @@ impl Edges {
             subscriber,
             previous,
             next,
+            ..
         } = *hole;
         if sent.nodes == [subscriber.node] {
             return false;
