@@ -27,6 +27,9 @@ const HORIZON: u8 = 8;
 /// rows that no topic reaches.
 const ALL_SHOWN: usize = (1 << 21) - 1;
 
+/// The buffer for the values of rows has spare capacity only up to this size.
+const REUSED_BYTES: usize = 1 << 20;
+
 /// One change to the key-value table in which a disk or a backup stores its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write<'a> {
@@ -102,6 +105,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         };
         self.value.clear();
         self.value = encode(value, std::mem::take(&mut self.value));
+        // The buffer has grown by doubling, and the database needs further copies of a large row.
+        self.value.shrink_to(REUSED_BYTES);
         (self.write)(Write::Put(&self.key, &self.value))
     }
 

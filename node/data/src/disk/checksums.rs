@@ -9,6 +9,8 @@ use super::file::FileError;
 
 pub(super) const FORMAT_KEY: &[u8] = &[0];
 
+const CHECKSUM_BYTES: usize = 4;
+
 /// The rows that end with a checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Checked {
@@ -53,6 +55,8 @@ impl Checked {
 
     /// Appends it to a buffer.
     pub(super) fn seal_into(&self, key: &[u8], value: &[u8], buffer: &mut Vec<u8>) {
+        // Otherwise the checksum would double the buffer of a large value.
+        buffer.reserve(value.len() + CHECKSUM_BYTES);
         buffer.extend_from_slice(value);
         if self.covers(key) {
             buffer.extend_from_slice(&checksum(key, value));
@@ -77,9 +81,20 @@ impl Checked {
     }
 }
 
-fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
+fn checksum(key: &[u8], value: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let mut hasher = crc32fast::Hasher::new_with_initial(key.len() as u32);
     hasher.update(key);
     hasher.update(value);
     hasher.finalize().to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_checksum_does_not_double_the_buffer_of_a_large_value() {
+        let stored = Checked::All.seal(b"key", &vec![7; 1 << 20]);
+        assert!(stored.capacity() < stored.len() * 3 / 2);
+    }
 }
