@@ -15,8 +15,9 @@ impl Core {
         let (budgets, values) = (self.budgets, self.values());
         let keys = values.key_bytes() + self.other_key_bytes();
         let (tombstones, partitions) = (values.tombstones(), values.partition_bytes());
+        let key_budget = budgets.key_bytes(self.queues().held_bytes());
         let mut tables = vec![
-            Usage::new("keys", keys, budgets.key_bytes().min(MOST_KEY_BYTES)),
+            Usage::new("keys", keys, key_budget.min(MOST_KEY_BYTES)),
             Usage::new("tombstones", tombstones.bytes, tombstones.budget),
             Usage::new("partitions", partitions, budgets.partition_bytes()),
         ];
@@ -60,12 +61,13 @@ impl Core {
         let now = self.base.context.now;
         self.base.patterns.router.expire_keys(now);
         let (budgets, others) = (self.budgets, self.other_key_bytes());
+        let tasks = self.queues().held_bytes();
         let (patterns, pacing) = (&mut self.base.patterns, &mut self.base.clients.pacing);
-        let room = budgets.held_key_bytes().saturating_sub(others);
+        let room = budgets.held_key_bytes(tasks).saturating_sub(others);
         patterns.values.limit_held_keys(room);
 
         let bytes = patterns.values.key_bytes() + others;
-        pacing.announce(&mut patterns.router, bytes, budgets.key_bytes());
+        pacing.announce(&mut patterns.router, bytes, budgets.key_bytes(tasks));
         let context = &mut self.base.context;
         let resumed = pacing.review(&patterns.router, &context.mesh, now);
         let outputs = resumed.into_iter().map(Output::Client);

@@ -69,15 +69,17 @@ impl Budgets {
         Self { memory }
     }
 
-    /// The bytes of all idempotency keys together. Without a memory limit, only their number is
-    /// limited.
-    pub(crate) fn key_bytes(self) -> usize {
-        self.part(KEYS_FRACTION)
+    /// The bytes of all idempotency keys together. They give up to half of their part to the node's
+    /// tasks and replicas, which take `task_bytes`: after the loss of a node, the whole part would
+    /// not fit beside full queues. Without a memory limit, only the number of keys is limited.
+    pub(crate) fn key_bytes(self, task_bytes: usize) -> usize {
+        let most = self.part(KEYS_FRACTION);
+        most - task_bytes.min(most) / 2
     }
 
     /// Expired idempotency keys stay only while all keys take fewer bytes than this.
-    pub(crate) fn held_key_bytes(self) -> usize {
-        self.key_bytes() / 2
+    pub(crate) fn held_key_bytes(self, task_bytes: usize) -> usize {
+        self.key_bytes(task_bytes) / 2
     }
 
     pub(crate) fn ranges(self) -> usize {

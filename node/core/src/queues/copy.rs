@@ -259,7 +259,7 @@ pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>
     let now = context.now;
     let ids: usize = copies.iter().map(|it| it.1.messages.len()).sum();
     // The other half of the room for expired keys is left to last values.
-    let most_held = deduplication::MOST_HELD.min(context.budgets.held_key_bytes() / 2 / KEY_BYTES);
+    let most_held = deduplication::MOST_HELD.min(context.budgets.held_key_bytes(0) / 2 / KEY_BYTES);
     let holds = context.mesh.may_hide_clients() && ids <= most_held;
     for (queue, copy) in &mut copies {
         if holds {

@@ -66,6 +66,25 @@ fn writes_at_another_node_are_slowed_and_no_young_key_is_forgotten() {
 }
 
 #[test]
+fn keys_give_up_to_half_of_their_budget_to_tasks_and_replicas() {
+    for (task_bytes, slows) in [(100, false), (2000 * KEY_BYTES, true)] {
+        let mut stored = Stored::new(2);
+        stored.send(1, &["$zmesh.push", "task", "jobs", &"x".repeat(task_bytes)]);
+        for node in [1, 2] {
+            stored.mesh.input(node, memory_for(2000));
+        }
+        stored.write_values(0..800);
+        stored.pass(1);
+        for node in stored.mesh.nodes.values() {
+            assert_eq!(node.slows_writes(), slows);
+            let tables = node.tables();
+            let keys = tables.iter().find(|it| it.table == "keys").unwrap();
+            assert_eq!(keys.budget == 1000 * KEY_BYTES, slows, "{keys:?}");
+        }
+    }
+}
+
+#[test]
 fn a_worker_that_writes_is_slowed_too_but_is_read_every_second() {
     let mut stored = Stored::new(1);
     stored.send(1, &["$zmesh.push", "task", "jobs", "task"]);
