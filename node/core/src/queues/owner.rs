@@ -202,7 +202,7 @@ impl QueueOwner {
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.advance(context, &mut capacity);
-            self.admission.note_left(capacity);
+            self.admission.note_left(queue, capacity);
             context.note_advanced(queue);
             self.unconfirmed.release(context, queue, Some(owned));
         }

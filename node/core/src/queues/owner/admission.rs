@@ -39,6 +39,10 @@ pub(super) struct Admission {
     /// Bytes that are still free for tasks from draining nodes. These tasks may exceed the budget,
     /// because their nodes cannot wait for room.
     reserve_bytes: usize,
+    /// The queues that have taken a task larger than their share while the budget was used up, each
+    /// with its size. `spare_bytes` is the room for further such tasks.
+    oversized: BTreeMap<Bytes, usize>,
+    spare_bytes: usize,
     /// This node's effective byte budget for tasks. It can be above the configured budget after a
     /// failover has brought more tasks than that allows: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
@@ -61,6 +65,8 @@ impl Admission {
         Self {
             free_bytes: limits.all_bytes,
             reserve_bytes: limits.all_bytes,
+            oversized: BTreeMap::new(),
+            spare_bytes: limits.shared_bytes,
             ceiling_bytes: limits.all_bytes,
             room_bytes: 0,
             new_bytes: 0,
@@ -159,9 +165,13 @@ impl Admission {
 
     /// Updates the node's free bytes after a queue has committed tasks. `capacity` is what the
     /// queue has left unused.
-    pub(super) fn note_left(&mut self, capacity: Capacity) {
+    pub(super) fn note_left(&mut self, queue: &Bytes, capacity: Capacity) {
         (self.free_bytes, self.reserve_bytes) = (capacity.free, capacity.reserve);
         self.new_bytes += capacity.taken;
+        if let Some(bytes) = capacity.oversized {
+            self.oversized.insert(queue.clone(), bytes);
+            self.spare_bytes = capacity.spare;
+        }
     }
 
     pub(super) fn capacity_of(
@@ -196,12 +206,16 @@ impl Admission {
             .min(most / limits.min_task_bytes().max(1));
         let bytes = rule.bytes.unwrap_or(limits.queue_bytes).min(most);
         let share = shared_bytes / queues.active_len().saturating_sub(extra).max(1);
+        let waiting = (self.spare_bytes == 0).then(|| queues.get(queue)).flatten();
         Capacity {
             tasks: tasks.saturating_sub(reserved.items),
             bytes: bytes.saturating_sub(reserved.bytes),
             free: self.free_bytes,
             reserve: self.reserve_bytes,
             share: share.saturating_sub(reserved.bytes),
+            spare: self.spare_bytes,
+            next_bytes: waiting.map_or(0, |it| it.next_uncommitted_bytes()),
+            oversized: None,
             min_task_bytes: limits.min_task_bytes(),
             taken: 0,
         }
@@ -260,6 +274,13 @@ impl Admission {
             .ceiling_bytes
             .saturating_add(context.limits.uncommitted_bytes);
         self.reserve_bytes = most.saturating_sub(open);
+
+        let open_in = |queue: &Bytes| queues.get(queue).map_or(0, |it| it.store().open().bytes);
+        let is_used_up = self.free_bytes == 0;
+        self.oversized
+            .retain(|queue, bytes| is_used_up && open_in(queue) >= *bytes);
+        let oversized = self.oversized.values().sum();
+        self.spare_bytes = context.limits.shared_bytes.saturating_sub(oversized);
     }
 
     /// Whether this queue exists here, or the limit on the number of queues allows creating it. If

@@ -19,6 +19,13 @@ pub(super) struct Capacity {
     /// The bytes that this queue may have even when the node's budget is used up, so that the
     /// backlogs of other queues cannot block it.
     pub(super) share: usize,
+    /// The bytes that all queues together may still take beyond the node's budget, in tasks that
+    /// are larger than their `share`. Otherwise each of many queues could take one of any size.
+    pub(super) spare: usize,
+    /// The size of the task that the queue would commit next. It matters only without `spare`.
+    pub(super) next_bytes: usize,
+    /// The size of the task that the queue has just taken from `spare`.
+    pub(super) oversized: Option<usize>,
     /// The minimum that a task counts against the node's free bytes, however small the task is.
     pub(super) min_task_bytes: usize,
     /// The bytes of the new tasks that the queue has accepted since this capacity was computed.
@@ -32,12 +39,18 @@ impl Capacity {
         free: usize::MAX,
         reserve: usize::MAX,
         share: usize::MAX,
+        spare: usize::MAX,
+        next_bytes: 0,
+        oversized: None,
         min_task_bytes: 0,
         taken: 0,
     };
 
     /// How full a queue is, from 0 to 1, by the limit that it is closest to.
     pub(super) fn usage(&self, store: &Store) -> f64 {
+        if self.is_next_too_large() {
+            return 1.0;
+        }
         let Amount { items, bytes } = store.open();
         let counted = bytes.max(items * self.min_task_bytes);
         let part = |used: usize, limit: usize| used as f64 / limit.max(1) as f64;
@@ -56,11 +69,18 @@ impl Capacity {
     /// dead letters.
     pub(super) fn is_full_with(&self, Amount { items, bytes }: Amount) -> bool {
         let is_over_share = self.free == 0 && bytes >= self.share;
-        items >= self.tasks || bytes >= self.bytes || is_over_share
+        items >= self.tasks || bytes >= self.bytes || is_over_share || self.is_next_too_large()
+    }
+
+    fn is_next_too_large(&self) -> bool {
+        self.free == 0 && self.spare == 0 && self.next_bytes > self.share
     }
 
     /// Subtracts the size of a newly accepted task from the node's free bytes.
     pub(super) fn take(&mut self, bytes: usize) {
+        if self.free == 0 && bytes > self.share {
+            (self.spare, self.oversized) = (self.spare.saturating_sub(bytes), Some(bytes));
+        }
         let bytes = bytes.max(self.min_task_bytes);
         self.taken += bytes;
         self.free = self.free.saturating_sub(bytes);

@@ -119,6 +119,10 @@ impl OwnedQueue {
         self.copy.store()
     }
 
+    pub(super) fn next_uncommitted_bytes(&self) -> usize {
+        self.commits.next_bytes(self.store())
+    }
+
     pub(super) fn ids(&mut self) -> Ids<'_> {
         self.copy.ids()
     }

@@ -12,7 +12,7 @@ use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
 use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::context::Context;
-use crate::queues::copy::{QueueCopy, State, key_in};
+use crate::queues::copy::{QueueCopy, State, Store, key_in};
 use crate::queues::owner::capacity::Capacity;
 use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{COMMIT_CONFIRMED_AFTER, GONE_PUSHER_LIFETIME};
@@ -242,6 +242,13 @@ impl Commits {
         }
     }
 
+    /// The size of the task that would be committed next, or 0 if none waits for room.
+    pub(super) fn next_bytes(&self, store: &Store) -> usize {
+        let next = self.unacked.front().map(|it| it.id);
+        next.filter(|id| store.state(*id) == Some(State::Uncommitted))
+            .map_or(0, |id| store.cost(id))
+    }
+
     /// Commits the pushed tasks that are replicated, as far as `capacity` allows. `acked` is the
     /// last change that the replica and the disk have.
     pub(super) fn commit(
@@ -267,10 +274,11 @@ impl Commits {
                 return false;
             }
             if store.state(id) == Some(State::Uncommitted) {
+                capacity.next_bytes = store.cost(id);
                 if capacity.is_full(store) && !(is_last && capacity.reserve > 0) {
                     return false;
                 }
-                capacity.take(store.cost(id));
+                capacity.take(capacity.next_bytes);
                 store.set(id, State::Ready);
             }
             let last = numbers.entry(Instance(pushed.origin)).or_default();
