@@ -153,7 +153,6 @@ impl Edges {
             subscriber,
             previous,
             next,
-            ..
         } = *hole;
         if sent.nodes == [subscriber.node] {
             return false;

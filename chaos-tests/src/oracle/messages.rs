@@ -21,8 +21,6 @@ pub(super) struct Hole<'a> {
     pub(super) previous: Option<Time>,
     /// When the next message of this stream has arrived.
     pub(super) next: Option<Time>,
-    /// When its next message on the same topic has arrived.
-    next_on_topic: Option<Time>,
 }
 
 pub(super) fn check(history: &History, verdict: &mut Verdict) {
@@ -103,13 +101,11 @@ fn check_holes(
         let same = streams.get(&stream(sent)).filter(|_| sent.keeps_order());
         let same = same.map_or(&[][..], Vec::as_slice);
         let (earlier, later) = same.split_at(same.partition_point(|it| it.0 < id));
-        let is_on_topic = |it: &&(Id, Time)| history.messages[it.0 as usize].name == sent.name;
         let hole = Hole {
             sent,
             subscriber,
             previous: earlier.last().map(|it| history.messages[it.0 as usize].at),
             next: later.first().map(|it| it.1),
-            next_on_topic: later.iter().find(is_on_topic).map(|it| it.1),
         };
 
         let broken = promises.find(|it| !may_miss(history, &hole, it));
@@ -133,12 +129,10 @@ fn may_miss(history: &History, hole: &Hole<'_>, subscription: &Subscription) -> 
     let end = history.arrival(sent.last_attempt());
     let origin_had = |effects| history.has_hit(&sent.nodes, effects, sent.at, end);
 
-    // Only the last messages of a connection can be in flight at its end. A report of dropped
-    // messages only precedes the next message of the same queue rule, so it can be in flight, too.
+    // Only the last messages of a connection can be in flight at its end.
     let was_in_flight = subscription.until.is_some_and(|until| {
-        let is_last = |next: Option<Time>| next.is_none_or(|at| at >= until);
-        is_last(next) && until <= history.last_arrival(sent)
-            || subscriber.is_slow && is_last(hole.next_on_topic)
+        next.is_none_or(|at| at >= until)
+            && (until <= history.last_arrival(sent) || subscriber.is_slow)
     });
     let was_unsent = sent.acked.is_none() && next.is_none() && origin_had(&[Crash]);
 

@@ -52,12 +52,6 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn a_slow_subscriber_can_get_messages_of_other_rules_before_a_report_of_drops() {
-    let plan = Plan::of_seed(9_410_075, None).with_followers();
-    assert_eq!(run(plan, &mut Tables::default()).violations, []);
-}
-
-#[test]
 fn followers_get_each_message_or_a_gap() {
     let (mut tables, mut gaps, mut messages) = (Tables::default(), 0, 0);
     for seed in (0..12).map(|it| first_seed().wrapping_add(it)) {

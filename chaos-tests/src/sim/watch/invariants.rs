@@ -82,12 +82,10 @@ impl Watch {
         }
     }
 
-    /// The counters of an idle node balance. A drain that has run out of time can leave messages
-    /// in the queue of a slow subscriber.
+    /// The counters of an idle node balance.
     pub fn check_counters(&mut self, process: ProcessId, stats: &Stats) {
         let dropped = [QueueFull, QueueOldest, SubscriberGone].map(|it| stats.dropped[it as usize]);
-        let accounted =
-            stats.delivered_messages + stats.queued_messages + dropped.iter().sum::<u64>();
+        let accounted = stats.delivered_messages + dropped.iter().sum::<u64>();
         if stats.unaccounted() != [0; 3] || stats.matched_messages != accounted {
             let text = format!("the counters of {process:?} do not balance: {stats:?}");
             self.report(Kind::Invariant, text);
