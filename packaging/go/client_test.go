@@ -36,12 +36,20 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
+	// A full queue can take a further task while it moves to the node that has just joined.
+	fill := func() error {
+		for {
+			if err := client.Push(ctx, "full"); err != nil {
+				return err
+			}
+		}
+	}
 	operations := []func() error{
 		func() error { return errorOf(subscription.Next(ctx)) },
 		func() error { return errorOf(watcher.Next(ctx)) },
 		func() error { return errorOf(follower.Next(ctx)) },
 		func() error { return errorOf(client.CallWith(ctx, "nobody", retry)) },
-		func() error { return client.Push(ctx, "full") },
+		fill,
 		func() error { return client.Serve(ctx, "echo", 4, echo) },
 		func() error { return client.Work(ctx, "held", 4, hold) },
 	}
