@@ -182,7 +182,11 @@ impl Copies {
         let partition = arrival.record.partition();
         let log = self.logs.get_or_default(partition);
         let has_failed = arrival.has_failed(&mut self.values, log);
-        let (record, stamp) = arrival.place(context, &mut self.values, log);
+        let (mut record, stamp) = arrival.place(context, &mut self.values, log);
+        // Decide here whether this is a publisher's resend. Its key may have expired by the time
+        // that a slow replica, or this node after that replica's ack, stores the record.
+        let is_resend = self.values.knows_original(&record, context.now);
+        record.header.set_resent(is_resend);
         let mut added = log.add(record, stamp);
         match &mut added {
             Added::New => _ = self.busy.insert(partition),
@@ -248,7 +252,7 @@ impl Copies {
                     header.set_resent(true);
                     stamp = first;
                 }
-                None => {}
+                None => header.set_resent(false),
             }
             context.output(Inner::SendToSubscribers {
                 origin: record.origin,

@@ -1,11 +1,13 @@
 //! The log of a partition. It puts the records of all origins in one order.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::replication::Replica;
 use super::stamping::is_of_edge;
-use super::store::is_acked;
+use super::store::{is_acked, key_of};
 use crate::invariants::invariant;
 use crate::memory::{SmallDeque, compact};
 use crate::mesh::Instance;
@@ -29,6 +31,8 @@ pub(super) struct Log {
     /// How many records at the front of `unfinished` this node has sent to subscribers. A replica
     /// sends none, and counts those that it has applied to its last values.
     published: usize,
+    /// The idempotency keys of the records that this owner has added, and not stored yet.
+    unstored_keys: BTreeSet<u128>,
     /// How many records at the front of `unfinished` may be acked to their origins, because no live
     /// node still waits for them.
     acked: usize,
@@ -166,8 +170,9 @@ impl Log {
         self.is_replica && self.owner == Some(owner)
     }
 
-    /// Adds a record from an origin, unless it is already here.
-    pub(super) fn add(&mut self, record: Record, stamp: Stamp) -> Added {
+    /// Adds a record from an origin, unless it is already here. Flags it as a resend if an earlier
+    /// record with its idempotency key waits to be stored.
+    pub(super) fn add(&mut self, mut record: Record, stamp: Stamp) -> Added {
         let (origin, number) = (record.origin, record.header.last());
         if let Some(latest) = self.last_of(origin)
             && number <= latest.number
@@ -182,6 +187,9 @@ impl Log {
                 true => Added::Unfinished,
                 false => Added::Finished(latest.receivers),
             };
+        }
+        if key_of(&record).is_some_and(|(key, _)| !self.unstored_keys.insert(key)) {
+            record.header.set_resent(true);
         }
         let first = self.last + 1;
         let logged = Logged { first, record };
@@ -241,6 +249,7 @@ impl Log {
     /// them.
     pub(super) fn note_stored(&mut self) {
         (self.published, self.stored) = (self.unfinished.len(), self.last);
+        self.unstored_keys.clear();
     }
 
     /// The records that this node has not published.
@@ -289,7 +298,20 @@ impl Log {
         let next = self.unfinished.get(self.published);
         let published = next.map_or(self.last, |entry| entry.logged.first - 1);
         self.stored = self.stored.max(published);
+        self.forget_keys(start);
         self.unfinished.iter_mut().take(self.published).skip(start)
+    }
+
+    /// Leaves it to the store to know the keys of the published records from index `start` on.
+    fn forget_keys(&mut self, start: usize) {
+        if self.stored == self.last {
+            return self.unstored_keys.clear();
+        }
+        for entry in self.unfinished.iter().take(self.published).skip(start) {
+            if let Some((key, _)) = key_of(&entry.logged.record) {
+                self.unstored_keys.remove(&key);
+            }
+        }
     }
 
     /// Notes that all subscribers' nodes have the record of `origin` that ends with the sequence

@@ -102,7 +102,7 @@ impl Arrival {
 
 /// Whether a record has come over an uplink.
 pub(super) fn is_of_edge(record: &Record) -> bool {
-    ClientId(record.header.publisher).is_internal()
+    ClientId(record.header.connection()).is_internal()
 }
 
 /// Finds the log's latest unpublished record with the topic `name`, and returns the stamp and id of

@@ -16,6 +16,7 @@ mod keys;
 mod merging;
 mod prefetching;
 mod prefixes;
+mod resends;
 mod rows;
 mod rules;
 #[cfg(test)]
@@ -31,16 +32,18 @@ pub(super) use self::cursors::Unread;
 pub(super) use self::fingerprints::Precedence;
 use self::index::Index;
 use self::keys::{Attempt, Keys};
+use self::resends::id_of;
+pub(super) use self::resends::{FirstAttempt, is_acked, key_of};
 pub(super) use self::rows::topic_entries;
 use self::topics::Topics;
 use super::clock::{StampClock, nanos};
 use super::stamping::{age_of_write, is_of_edge};
 use super::timers::AGE_CLOCK_OFFSET;
-use super::topic::{Entry, Length, StoredMessage, Topic, stand_in};
+use super::topic::{Entry, Length, StoredMessage, Topic};
 use super::{Stats, topic};
 use crate::copies::Ids;
 use crate::memory::PartitionMap;
-use crate::mesh::{Instance, Time, mix};
+use crate::mesh::{Instance, Time};
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
@@ -144,46 +147,6 @@ fn keep_in(rule: Option<&TopicRule>) -> usize {
     keep.filter(|keep| *keep > 0).unwrap_or(MAX_KEEP) as usize
 }
 
-/// The idempotency key and the topic of a record whose publisher wants an ack. Such a record has
-/// only one message.
-pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
-    if record.header.count != 1 {
-        return None;
-    }
-    let Ok(Item::Message(span)) = item_at(&record.body, 0, WIDEST) else {
-        return None;
-    };
-    match marked(span.topic(&record.body))? {
-        (Mark::Acked(key), name) if span.frames == 1 => Some((key, names::stem(name))),
-        (Mark::Acked(key), name) => Some((key, name)),
-        _ => None,
-    }
-}
-
-/// The id (origin and sequence number) under which a message with an idempotency key is stored. An
-/// edge's write gets a made-up id, so that only its stamp orders it. Its real sequence number would
-/// put it behind newer messages that reached its origin first.
-fn id_of(record: &Record) -> Id {
-    match is_of_edge(record) {
-        true => stand_in(record.origin.0 ^ mix(record.header.first.get())),
-        false => (record.origin, record.header.first),
-    }
-}
-
-/// Whether the record's publisher has asked for an ack.
-pub(super) fn is_acked(record: &Record) -> bool {
-    key_of(record).is_some()
-}
-
-/// For a message that a publisher has resent: whether the original is still its topic's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FirstAttempt {
-    /// The original of the resent message is still its topic's last message, and has this stamp.
-    Current(Stamp),
-    /// The original of the resent message is no longer its topic's last message.
-    Outdated,
-}
-
 impl Store {
     pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
         self.wall = (wall, now);
@@ -282,21 +245,6 @@ impl Store {
         self.evict_oversized(record, now);
         self.enforce_limits(now);
         is_last
-    }
-
-    /// If a record is a publisher's resend, tells whether the original is still its topic's value.
-    pub(super) fn first_attempt(&self, record: &Record) -> Option<FirstAttempt> {
-        let (key, name) = key_of(record)?;
-        let first = self.keys.get(record.partition(), key).map(|it| it.id);
-        let first = first.filter(|it| *it != id_of(record))?;
-        let last = self.topic(name).and_then(|it| it.entries().back());
-        let current = last.filter(|it| it.id() == first);
-        Some(current.map_or(FirstAttempt::Outdated, |it| FirstAttempt::Current(it.stamp)))
-    }
-
-    /// Whether a record has an idempotency key that the store does not know.
-    pub(super) fn lacks_acked(&self, record: &Record) -> bool {
-        key_of(record).is_some_and(|(key, _)| self.keys.get(record.partition(), key).is_none())
     }
 
     /// Whether this record, or a later record of the same origin and partition, was stored before.
@@ -400,6 +348,7 @@ impl PartitionCopy {
         let key = match marked(last.topic(body)) {
             None => return self.store_plain(run, body, rules, index),
             Some((Mark::Trace(_), _)) => return true,
+            Some((Mark::Acked(_), _)) if record.header.is_resent() => return true,
             Some((Mark::Acked(key), _)) => key,
         };
         let message = plain(&body.slice(last.range()));

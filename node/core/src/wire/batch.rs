@@ -55,9 +55,11 @@ impl Header {
         self.publisher & !RESENT
     }
 
-    /// Whether the record has the resend flag, which has two meanings. From an owner: a publisher
-    /// has repeated the message that is already the topic's current value. From an origin: this
-    /// write asks for an ack, and was delayed while the origin waited for an owner.
+    /// Whether the record has the resend flag, whose meaning depends on the record's way.
+    ///
+    /// - From an origin: this write asks for an ack, and has waited for an owner.
+    /// - In a log: a publisher has repeated an earlier message, so the record changes no value.
+    /// - To subscribers: a publisher has repeated the message that is the topic's current value.
     pub(crate) fn is_resent(&self) -> bool {
         self.publisher & RESENT != 0
     }

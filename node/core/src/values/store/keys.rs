@@ -25,6 +25,12 @@ pub(super) struct Attempt {
     pub(super) at: Time,
 }
 
+impl Attempt {
+    pub(super) fn has_expired(&self, clock: Time) -> bool {
+        clock >= self.at + KEY_LIFETIME
+    }
+}
+
 /// The first attempt to publish each message, by partition and idempotency key.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
@@ -57,7 +63,7 @@ impl Keys {
     /// stamp is higher, because subscribers may already have its message.
     pub(super) fn admit(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Attempt {
         let known = self.get(partition, key).copied();
-        let known = known.filter(|it| attempt.at < it.at + KEY_LIFETIME);
+        let known = known.filter(|it| !it.has_expired(attempt.at));
         if known.is_none() {
             self.note(partition, key, attempt);
         }

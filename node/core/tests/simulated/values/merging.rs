@@ -46,16 +46,8 @@ impl Owners {
         self.heal()
     }
 
-    /// An origin sends an acked message. All subscribers get what is published. Returns the number
-    /// of published records, and of those that the owner has reported as done without that.
-    fn publish_acked(
-        &mut self,
-        node: u64,
-        id: (Instance, u64),
-        key: u128,
-        value: &str,
-    ) -> [usize; 2] {
-        self.outputs.clear();
+    /// An origin sends an acked message. Returns the report that all subscribers have it.
+    fn send_acked(&mut self, node: u64, id: (Instance, u64), key: u128, value: &str) -> RecordAck {
         let topic = format!("$zmesh.once {key:032x} a");
         let body: Bytes = support::message(&[topic.as_bytes(), value.as_bytes()]);
         let record = record(id.0, b"a", id.1, body);
@@ -66,6 +58,20 @@ impl Owners {
         };
         self.at(node, |it, now| it.handle_record(record, None, now));
         self.carry_all();
+        ack
+    }
+
+    /// An origin sends an acked message. All subscribers get what is published. Returns the number
+    /// of published records, and of those that the owner has reported as done without that.
+    fn publish_acked(
+        &mut self,
+        node: u64,
+        id: (Instance, u64),
+        key: u128,
+        value: &str,
+    ) -> [usize; 2] {
+        self.outputs.clear();
+        let ack = self.send_acked(node, id, key, value);
         self.at(node, |it, _| it.handle_finished(id.0, ack));
         let count =
             |is_it: fn(&Output) -> bool| self.outputs.iter().filter(|it| is_it(&it.1)).count();
@@ -260,6 +266,31 @@ fn a_resent_message_changes_no_value_and_reaches_no_subscriber_after_a_newer_one
         mesh.now += Time::from_secs(120);
         assert_eq!(mesh.publish_acked(next, (OTHER, 3), 1, "again"), [1, 0]);
         assert_eq!(mesh.value(next).as_deref(), Some("again"));
+    }
+}
+
+#[test]
+fn a_resend_changes_no_value_although_its_key_expires_on_the_way_to_the_replica() {
+    // The resend reaches the owner after the replica's ack of the original, or before it.
+    for is_original_stored in [true, false] {
+        let mut mesh = Owners::new(3);
+        let [owner, next] = owners(&ALL);
+        mesh.publish_acked(owner, (ORIGIN, 1), 9, "first");
+        if !is_original_stored {
+            mesh.separated.insert((next, owner));
+        }
+        mesh.send_acked(owner, (ORIGIN, 2), 1, "old");
+        mesh.send_acked(owner, (ORIGIN, 3), 2, "new");
+        mesh.separated = [(owner, next)].into();
+        mesh.send_acked(owner, (OTHER, 1), 1, "old");
+        assert_eq!(mesh.value(owner).as_deref(), Some("new"));
+
+        mesh.now += Time::from_secs(180);
+        mesh.separated.clear();
+        mesh.carry_all();
+        assert_eq!(mesh.values(owner), ["old", "new"]);
+        assert_eq!(mesh.kill(owner), next);
+        assert_eq!(mesh.values(next), ["old", "new"]);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Random histories of one topic, in which a follower must get each message or a gap.
 
 use super::*;
+use crate::mesh::mix;
 use crate::wire::values::{Start, Version};
 use crate::wire::{LogSeq, Term};
 
