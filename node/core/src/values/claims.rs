@@ -19,6 +19,9 @@ use crate::wire::{PartitionId, PartitionSet, Term};
 /// this many such prefixes for each peer.
 const MOST_SEARCHES: usize = 1024;
 
+/// How often the wait before a refused claim is repeated may double: to about 3 s.
+const MOST_DOUBLINGS: u32 = 6;
+
 /// The partitions that this node is about to own. A *claim* asks all peers to give them up and to
 /// send their copies.
 ///
@@ -47,6 +50,8 @@ pub(super) struct Claims {
     refused: PartitionSet,
     /// When to claim again the partitions that a peer has refused to give up.
     retry_at: Option<Time>,
+    /// How many claims in a row have been given up early because of a refusal.
+    early_retries: u32,
     /// The partitions that this node has taken over although a live peer did not answer the claim
     /// in time. The key is that peer and the claim's term.
     unanswered: BTreeMap<(Instance, Term), PartitionSet>,
@@ -319,10 +324,25 @@ impl Claims {
             self.note_term(copies.take_over(partition, self.current));
         }
         self.hurried.subtract(&granted);
-        if !self.is_open() && !context.mine.is_subset(copies.ownership().owned()) {
-            self.retry_at = Some(context.now + REFUSED_CLAIM_RETRY_AFTER);
-        }
+        self.plan_retry(context, copies.ownership().owned());
         granted
+    }
+
+    /// Refused partitions must not wait until the other peers have sent all their copies. But a new
+    /// claim restarts the answers of these peers, so the wait doubles while refusals continue.
+    fn plan_retry(&mut self, context: &Context, owned: &PartitionSet) {
+        if !self.is_open() {
+            self.early_retries = 0;
+            let is_complete = context.mine.is_subset(owned);
+            self.retry_at = (!is_complete).then_some(context.now + REFUSED_CLAIM_RETRY_AFTER);
+        } else if self.retry_at.is_none() && self.is_refused() {
+            let factor = 1 << self.early_retries.min(MOST_DOUBLINGS);
+            self.retry_at = Some(context.now + REFUSED_CLAIM_RETRY_AFTER * factor);
+        }
+    }
+
+    fn is_refused(&self) -> bool {
+        !self.refused.and(&self.partitions).is_empty()
     }
 
     /// Removes from the claim the partitions that all live peers have given up, and returns them.
@@ -349,9 +369,15 @@ impl Claims {
     }
 
     /// Whether it is time to claim again the partitions that a peer has refused to give up. Clears
-    /// that timer if so.
+    /// that timer if so, and gives up the open claim: a refused copy may have moved to a peer that
+    /// has already granted its partition, so all must be asked again.
     pub(super) fn take_retry(&mut self, now: Time) -> bool {
-        self.retry_at.take_if(|at| *at <= now).is_some()
+        let is_due = self.retry_at.take_if(|at| *at <= now).is_some();
+        if is_due && self.is_refused() {
+            self.early_retries += 1;
+            self.cancel();
+        }
+        is_due
     }
 }
 

@@ -284,3 +284,34 @@ fn repeated_reminders_are_short_and_replace_a_lost_one() {
     mesh.pass(SECOND);
     assert_eq!(mesh.nodes[&1].owned().len(), owned);
 }
+
+#[test]
+fn a_refused_claim_does_not_wait_for_the_copies_of_another_peer() {
+    let mut mesh = Owners::new(3);
+    let [owner, next] = owners(&ALL);
+    let busy = others(owner).into_iter().find(|it| *it != next).unwrap();
+    mesh.publish(owner, ORIGIN, 1, "old");
+    for node in ALL {
+        mesh.know(node, &ALL, &others(owner));
+    }
+    mesh.pass(SECOND);
+
+    // One peer never gets to the end of its answer, and the other learns late of the new ring.
+    mesh.intercept = |_, (from, _), message| {
+        if let Message::Claimed { term, .. } = message
+            && !owners(&ALL).contains(&from)
+        {
+            let granted = PartitionSet::from_iter([PartitionId::of_topic(b"a")]);
+            *message = Message::Granted(*term, granted);
+        }
+    };
+    for node in [busy, owner] {
+        mesh.know(node, &ALL, &ALL);
+    }
+    mesh.carry_all();
+    mesh.know(next, &ALL, &ALL);
+    mesh.publish(owner, ORIGIN, 2, "new");
+    mesh.published();
+    mesh.pass(Time::from_millis(200));
+    assert_eq!(mesh.published().pop(), Some((owner, "new".into())));
+}
