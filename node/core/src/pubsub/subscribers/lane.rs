@@ -304,7 +304,9 @@ impl Lane {
         while (self.bytes > most || dropped.messages == 0)
             && let Some(Entry { at, what }) = self.take_first()
         {
-            let before = gap.map_or(0, |(_, messages)| messages);
+            // The report takes the place of the first drop. At that of the last, it would keep
+            // falling back behind the messages of other lanes.
+            let (first, before) = gap.unwrap_or((at, 0));
             let lost = match what {
                 Waiting::Gap(messages) => messages,
                 Waiting::Messages(oldest) => {
@@ -315,7 +317,7 @@ impl Lane {
                     messages
                 }
             };
-            gap = Some((at, before + lost));
+            gap = Some((first, before + lost));
         }
         if let Some((at, messages)) = gap.filter(|_| push.reports_drops) {
             self.add(at, Waiting::Gap(messages), true);

@@ -406,6 +406,14 @@ mod tests {
     }
 
     #[test]
+    fn the_report_of_dropped_messages_does_not_fall_behind_another_lane() {
+        let (mut queue, _) = filled(DropOldest);
+        push_all(&mut queue, &[(9, B, Block)]);
+        push_all(&mut queue, &[3, 4, 5].map(|number| (number, A, DropOldest)));
+        assert_eq!(drained(&mut queue), [-8, 9, 4, 5]);
+    }
+
+    #[test]
     fn a_lane_that_is_halved_keeps_the_newest_and_has_the_gap_before_them() {
         let (mut queue, _) = filled(Block);
         push_all(&mut queue, &[(3, B, Block)]);
