@@ -195,10 +195,11 @@ impl Queues {
         self.promote_parked(false);
         self.advance_spares();
         self.review_witnessed();
+        let task_bytes = self.held_bytes();
         let context = &mut self.context;
         context.expire_incoming();
         let ids = self.owner.ids().chain(self.replicas.ids());
-        copy::forget_old(context, ids.collect());
+        copy::forget_old(context, ids.collect(), task_bytes);
         for queue in context.parked.check(context.now) {
             context.send(context.owner_of(&queue), Message::AskFinished { queue });
         }

@@ -254,15 +254,23 @@ impl QueueCopy {
 }
 
 /// Forgets the expired finished ids and idempotency keys in these copies of queues. If the node
-/// still has too many of either, the copies that have the most forget their oldest.
-pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>)>) {
+/// still has too many of either, the copies that have the most forget their oldest. The node's
+/// tasks and replicas take `task_bytes`.
+pub(super) fn forget_old(
+    context: &mut Context,
+    mut copies: Vec<(&Bytes, Ids<'_>)>,
+    task_bytes: usize,
+) {
     let now = context.now;
     let ids: usize = copies.iter().map(|it| it.1.messages.len()).sum();
     // The other half of the room for expired keys is left to last values.
-    let most_held = deduplication::MOST_HELD.min(context.budgets.held_key_bytes(0) / 2 / KEY_BYTES);
-    let holds = context.mesh.may_hide_clients() && ids <= most_held;
+    let room = context.budgets.held_key_bytes(task_bytes) / 2;
+    let fits = ids <= deduplication::MOST_HELD.min(room / KEY_BYTES);
+    let may_hide_clients = context.mesh.may_hide_clients();
     for (queue, copy) in &mut copies {
-        if holds {
+        if ids > room / KEY_BYTES {
+            copy.messages.release();
+        } else if fits && may_hide_clients {
             copy.messages.hold(now);
         }
         if let Some(age) = copy.finished.expire(now) {
@@ -326,7 +334,7 @@ mod tests {
         let mut context = Context::new(crate::mesh::Instance(1), Default::default());
         let (name, all) = (Bytes::new(), copies.iter_mut());
         context.now = Time::from_secs(1);
-        forget_old(&mut context, all.map(|it| (&name, it.ids())).collect());
+        forget_old(&mut context, all.map(|it| (&name, it.ids())).collect(), 0);
         let sizes = copies.each_ref();
         let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
         assert_eq!(sizes, [(10, 10), (most_ranges - 10, MOST_KEYS - 10)]);

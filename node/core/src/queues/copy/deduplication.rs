@@ -195,6 +195,11 @@ impl Deduplication {
         self.held_until = now + KEY_LIFETIME;
     }
 
+    /// Lets expired idempotency keys go at once, because memory is short.
+    pub(super) fn release(&mut self) {
+        self.held_until = Time::ZERO;
+    }
+
     /// Expires old idempotency keys, so that they match no new message. Also removes them from
     /// memory, unless they are still needed for a merge after a network partition.
     pub(in crate::queues) fn expire(&mut self, now: Time) {

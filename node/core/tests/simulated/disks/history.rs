@@ -40,6 +40,29 @@ fn expired_keys_are_held_for_a_dead_host_only_while_they_fit() {
 }
 
 #[test]
+fn expired_keys_of_tasks_go_as_soon_as_they_no_longer_fit() {
+    let mut stored = Stored::new(3);
+    for node in [1, 2] {
+        stored.mesh.input(node, memory_for(4000));
+    }
+    stored.kill(3);
+    let push = |stored: &mut Stored, ids: Range<usize>| {
+        for id in ids.map(|it| it.to_string()) {
+            let frames = ["$zmesh.push", &id, "jobs", "x"].map(str::as_bytes);
+            stored.mesh.send_frames(1, CLIENT, &frames);
+        }
+    };
+    push(&mut stored, 0..600);
+    stored.pass(150);
+    assert_eq!([1, 2].map(|it| stored.keys(it)), [600; 2]);
+
+    // These keys would fit, if the tasks took none of their room.
+    push(&mut stored, 600..900);
+    stored.pass(10);
+    assert_eq!([1, 2].map(|it| stored.keys(it)), [300; 2]);
+}
+
+#[test]
 fn writes_at_another_node_are_slowed_and_no_young_key_is_forgotten() {
     const BUDGET: usize = 20_000;
     let mut stored = Stored::new(2);
