@@ -51,7 +51,7 @@ impl Volume {
         let table = &mut self.table;
         let Ok(()) = rows.write(|write| {
             match write {
-                Write::Put(key, value) => _ = table.insert(key.to_vec(), value.to_vec()),
+                Write::Put(key, value) => _ = table.insert(key.to_vec(), value.clone()),
                 Write::Erase(key) => _ = table.remove(key),
                 Write::EraseRange(from, to) => {
                     let keys = table.range(from.to_vec()..to.to_vec());

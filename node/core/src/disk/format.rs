@@ -31,10 +31,11 @@ const ALL_SHOWN: usize = (1 << 21) - 1;
 const REUSED_BYTES: usize = 1 << 20;
 
 /// One change to the key-value table in which a disk or a backup stores its rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum Write<'a> {
-    /// Inserts or replaces a row: its key and its value.
-    Put(&'a [u8], &'a [u8]),
+    /// Inserts or replaces a row: its key and its value. The receiver may change the value, so
+    /// that it need not copy a large one.
+    Put(&'a [u8], &'a mut Vec<u8>),
     /// Erases the row with this key, if it exists.
     Erase(&'a [u8]),
     /// Erases the rows from the first key (inclusive) to the second key (exclusive).
@@ -107,7 +108,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         self.value = encode(value, std::mem::take(&mut self.value));
         // The buffer has grown by doubling, and the database needs further copies of a large row.
         self.value.shrink_to(REUSED_BYTES);
-        (self.write)(Write::Put(&self.key, &self.value))
+        (self.write)(Write::Put(&self.key, &mut self.value))
     }
 
     /// Erases the rows whose keys begin with the key last built with `Self::key`, and continue with

@@ -48,15 +48,23 @@ impl Checked {
 
     /// A value as it is stored.
     pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
-        let mut stored = Vec::new();
-        self.seal_into(key, value, &mut stored);
+        let mut stored = value.to_vec();
+        self.seal_in_place(key, &mut stored);
         stored
     }
 
-    /// Appends it to a buffer.
+    /// Turns a value into what is stored, without copying it.
+    pub(super) fn seal_in_place(&self, key: &[u8], value: &mut Vec<u8>) {
+        if self.covers(key) {
+            let sum = checksum(key, value);
+            // Otherwise the checksum would double the buffer of a large value.
+            value.reserve_exact(CHECKSUM_BYTES);
+            value.extend_from_slice(&sum);
+        }
+    }
+
+    /// Appends what is stored to a buffer.
     pub(super) fn seal_into(&self, key: &[u8], value: &[u8], buffer: &mut Vec<u8>) {
-        // Otherwise the checksum would double the buffer of a large value.
-        buffer.reserve(value.len() + CHECKSUM_BYTES);
         buffer.extend_from_slice(value);
         if self.covers(key) {
             buffer.extend_from_slice(&checksum(key, value));

@@ -11,7 +11,8 @@ use super::checksums::Checked;
 
 pub(super) type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
-/// The rows of this many bytes are sorted and inserted together.
+/// The rows of this many bytes are sorted and inserted together. A row of this size is inserted
+/// alone, which saves a copy of it.
 const SORTED_BYTES: usize = 1 << 20;
 
 /// Rows to insert, in one buffer.
@@ -51,6 +52,11 @@ pub(super) fn write_rows(
     let mut puts = Puts::default();
     rows.write(|write| {
         match write {
+            Write::Put(key, value) if value.len() >= SORTED_BYTES => {
+                checked.seal_in_place(key, value);
+                let replaced = table.insert(key, &value[..])?;
+                growth += size(key, value) - replaced.map_or(0, |it| size(key, it.value()));
+            }
             Write::Put(key, value) => puts.add(key, value, checked),
             Write::Erase(key) => growth -= table.remove(key)?.map_or(0, |it| size(key, it.value())),
             Write::EraseRange(from, to) => table.retain_in(from..to, |key, value| {

@@ -125,3 +125,23 @@ fn a_batch_beyond_the_cache_reports_progress_and_is_written_in_the_order_of_its_
     let written = progress.take_written();
     assert!(written < 50_000_000, "{written}");
 }
+
+#[test]
+fn a_large_row_is_stored_and_counted_like_small_ones() {
+    let path = NamedTempFile::new().unwrap().into_temp_path();
+    let file = DataFile::create_with(&path, Checked::All, &Progress::default()).unwrap();
+    let large = [
+        &[0, 0, 0, 0, 0x80, 0x80, 0x80, 1][..],
+        &vec![7; 1 << 21],
+        &[0],
+    ]
+    .concat();
+    let mut rows = tasks(0..2);
+    rows.read(&key(2), &large).unwrap();
+    let growth = [(); 2].map(|()| file.commit(&rows, None).unwrap());
+
+    let loaded = file.rows(Limits::NONE).unwrap();
+    assert!(loaded.rows == rows);
+    let format_row = FORMAT_KEY.len() + Checked::All.to_value().len();
+    assert_eq!(growth, [loaded.bytes as i64 - format_row as i64, 0]);
+}
