@@ -91,8 +91,14 @@ impl Relay {
 impl Distant {
     /// Starts a node that advertises its relays under this name of 127.0.0.1, without waiting.
     pub fn spawn(options: Options, name: &str, path: Path) -> Self {
+        Self::spawn_with(options, name, [path; 3])
+    }
+
+    /// The same with one path each to its client, gossip and link port.
+    pub fn spawn_with(options: Options, name: &str, paths: [Path; 3]) -> Self {
         let host = own_host();
-        let relays = BOUND.map(|port| Relay::start(&format!("{host}:{port}"), path));
+        let relay = |it: usize| Relay::start(&format!("{host}:{}", BOUND[it]), paths[it]);
+        let relays = [0, 1, 2].map(relay);
         let [client, gossip, link] = [0, 1, 2].map(|it| relays[it].port);
         let advertised = format!("{name}:{client},{gossip},{link}");
         let options = options

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::mesh::{new_cluster, settle};
+use chaos_tests::live::options::zmesh;
 use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::relay::{Distant, Path, Relay};
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
@@ -101,6 +102,41 @@ fn links_with_a_key_open_at_a_round_trip_of_two_seconds() {
         });
         assert!(!from.log().contains("heartbeat_timeout"));
     }
+}
+
+#[test]
+fn a_purge_is_confirmed_over_a_slow_link_although_tasks_keep_arriving() {
+    let cluster = new_cluster();
+    let start = |options: Options| {
+        // Each change waits for over a second, as it does behind the pieces of a move.
+        let link = Path {
+            delay: Duration::from_millis(600),
+            ..Path::default()
+        };
+        let paths = [Path::default(), Path::default(), link];
+        let options = options.flags(&["--work-queue", "prefix=jobs:tasks=1"]);
+        Distant::spawn_with(options, LOOPBACK, paths).ready()
+    };
+    let first = start(Options::new("a", &cluster));
+    let seed = format!("tcp://{LOOPBACK}:{}", first.relays[1].port);
+    let second = start(Options::new("b", &cluster).seed(&seed));
+    let nodes = [&first.node, &second.node];
+    settle(&nodes);
+
+    // Each task that is purged makes room for the next one.
+    let pusher = connect(&zmq::Context::new(), zmq::PUSH, &[first.node.endpoint()]);
+    for _ in 0..500 {
+        pusher.send_multipart(["jobs", "task"], 0).unwrap();
+    }
+    let is_full = |node: &&Node| node.queues().iter().any(|it| it.ready > 0);
+    wait::until_true("a full queue", || nodes.iter().any(is_full));
+    for node in nodes {
+        let purge = ["queue", "purge", "jobs", "--yes", "--node", &node.client];
+        wait::until_true("a confirmed purge", || {
+            zmesh().args(purge).output().unwrap().status.success()
+        });
+    }
+    wait::until_true("further tasks", || nodes.iter().any(is_full));
 }
 
 /// The options of a node that sees these files instead of those of the system.

@@ -33,6 +33,8 @@ pub(super) struct TaskQuery {
     queue: String,
     id: Option<String>,
     action: Option<String>,
+    /// Makes a node only wait for this change, which it has named as `unconfirmed`.
+    change: Option<u64>,
 }
 
 /// The result of an operation at one node.
@@ -46,6 +48,9 @@ struct NodeResult {
     exists: bool,
     /// The instance of the queue's owner in this node's view.
     owner: Option<u64>,
+    /// Nothing is left to do, but the replica or a witness still lacks this change.
+    #[serde(default)]
+    unconfirmed: Option<u64>,
 }
 
 /// A group without messages is in no list, so only this shows that its name was right.
@@ -89,7 +94,7 @@ pub(super) async fn discard(State(shared): Asked, Query(query): Query<TaskQuery>
 pub(super) async fn operate_here(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
     match query.operation(query.action.as_deref().unwrap_or_default()) {
         Ok(operation) => {
-            let result = operate_at(&shared, &query.queue, operation).await;
+            let result = operate_at(&shared, &query.queue, operation, query.change).await;
             Ok(Json(result.ok_or(Stopping)?).into_response())
         }
         Err(text) => Ok((StatusCode::BAD_REQUEST, text).into_response()),
@@ -111,13 +116,20 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     let mut has_existed = false;
     loop {
         let others = ask_all::<NodeResult>(shared.others(), Method::POST, path.clone());
-        let (own, mut all) = tokio::join!(operate_at(shared, &query.queue, operation), others);
+        let own = operate_at(shared, &query.queue, operation, None);
+        let (own, mut all) = tokio::join!(own, others);
         all.push((shared.name.clone(), Ok(own.ok_or(Stopping)?)));
         let mut results = all.iter().filter_map(|it| it.1.as_ref().ok());
         let owner = results.find(|it| it.is_owner).and_then(|it| it.owner);
         let (mut open, mut exists) = (Vec::new(), false);
         for (name, result) in all {
-            let result = result.unwrap_or_default();
+            let mut result = result.unwrap_or_default();
+            // A new round would remove the tasks that were pushed meanwhile. On a slow link, each
+            // round would then wait for a change of its own, and none would be complete.
+            while let Some(change) = result.unconfirmed.filter(|_| start.elapsed() < TIMEOUT) {
+                let again = await_change(shared, &name, &path, query, operation, change).await;
+                (result.is_complete, result.unconfirmed) = (again.is_complete, again.unconfirmed);
+            }
             tasks += result.tasks;
             exists |= result.exists;
             open.extend((!result.is_complete || result.owner != owner).then_some(name));
@@ -143,6 +155,25 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     }
 }
 
+/// Lets the member `name` wait once more for the confirmation of its `change`.
+async fn await_change(
+    shared: &Shared,
+    name: &str,
+    path: &str,
+    query: &TaskQuery,
+    operation: Operation,
+    change: u64,
+) -> NodeResult {
+    if name == shared.name {
+        let result = operate_at(shared, &query.queue, operation, Some(change)).await;
+        return result.unwrap_or_default();
+    }
+    let mut member = shared.others();
+    member.retain(|it| it.name == name);
+    let mut answers = ask_all(member, Method::POST, format!("{path}&change={change}")).await;
+    answers.pop().and_then(|it| it.1.ok()).unwrap_or_default()
+}
+
 fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Response {
     let paused = match operation {
         Operation::Pause(_) => true,
@@ -160,10 +191,15 @@ fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Res
     Json(report::Paused { paused }).into_response()
 }
 
-async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Option<NodeResult> {
+/// Applies an operation, unless it has already made `change`, and waits for its confirmation.
+async fn operate_at(
+    shared: &Shared,
+    queue: &str,
+    operation: Operation,
+    mut change: Option<u64>,
+) -> Option<NodeResult> {
     let (name, start) = (Bytes::from(text::bytes(queue)), Instant::now());
     let mut result = NodeResult::default();
-    let mut change = None;
     while !result.is_complete && start.elapsed() < NODE_TIME {
         let name = name.clone();
         if let Some(change) = change {
@@ -189,6 +225,7 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+    result.unconfirmed = change.filter(|_| !result.is_complete);
     if result.tasks > 0 {
         tracing::info!(
             queue,

@@ -243,3 +243,20 @@ fn the_metrics_of_a_moving_queue_count_the_tasks_to_come() {
     let stats = jobs.mesh.nodes[&jobs.replica].queues().busiest(1).remove(0);
     assert_eq!(stats.ready + stats.delayed + stats.given, DELAYED + 3);
 }
+
+#[test]
+fn a_repeated_command_does_not_wait_for_the_pieces_that_have_moved_since() {
+    for operation in [Operation::Pause(Time::from_secs(1)), Operation::Purge] {
+        let (mut jobs, ..) = Jobs::with_moving_backlog();
+        jobs.begin_move();
+        jobs.operate(jobs.replica, operation);
+        (0..5).for_each(|_| jobs.move_a_little());
+
+        // The new owner's replica acks nothing more, while the queue changes further.
+        jobs.mesh.separated.insert((jobs.third, jobs.replica));
+        let before = jobs.operate(jobs.replica, operation).change;
+        let pusher = jobs.dealer(jobs.replica);
+        jobs.send(pusher, &["$zmesh.push", "new", QUEUE, "new"]);
+        assert_eq!(jobs.operate(jobs.replica, operation).change, before);
+    }
+}

@@ -28,6 +28,8 @@ pub(in crate::queues::owner) struct Feeds {
     missing_since: Option<Time>,
     /// The sequence number of the owner's latest change to this queue.
     last: ChangeSeq,
+    /// The last change that has begun a replica, or passed it the finished ids of another copy.
+    last_inherited: ChangeSeq,
 }
 
 /// The stream of changes from the owner to the current replica.
@@ -98,6 +100,10 @@ impl Feeds {
     pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes, change: Change) {
         let seq = ChangeSeq(context.next_seq());
         self.last = seq;
+        let has_ids = matches!(&change, Change::Backlog(piece) if !piece.finished.is_empty());
+        if has_ids || change == Change::Reset {
+            self.last_inherited = seq;
+        }
         if let Some(feed) = &mut self.current {
             let change = feed.omit_held(change);
             let message = Message::Replicate {
@@ -246,6 +252,11 @@ impl Feeds {
     /// The sequence number of the owner's latest change to this queue.
     pub(in crate::queues::owner) fn last_change(&self) -> ChangeSeq {
         self.last
+    }
+
+    /// The last change that may have brought the replica a command from a former owner.
+    pub(super) fn last_inherited(&self) -> ChangeSeq {
+        self.last_inherited
     }
 
     /// Whether the replica is complete and has this change, and the disks of both nodes have it.

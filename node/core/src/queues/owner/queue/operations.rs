@@ -67,19 +67,21 @@ impl OwnedQueue {
             }
             _ => {}
         }
-        // A former owner answers for the tasks that it has not sent.
-        let is_complete = match operation {
+        let (is_complete, change) = match operation {
+            // A former owner answers for the tasks that it has not sent. Later changes do not
+            // count, because each piece of a move is one, and a slow link would never catch up.
             Operation::Pause(_) | Operation::Resume(_) | Operation::Purge => {
-                self.is_settled(context)
+                let change = self.copy.last_command().max(self.feeds().last_inherited());
+                (self.is_settled(context), change)
             }
-            _ => self.is_whole(context),
+            _ => (self.is_whole(context), self.feeds().last_change()),
         };
         Operated {
             tasks: count,
             exists,
             is_partial: has_more || !is_complete,
             owner: Some(context.me),
-            change: self.feeds().last_change().0,
+            change: change.0,
         }
     }
 
@@ -108,7 +110,7 @@ impl OwnedQueue {
         Operated {
             tasks,
             is_partial,
-            change: self.copy.last_removal().0,
+            change: self.copy.last_command().0,
             ..Operated::default()
         }
     }
@@ -131,10 +133,7 @@ impl OwnedQueue {
             return;
         }
         self.switched_at = Some(context.now);
-        let ids = vec![self.copy().finished.switch(pauses, wall)];
-        let piece = Piece::of_finished(ids.clone());
-        self.copy.change(context, Change::Merge(piece));
-        context.tell_all(self.name(), &ids, self.feeds().last_change());
+        self.copy.switch(context, pauses, wall);
         self.give(context);
     }
 }

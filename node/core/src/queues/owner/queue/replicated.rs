@@ -25,8 +25,8 @@ pub(super) struct ReplicatedCopy {
     copy: QueueCopy,
     feeds: Feeds,
     merges: u64,
-    /// The last change with which a command has removed tasks.
-    last_removal: ChangeSeq,
+    /// The last change with which a command has removed tasks, or paused or resumed the queue.
+    last_command: ChangeSeq,
 }
 
 /// Where a piece that the owner merges into its queue comes from. This decides when the piece is
@@ -49,7 +49,7 @@ impl ReplicatedCopy {
             copy: QueueCopy::default(),
             feeds: Feeds::default(),
             merges: 0,
-            last_removal: ChangeSeq::ZERO,
+            last_command: ChangeSeq::ZERO,
         }
     }
 
@@ -270,12 +270,20 @@ impl ReplicatedCopy {
         let first = |id: &TaskId| self.store().get(*id).map_or(id.number, |it| it.first());
         let ids = Vec::from_iter(tasks.iter().map(|id| FinishedIds::of_task(first(id), *id)));
         self.finish(context, tasks);
-        self.last_removal = self.feeds.last_change();
-        context.tell_all(&self.name, &ids, self.last_removal);
+        self.last_command = self.feeds.last_change();
+        context.tell_all(&self.name, &ids, self.last_command);
     }
 
-    pub(super) fn last_removal(&self) -> ChangeSeq {
-        self.last_removal
+    /// Pauses or resumes the queue at the time `wall`.
+    pub(super) fn switch(&mut self, context: &mut Context, pauses: bool, wall: Time) {
+        let ids = vec![self.copy.finished.switch(pauses, wall)];
+        self.change(context, Change::Merge(Piece::of_finished(ids.clone())));
+        self.last_command = self.feeds.last_change();
+        context.tell_all(&self.name, &ids, self.last_command);
+    }
+
+    pub(super) fn last_command(&self) -> ChangeSeq {
+        self.last_command
     }
 
     fn with_duplicates(&self, mut tasks: Vec<TaskId>) -> Vec<TaskId> {
