@@ -29,6 +29,7 @@ const MOST_MOVING_BYTES: usize = 256 << 20;
 /// The fraction of the memory limit for each table.
 const KEYS_FRACTION: usize = 4;
 const RANGES_FRACTION: usize = 32;
+const LARGE_TASKS_FRACTION: usize = 32;
 const PAGES_FRACTION: usize = 32;
 const REPLIES_FRACTION: usize = 8;
 const PARTITIONS_FRACTION: usize = 8;
@@ -89,6 +90,12 @@ impl Budgets {
     /// The part of [`Self::ranges`] for the commands of which a node is a witness.
     pub(crate) fn witnessed_ranges(self) -> usize {
         self.ranges() / 16
+    }
+
+    /// The bytes of large tasks that queues may take when the budget for tasks is used up. They
+    /// have no limit of their own without a memory limit.
+    pub(crate) fn large_task_bytes(self) -> Option<usize> {
+        self.memory.map(|it| it / LARGE_TASKS_FRACTION)
     }
 
     pub(crate) fn page_bytes(self) -> usize {

@@ -138,6 +138,10 @@ impl QueueOwner {
         self.queues.iter_mut().map(|(name, it)| (name, it.ids()))
     }
 
+    pub(super) fn oversized_bytes(&self) -> usize {
+        self.admission.oversized_bytes()
+    }
+
     pub(super) fn set_shares(&mut self, context: &mut Context, shares: Shares) {
         self.admission.set_shares(context, shares);
     }

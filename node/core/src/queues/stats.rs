@@ -290,6 +290,8 @@ impl Queues {
             Usage::new("finished_ids", finished, most_finished),
             Usage::new("replicas", self.replicas.bytes(), most_replicated),
         ];
+        let large = |most| Usage::new("large_tasks", self.owner.oversized_bytes(), most);
+        tables.extend(context.budgets.large_task_bytes().map(large));
         tables.extend(self.pushes.tables(limits.uncommitted_bytes));
         tables
     }

@@ -10,6 +10,7 @@ mod full;
 mod groups;
 mod history;
 mod jobs;
+mod large_tasks;
 mod memory;
 mod moves;
 mod news;
@@ -65,10 +66,14 @@ struct Stored {
 
 impl Stored {
     fn new(count: usize) -> Self {
+        Self::with_limits(count, wide_limits())
+    }
+
+    fn with_limits(count: usize, limits: zmesh_core::core::Limits) -> Self {
         let next: Rc<RefCell<(Rows, Time, Time)>> = Rc::default();
         let shared = Rc::clone(&next);
         let mut mesh = Mesh::apart(0, START, move |me| {
-            let ((rows, now, wall), limits) = (shared.take(), wide_limits());
+            let (rows, now, wall) = shared.take();
             let mut core = Core::new(me, limits, now);
             core.handle(Input::Clock(wall), now);
             let topics = &[TopicRule {
@@ -235,7 +240,7 @@ impl Stored {
 pub(crate) fn write(table: &mut Table, rows: &Rows) {
     let written = rows.write(|write| {
         match write {
-            Write::Put(key, value) => drop(table.insert(key.into(), value.into())),
+            Write::Put(key, value) => drop(table.insert(key.into(), value.clone())),
             Write::Erase(key) => drop(table.remove(key)),
             Write::EraseRange(from, to) => table.retain(|it, _| !(from..to).contains(&&it[..])),
         }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use bytes::Bytes;
 
-use super::capacity::Capacity;
+use super::capacity::{Capacity, NextTask};
+use super::queue::OwnedQueue;
 use super::registry::Registry;
 use super::strays::Strays;
 use crate::mesh::Instance;
@@ -40,9 +41,9 @@ pub(super) struct Admission {
     /// because their nodes cannot wait for room.
     reserve_bytes: usize,
     /// The queues that have taken a task larger than their share while the budget was used up, each
-    /// with its size. `spare_bytes` is the room for further such tasks.
+    /// with its size, and the sum of these sizes.
     oversized: BTreeMap<Bytes, usize>,
-    spare_bytes: usize,
+    oversized_bytes: usize,
     /// This node's effective byte budget for tasks. It can be above the configured budget after a
     /// failover has brought more tasks than that allows: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
@@ -66,7 +67,7 @@ impl Admission {
             free_bytes: limits.all_bytes,
             reserve_bytes: limits.all_bytes,
             oversized: BTreeMap::new(),
-            spare_bytes: limits.shared_bytes,
+            oversized_bytes: 0,
             ceiling_bytes: limits.all_bytes,
             room_bytes: 0,
             new_bytes: 0,
@@ -169,8 +170,8 @@ impl Admission {
         (self.free_bytes, self.reserve_bytes) = (capacity.free, capacity.reserve);
         self.new_bytes += capacity.taken;
         if let Some(bytes) = capacity.oversized {
-            self.oversized.insert(queue.clone(), bytes);
-            self.spare_bytes = capacity.spare;
+            let before = self.oversized.insert(queue.clone(), bytes);
+            self.oversized_bytes = self.oversized_bytes + bytes - before.unwrap_or(0);
         }
     }
 
@@ -206,19 +207,36 @@ impl Admission {
             .min(most / limits.min_task_bytes().max(1));
         let bytes = rule.bytes.unwrap_or(limits.queue_bytes).min(most);
         let share = shared_bytes / queues.active_len().saturating_sub(extra).max(1);
-        let waiting = (self.spare_bytes == 0).then(|| queues.get(queue)).flatten();
+        let owned = queues.get(queue);
+        let waiting = owned.filter(|_| self.free_bytes == 0);
         Capacity {
             tasks: tasks.saturating_sub(reserved.items),
             bytes: bytes.saturating_sub(reserved.bytes),
             free: self.free_bytes,
             reserve: self.reserve_bytes,
             share: share.saturating_sub(reserved.bytes),
-            spare: self.spare_bytes,
-            next_bytes: waiting.map_or(0, |it| it.next_uncommitted_bytes()),
+            spare: self.spare_for(context, owned),
+            next: waiting.map_or(NextTask::NONE, |it| it.next_uncommitted(context.now)),
             oversized: None,
             min_task_bytes: limits.min_task_bytes(),
             taken: 0,
         }
+    }
+
+    /// The room for tasks that exceed the share of this queue: see [`Capacity::spare`].
+    fn spare_for(&self, context: &Context, owned: Option<&OwnedQueue>) -> Option<usize> {
+        let most = context.budgets.large_task_bytes()?;
+        let Some(owned) = owned.filter(|it| it.has_free_worker()) else {
+            return Some(0);
+        };
+        // A queue that accepts a task is below its share, so its last large one has gone.
+        let finished = self.oversized.get(owned.name()).copied().unwrap_or(0);
+        Some(most.saturating_sub(self.oversized_bytes - finished))
+    }
+
+    /// The memory of the large tasks that queues have taken beyond the node's budget.
+    pub(super) fn oversized_bytes(&self) -> usize {
+        self.oversized_bytes
     }
 
     /// Whether a queue's uncommitted tasks wait only because of the node's budget, and not because
@@ -279,8 +297,7 @@ impl Admission {
         let is_used_up = self.free_bytes == 0;
         self.oversized
             .retain(|queue, bytes| is_used_up && open_in(queue) >= *bytes);
-        let oversized = self.oversized.values().sum();
-        self.spare_bytes = context.limits.shared_bytes.saturating_sub(oversized);
+        self.oversized_bytes = self.oversized.values().sum();
     }
 
     /// Whether this queue exists here, or the limit on the number of queues allows creating it. If

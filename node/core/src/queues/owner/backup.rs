@@ -5,6 +5,7 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::capacity::NextTask;
 use crate::copies::Amount;
 use crate::disk::{Clocks, QueueRows, Restored, Rows};
 use crate::mesh::{Time, mix};
@@ -98,6 +99,11 @@ impl QueueOwner {
             let id = ids.find(|id| !again || !is_finished(*id));
             let id = id.unwrap_or(TaskId { origin, number });
             let is_dead = row.notes.as_ref().is_some_and(|it| it.dead.is_some());
+            let cost = row.body.len() + OVERHEAD_BYTES;
+            capacity.next = NextTask {
+                bytes: cost,
+                is_due: false,
+            };
             let is_refused = !has_slot || !is_dead && capacity.is_full_with(open);
             let count = match copy.is_some_and(|it| it.store.contains(id)) {
                 true => &mut restored.tasks.present,
@@ -105,7 +111,6 @@ impl QueueOwner {
                 false if is_refused => &mut restored.tasks.refused,
                 false => {
                     if !is_dead {
-                        let cost = row.body.len() + OVERHEAD_BYTES;
                         open = open
                             + Amount {
                                 items: 1,

@@ -1,7 +1,9 @@
 //! How many tasks and bytes a queue may accept from pushers.
 
 use crate::copies::Amount;
+use crate::mesh::Time;
 use crate::queues::copy::Store;
+use crate::wire::queues::TaskId;
 
 /// The limits that decide whether a queue may commit more pushed tasks now: the queue's own limits,
 /// and what is left of the node's byte budget.
@@ -21,15 +23,38 @@ pub(super) struct Capacity {
     pub(super) share: usize,
     /// The bytes that all queues together may still take beyond the node's budget, in tasks that
     /// are larger than their `share`. Otherwise each of many queues could take one of any size.
-    pub(super) spare: usize,
-    /// The size of the task that the queue would commit next. It matters only without `spare`.
-    pub(super) next_bytes: usize,
+    /// It is 0 for a queue without a free worker, whose task would hold this room for long, and
+    /// `None` without a memory limit.
+    pub(super) spare: Option<usize>,
+    pub(super) next: NextTask,
     /// The size of the task that the queue has just taken from `spare`.
     pub(super) oversized: Option<usize>,
     /// The minimum that a task counts against the node's free bytes, however small the task is.
     pub(super) min_task_bytes: usize,
     /// The bytes of the new tasks that the queue has accepted since this capacity was computed.
     pub(super) taken: usize,
+}
+
+/// The task that a queue would commit next.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NextTask {
+    pub(super) bytes: usize,
+    /// Whether a free worker would get it at once.
+    pub(super) is_due: bool,
+}
+
+impl NextTask {
+    pub(super) const NONE: Self = Self {
+        bytes: 0,
+        is_due: false,
+    };
+
+    pub(super) fn of(store: &Store, id: TaskId, now: Time) -> Self {
+        Self {
+            bytes: store.cost(id),
+            is_due: store.notes().of(id).due_at.is_none_or(|at| at <= now),
+        }
+    }
 }
 
 impl Capacity {
@@ -39,8 +64,8 @@ impl Capacity {
         free: usize::MAX,
         reserve: usize::MAX,
         share: usize::MAX,
-        spare: usize::MAX,
-        next_bytes: 0,
+        spare: None,
+        next: NextTask::NONE,
         oversized: None,
         min_task_bytes: 0,
         taken: 0,
@@ -73,13 +98,14 @@ impl Capacity {
     }
 
     fn is_next_too_large(&self) -> bool {
-        self.free == 0 && self.spare == 0 && self.next_bytes > self.share
+        let lacks_spare = self.spare.is_some_and(|it| it == 0 || !self.next.is_due);
+        self.free == 0 && self.next.bytes > self.share && lacks_spare
     }
 
     /// Subtracts the size of a newly accepted task from the node's free bytes.
     pub(super) fn take(&mut self, bytes: usize) {
-        if self.free == 0 && bytes > self.share {
-            (self.spare, self.oversized) = (self.spare.saturating_sub(bytes), Some(bytes));
+        if self.free == 0 && bytes > self.share && self.spare.is_some() {
+            self.oversized = Some(bytes);
         }
         let bytes = bytes.max(self.min_task_bytes);
         self.taken += bytes;

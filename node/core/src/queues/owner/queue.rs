@@ -54,7 +54,7 @@ use self::renewal::Renewal;
 use self::replicated::ReplicatedCopy;
 pub(super) use self::replicated::Source;
 use self::worker_pool::WorkerPool;
-use super::capacity::Capacity;
+use super::capacity::{Capacity, NextTask};
 use super::releases::Releases;
 use super::schedule::Watch;
 use crate::mesh::{Awake, Instance, Time, WorkerId};
@@ -119,8 +119,13 @@ impl OwnedQueue {
         self.copy.store()
     }
 
-    pub(super) fn next_uncommitted_bytes(&self) -> usize {
-        self.commits.next_bytes(self.store())
+    pub(super) fn next_uncommitted(&self, now: Time) -> NextTask {
+        self.commits.next(self.store(), now)
+    }
+
+    /// Whether a worker would get a new task at once.
+    pub(super) fn has_free_worker(&self) -> bool {
+        self.workers().free().next().is_some() && !self.is_paused()
     }
 
     pub(super) fn ids(&mut self) -> Ids<'_> {

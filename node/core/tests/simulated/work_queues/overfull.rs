@@ -194,30 +194,3 @@ fn backlogs_survive_a_takeover_and_a_new_task_evicts_one() {
         assert_eq!((stats.of_groups, stats.uncommitted), (5, 0));
     }
 }
-
-#[test]
-fn many_queues_do_not_each_take_a_large_task_beyond_the_budget() {
-    let mut limits = Limits::default();
-    (limits.all_bytes, limits.shared_bytes) = (100_000, 40_000);
-    let mut net = Net::new(1, limits);
-    for queue in 0..20 {
-        net.push(1, 100 + queue, &format!("q{queue}"), &[b'x'; 30_000]);
-    }
-    let ready = |net: &mut Net| {
-        pass(net, 5);
-        net.nodes[&1].stats().ready
-    };
-    // Four tasks use up the budget, and two more the room beyond it.
-    assert_eq!(ready(&mut net), 6);
-    let is_full = |queue: &str| net.nodes[&1].queue(queue.as_bytes()).unwrap().is_full;
-    assert!(is_full("q19"));
-
-    net.push(1, 1, "small", b"a");
-    assert_eq!(ready(&mut net), 7);
-
-    net.send(1, 7, &["$zmesh.work", "q5", "1"]);
-    let [id, _] = net.receive(1, 7).remove(0);
-    net.send(1, 7, &["$zmesh.done", &id]);
-    assert_eq!(ready(&mut net), 7);
-    assert_eq!(net.nodes[&1].stats().uncommitted, 13);
-}

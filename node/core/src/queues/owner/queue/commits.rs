@@ -13,7 +13,7 @@ use crate::names::groups::GROUP;
 use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Store, key_in};
-use crate::queues::owner::capacity::Capacity;
+use crate::queues::owner::capacity::{Capacity, NextTask};
 use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{COMMIT_CONFIRMED_AFTER, GONE_PUSHER_LIFETIME};
 use crate::wire::queues::{
@@ -242,11 +242,11 @@ impl Commits {
         }
     }
 
-    /// The size of the task that would be committed next, or 0 if none waits for room.
-    pub(super) fn next_bytes(&self, store: &Store) -> usize {
+    /// The task that would be committed next.
+    pub(super) fn next(&self, store: &Store, now: Time) -> NextTask {
         let next = self.unacked.front().map(|it| it.id);
         next.filter(|id| store.state(*id) == Some(State::Uncommitted))
-            .map_or(0, |id| store.cost(id))
+            .map_or(NextTask::NONE, |id| NextTask::of(store, id, now))
     }
 
     /// Commits the pushed tasks that are replicated, as far as `capacity` allows. `acked` is the
@@ -274,11 +274,11 @@ impl Commits {
                 return false;
             }
             if store.state(id) == Some(State::Uncommitted) {
-                capacity.next_bytes = store.cost(id);
+                capacity.next = NextTask::of(store, id, context.now);
                 if capacity.is_full(store) && !(is_last && capacity.reserve > 0) {
                     return false;
                 }
-                capacity.take(capacity.next_bytes);
+                capacity.take(capacity.next.bytes);
                 store.set(id, State::Ready);
             }
             let last = numbers.entry(Instance(pushed.origin)).or_default();
