@@ -85,3 +85,32 @@ impl Copies {
         self.slices.bytes.insert(slice, bytes);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::Instance;
+    use crate::values::log::tests::record;
+    use crate::values::timers::NODE_FORGOTTEN_AFTER;
+    use crate::wire::Stamp;
+
+    #[test]
+    fn departed_origins_are_forgotten_early_only_if_memory_is_short() {
+        let budgets = Budgets::of(Some(256 << 20));
+        for (used_bytes, listed) in [(0, 1), (budgets.partition_bytes(), 0)] {
+            let (mut copies, mut context) = (Copies::default(), Context::new(Instance(1)));
+            let written = record(2, 1, 1);
+            copies.set_budgets(budgets);
+            copies.logs.get_or_default(written.partition());
+            copies.values.store(&written, Stamp::new(1), context.now);
+            // No sweep measures this slice again.
+            copies.slices.bytes.insert(SLICES, used_bytes);
+
+            for _ in 0..2 {
+                (0..SLICES).for_each(|_| copies.plan_sweep(&mut context));
+                context.now += NODE_FORGOTTEN_AFTER;
+            }
+            assert_eq!(copies.values.last_seen(written.partition()).count(), listed);
+        }
+    }
+}
