@@ -113,6 +113,8 @@ struct Process {
     is_stranger: bool,
     /// The gossip record of the process says that it has joined.
     is_member: bool,
+    /// This node has had a statement from the process itself, and not only from its peers.
+    is_heard: bool,
     /// This node is in contact with the process, so it knows the process's latest statement of who
     /// has its copies.
     is_current: bool,
@@ -315,7 +317,7 @@ impl Absences {
                     (it.record.fate, it.shared) = (fate.reset(), None);
                     returned.push(*id);
                 }
-                let is_known = it.record.statement.version > 0;
+                let is_known = it.is_heard && it.record.statement.version > 0;
                 it.is_current = (is_known || it.is_current)
                     && mesh.gap_of(*id) != Some(Gap::Pause)
                     && !mesh.is_unreachable();
@@ -421,6 +423,7 @@ impl Process {
             was_live: false,
             is_stranger: false,
             is_member: false,
+            is_heard: false,
             is_current: false,
             is_returning: false,
             had_last_copies: false,

@@ -70,6 +70,7 @@ impl Absences {
             }
             it.record.merge(&record);
             if id == from {
+                it.is_heard = true;
                 it.is_current |= it.away.is_some() && mesh.gap_of(id) != Some(Gap::Pause);
                 continue;
             }
