@@ -32,6 +32,7 @@ mod state;
 use std::time::Duration;
 
 use chaos_tests::oracle::Kind;
+use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::keys::KeyPlan;
 use chaos_tests::sim::network::Firewall;
 use chaos_tests::sim::patterns::acked::AckedPlan;
@@ -185,6 +186,8 @@ fn a_drain_ends_although_clients_keep_sending_requests() {
         let mut plan = Plan::calm(seed, 4);
         only_requests(&mut plan);
         with(Fault::Leave)(&mut plan);
+        // Without disks, overlapping drains would count as losses of data.
+        plan.disks = DiskPlan::everywhere(plan.hosts);
         // There is almost always a request in flight.
         plan.requests.ask_every = Duration::from_millis(50);
         plan.requests.work = Duration::from_millis(200);
