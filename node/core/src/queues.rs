@@ -183,14 +183,15 @@ impl Queues {
         let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
         let has_copies = has_copies || !context.witnessed.is_empty();
         let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();
-        if has_copies || self.workers.needs_checks() || is_awaited {
+        let is_full = self.pushes.budget().is_at_hard_limit(&context.limits);
+        if has_copies || self.workers.needs_checks() || is_awaited || is_full {
             context.start_ticking();
         }
     }
 
     fn expire(&mut self) {
         self.next_expiry = self.context.now + EXPIRY_EVERY;
-        self.pushes.report_late(&mut self.context);
+        self.pushes.expire(&mut self.context);
         self.replicas.promote_orphans(&self.context);
         self.promote_parked(false);
         self.advance_spares();

@@ -70,6 +70,10 @@ impl Budgets {
         Self { memory }
     }
 
+    pub(crate) fn is_limited(self) -> bool {
+        self.memory.is_some()
+    }
+
     /// The bytes of all idempotency keys together. They give up to half of their part to the node's
     /// tasks and replicas, which take `task_bytes`: after the loss of a node, the whole part would
     /// not fit beside full queues. Without a memory limit, only the number of keys is limited.

@@ -179,8 +179,9 @@ impl QueueOwner {
             }
             return;
         }
+        let intake = self.admission.intake_of(context, &self.queues, queue);
         let owned = self.queues.open(context, queue);
-        if owned.push(context, from, after, (tasks, acked)) {
+        if owned.push(context, intake, (from, after), (tasks, acked)) {
             self.advance(context, queue);
         }
     }
@@ -269,6 +270,7 @@ impl QueueOwner {
             }
             self.drop_abandoned(context, &queue, victim.as_ref() == Some(&queue));
             self.advance(context, &queue);
+            self.ask_deferred(context, &queue);
             self.report_full_group(context, &queue);
             self.send_pieces(context, &queue);
             self.queues.drop_moved(context, &queue);
@@ -282,13 +284,22 @@ impl QueueOwner {
         self.admission.ask_refused(context, &self.queues);
     }
 
+    /// Only a tick may call this, because only then does the budget count all arriving queues.
+    fn ask_deferred(&mut self, context: &mut Context, queue: &Bytes) {
+        if self.queues.get(queue).is_some_and(OwnedQueue::has_deferred) {
+            let intake = self.admission.intake_of(context, &self.queues, queue);
+            let owned = self.queues.get_mut(queue).expect("it was found");
+            owned.ask_deferred(context, intake);
+        }
+    }
+
     /// If a group's queue is full, tells the publishers' nodes, because messages that ask for an
     /// ack must be refused instead of waiting for room. Each tick repeats this, so it does no harm
     /// if one notification is lost or outdated.
     fn report_full_group(&self, context: &mut Context, queue: &Bytes) {
         let has_publishers = queue.starts_with(GROUP) || queue == MESSAGES_OUTBOX;
         let owned = self.queues.get(queue).filter(|_| has_publishers);
-        if let Some(owned) = owned.filter(|it| it.store().uncommitted() > 0) {
+        if let Some(owned) = owned.filter(|it| it.has_uncommitted()) {
             let capacity = self.admission.capacity_of(context, &self.queues, queue);
             if capacity.is_full(owned.store()) {
                 owned.report_full(context);

@@ -194,6 +194,9 @@ impl Pushes {
             }
         }
         queues.iter().for_each(|queue| self.send(context, queue));
+        if self.budget.is_at_hard_limit(&context.limits) {
+            context.start_ticking();
+        }
         wrong
     }
 
@@ -212,9 +215,18 @@ impl Pushes {
         let is_edge = all.first().is_some_and(|it| it.previous.is_some());
         let refusal = self.refusal(context, client, is_edge);
         let has_refusals = self.refusals.are_wanted_by(client);
+        if !is_edge {
+            self.budget.note_takes_errors(client);
+        }
+        // After an error, a client without notices gets errors for the rest of the batch, so that
+        // its later tasks do not overtake the refused one.
+        let mut may_reserve = !is_edge && refusal != Some(PushError::Leaving);
         for push in all {
-            let mut is_full = || has_refusals && !self.admit(context, client, &push);
+            let is_reserved = may_reserve && self.fits_reserve(context, client, &push);
+            let refusal = refusal.filter(|_| !is_reserved);
+            let mut is_full = || has_refusals && !self.admit(context, client, &push, is_reserved);
             if let Some(why) = refusal.or_else(|| is_full().then_some(PushError::QueueFull)) {
+                may_reserve &= has_refusals;
                 fail(context, client, push.id, why);
                 continue;
             }
@@ -247,6 +259,7 @@ impl Pushes {
                 due_at: now + push.delay,
                 age: push.age,
                 previous: push.previous,
+                is_reserved,
             };
             let source = Source::Acked(client, Box::new(acked));
             self.add(context, source, push.queue, &push.body);
@@ -268,14 +281,30 @@ impl Pushes {
         }
     }
 
+    fn fits_reserve(&self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
+        let limits = &context.limits;
+        self.budget.is_at_hard_limit(limits) && {
+            let waiting = self.queues.get(&push.queue).map_or(0, |it| it.size().bytes);
+            let bytes = waiting + Push::cost_of(&push.body);
+            self.budget.fits_reserve(client, bytes, limits)
+        }
+    }
+
     /// Whether to accept a push from a client that has asked for errors instead of back-pressure.
     /// The limits on such a client's uncommitted tasks apply to each queue separately.
-    fn admit(&mut self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
+    fn admit(
+        &mut self,
+        context: &Context,
+        client: ClientId,
+        push: &AckedPush,
+        is_reserved: bool,
+    ) -> bool {
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
         let used = outgoing.map(|it| it.used_by(client)).unwrap_or_default();
         let queue_bytes = outgoing.map_or(0, |it| it.size().bytes);
         let has_room = is_resend
+            || is_reserved
             || self
                 .budget
                 .has_room_in(client, queue_bytes, used, &context.limits);
@@ -355,9 +384,15 @@ impl Pushes {
         self.resume_publishers(context);
     }
 
+    /// The work of each second.
+    pub(super) fn expire(&mut self, context: &mut Context) {
+        self.budget.check(context);
+        self.report_late(context);
+    }
+
     /// Sends a timeout error to each client that has waited too long for the ack of a push. The
     /// task stays, and may still be committed.
-    pub(super) fn report_late(&mut self, context: &mut Context) {
+    fn report_late(&mut self, context: &mut Context) {
         if !self.budget.is_awaited() {
             return;
         }

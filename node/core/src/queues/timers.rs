@@ -82,6 +82,10 @@ pub(super) const INQUIRY_TIMEOUT: Time = Time::from_secs(10);
 /// resend these tasks to another owner, so a later cut need not mark them as redelivered.
 pub(super) const COMMIT_CONFIRMED_AFTER: Time = Time::from_secs(4);
 
+/// How long an owner waits for the deferred tasks that it has asked for. Meanwhile, it holds the
+/// later messages of their group back.
+pub(super) const DEFERRED_RESEND_TIMEOUT: Time = Time::from_secs(5);
+
 /// This long after a pusher's node has gone, the owner forgets which tasks it has received from
 /// that node. If the node returns later, it resends its uncommitted tasks in a new session.
 pub(super) const GONE_PUSHER_LIFETIME: Time = Time::from_secs(600);

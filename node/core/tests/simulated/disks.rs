@@ -5,6 +5,7 @@ mod backlogs;
 mod backups;
 mod clocks;
 mod commands;
+mod deferral;
 mod followers;
 mod full;
 mod groups;

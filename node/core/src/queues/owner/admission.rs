@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use bytes::Bytes;
 
-use super::capacity::{Capacity, NextTask};
+use super::capacity::{Capacity, Intake, NextTask};
 use super::queue::OwnedQueue;
 use super::registry::Registry;
 use super::strays::Strays;
@@ -27,6 +27,11 @@ pub(super) const MAX_REFUSED: usize = 100_000;
 /// values.
 const OUTBOX_SHARE: usize = 2;
 
+/// By how many eighths of its budget a node with little memory must be over it to defer new tasks,
+/// and to defer even those of draining nodes. A mesh of three adds half when a node stops.
+const DEFER_FROM_EIGHTHS: usize = 1;
+const TAKE_LAST_UNTIL_EIGHTHS: usize = 6;
+
 /// Decides which queues and how many tasks this owner accepts.
 ///
 /// **Invariant:** refused tasks and registrations of workers stay at the node that sent them. That
@@ -47,6 +52,8 @@ pub(super) struct Admission {
     /// This node's effective byte budget for tasks. It can be above the configured budget after a
     /// failover has brought more tasks than that allows: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
+    /// The bytes of this node's tasks and replicas at the last tick.
+    used_bytes: usize,
     /// How many bytes tasks and dead letters together may take before dead letters are evicted. It
     /// grows to fit the tasks taken over from other nodes, so that only new pushes cause evictions.
     /// `new_bytes` has the bytes of the pushes committed since the last tick.
@@ -69,6 +76,7 @@ impl Admission {
             oversized: BTreeMap::new(),
             oversized_bytes: 0,
             ceiling_bytes: limits.all_bytes,
+            used_bytes: 0,
             room_bytes: 0,
             new_bytes: 0,
             refused: BTreeMap::new(),
@@ -223,6 +231,28 @@ impl Admission {
         }
     }
 
+    /// The rules for deferring the new tasks of a queue. `None` if it receives all.
+    pub(super) fn intake_of(
+        &self,
+        context: &Context,
+        queues: &Registry,
+        queue: &[u8],
+    ) -> Option<Intake> {
+        if !context.budgets.is_limited() || context.mesh.stops_on_disk() {
+            return None;
+        }
+        let eighth = self.ceiling_bytes / 8;
+        let excess = self.used_bytes.saturating_sub(self.ceiling_bytes);
+        let is_size_unknown = context.is_new_owner(queue);
+        let has_deferred = || queues.get(queue).is_some_and(OwnedQueue::has_deferred);
+        let is_short = excess > DEFER_FROM_EIGHTHS * eighth;
+        (is_short || is_size_unknown || has_deferred()).then(|| Intake {
+            capacity: self.capacity_of(context, queues, queue),
+            is_size_unknown,
+            takes_last: excess < TAKE_LAST_UNTIL_EIGHTHS * eighth,
+        })
+    }
+
     /// The room for tasks that exceed the share of this queue: see [`Capacity::spare`].
     fn spare_for(&self, context: &Context, owned: Option<&OwnedQueue>) -> Option<usize> {
         let most = context.budgets.large_task_bytes()?;
@@ -242,18 +272,16 @@ impl Admission {
     /// Whether a queue's uncommitted tasks wait only because of the node's budget, and not because
     /// of the queue's own limits.
     pub(super) fn lacks_room(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
-        let store = queues.get(queue).map(|it| it.store());
-        store
-            .filter(|it| it.uncommitted() > 0)
-            .is_some_and(|store| {
-                let capacity = self.capacity_of(context, queues, queue);
-                capacity.is_full(store)
-                    && !Capacity {
-                        free: 1,
-                        ..capacity
-                    }
-                    .is_full(store)
-            })
+        let waiting = queues.get(queue).filter(|it| it.has_uncommitted());
+        waiting.map(OwnedQueue::store).is_some_and(|store| {
+            let capacity = self.capacity_of(context, queues, queue);
+            capacity.is_full(store)
+                && !Capacity {
+                    free: 1,
+                    ..capacity
+                }
+                .is_full(store)
+        })
     }
 
     /// Whether this node has reached its limit on the number of queues, and a refused queue waits
@@ -285,6 +313,7 @@ impl Admission {
         if open < context.limits.all_bytes {
             self.ceiling_bytes = context.limits.all_bytes;
         }
+        self.used_bytes = open + replicas;
         let least = context.limits.shared_bytes.min(self.ceiling_bytes);
         let room = self.ceiling_bytes.saturating_sub(replicas).max(least);
         self.free_bytes = room.saturating_sub(open);

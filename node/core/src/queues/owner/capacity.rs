@@ -5,6 +5,10 @@ use crate::mesh::Time;
 use crate::queues::copy::Store;
 use crate::wire::queues::TaskId;
 
+/// While the size of a queue is unknown, it takes new tasks up to this size, so that light traffic
+/// does not wait.
+const BYTES_WHILE_UNKNOWN: usize = 64 << 10;
+
 /// The limits that decide whether a queue may commit more pushed tasks now: the queue's own limits,
 /// and what is left of the node's byte budget.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +45,43 @@ pub(super) struct NextTask {
     pub(super) bytes: usize,
     /// Whether a free worker would get it at once.
     pub(super) is_due: bool,
+}
+
+/// Decides which new tasks an owner with little memory leaves at their pusher's node. It exists
+/// only while the node is over its budget, or does not know the size of the queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Intake {
+    pub(super) capacity: Capacity,
+    /// The queue has just moved here, and its former owner may not have announced its tasks yet.
+    pub(super) is_size_unknown: bool,
+    /// There is still room for the tasks of draining nodes, which cannot wait.
+    pub(super) takes_last: bool,
+}
+
+impl Intake {
+    /// Whether the task `next` must stay at its pusher's node. A queue that is only just full
+    /// defers nothing, because each deferral costs a resend of all waiting tasks.
+    pub(super) fn defers(&self, store: &Store, next: NextTask, is_resent: bool) -> bool {
+        let open = store.open();
+        let margin = Amount {
+            items: 2,
+            bytes: 2 * (open.bytes / open.items.max(1)),
+        };
+        let may_be_backlog = is_resent || store.bytes() + next.bytes > BYTES_WHILE_UNKNOWN;
+        self.is_size_unknown && may_be_backlog || self.with(next).is_full_with(open.less(margin))
+    }
+
+    /// Whether the queue could commit the deferred task `next`.
+    pub(super) fn has_room(&self, store: &Store, next: NextTask) -> bool {
+        !self.is_size_unknown && !self.with(next).is_full(store)
+    }
+
+    fn with(&self, next: NextTask) -> Capacity {
+        Capacity {
+            next,
+            ..self.capacity
+        }
+    }
 }
 
 impl NextTask {

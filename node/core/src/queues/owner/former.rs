@@ -151,7 +151,7 @@ impl QueueOwner {
             let may_move = is_abandoned && !is_arriving;
             let credit = may_move.then(|| own.iter().map(|it| it.free_credit()).sum());
             let former = search.next(context, owned, credit);
-            if !former.messages.is_empty() || former.is_cut || owned.store().uncommitted() > 0 {
+            if !former.messages.is_empty() || former.is_cut || owned.has_uncommitted() {
                 found.push(former);
             }
         }

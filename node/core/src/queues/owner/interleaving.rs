@@ -139,7 +139,7 @@ impl QueueOwner {
         for owned in all {
             let store = owned.store();
             let waits = store.has_ready()
-                || store.uncommitted() > 0
+                || owned.has_uncommitted()
                 || context.incoming.contains(owned.name());
             if waits
                 && !owned.is_paused()
@@ -243,6 +243,9 @@ impl Lane<'_> {
     fn has_earlier(&self, id: TaskId) -> bool {
         if let Some(head) = self.head.filter(|it| it.id.origin == id.origin) {
             return head.id.number < id.number;
+        }
+        if self.may_commit && self.owned.has_deferred_before(id) {
+            return true;
         }
         let previous = self.owned.store().before(id);
         previous.is_some_and(|task| match task.state() {

@@ -54,7 +54,7 @@ use self::renewal::Renewal;
 use self::replicated::ReplicatedCopy;
 pub(super) use self::replicated::Source;
 use self::worker_pool::WorkerPool;
-use super::capacity::{Capacity, NextTask};
+use super::capacity::{Capacity, Intake, NextTask};
 use super::releases::Releases;
 use super::schedule::Watch;
 use crate::mesh::{Awake, Instance, Time, WorkerId};
@@ -123,6 +123,19 @@ impl OwnedQueue {
         self.commits.next(self.store(), now)
     }
 
+    /// Whether pushed tasks wait to be committed, here or deferred at their pusher's node.
+    pub(super) fn has_uncommitted(&self) -> bool {
+        self.store().uncommitted() > 0 || self.has_deferred()
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.commits.has_deferred()
+    }
+
+    pub(super) fn has_deferred_before(&self, id: TaskId) -> bool {
+        self.commits.has_deferred_before(id)
+    }
+
     /// Whether a worker would get a new task at once.
     pub(super) fn has_free_worker(&self) -> bool {
         self.workers().free().next().is_some() && !self.is_paused()
@@ -170,7 +183,8 @@ impl OwnedQueue {
     pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
         let store = self.store();
         let only_dead = is_slot_needed && self.handoff.is_staying() && store.len() == store.dead();
-        (store.len() == 0 || only_dead) && self.workers().is_empty() && !self.is_paused()
+        let is_unused = self.workers().is_empty() && !self.is_paused() && !self.has_deferred();
+        (store.len() == 0 || only_dead) && is_unused
     }
 
     /// Whether an operator has stopped the queue's deliveries.
@@ -211,6 +225,7 @@ impl OwnedQueue {
             && !is_outbox
             && !self.feeds().is_filling()
             && self.commits.len() == 0
+            && !self.has_deferred()
             && self.redelivery.outage().is_calm()
             && !self.sweep.is_behind()
     }
@@ -226,12 +241,19 @@ impl OwnedQueue {
     pub(super) fn push(
         &mut self,
         context: &mut Context,
-        from: Instance,
-        after: u64,
-        tasks: (Vec<NewEntry>, &[AckedTask]),
+        intake: Option<Intake>,
+        (from, after): (Instance, u64),
+        (mut tasks, acked): (Vec<NewEntry>, &[AckedTask]),
     ) -> bool {
-        self.commits
-            .push(context, &mut self.copy, from, after, tasks)
+        let (commits, copy) = (&mut self.commits, &mut self.copy);
+        let queue = (&copy.name()[..], copy.content());
+        commits.defer(queue, intake, (from, after), (&mut tasks, acked));
+        commits.push(context, copy, from, after, (tasks, acked))
+    }
+
+    pub(super) fn ask_deferred(&mut self, context: &mut Context, intake: Option<Intake>) {
+        let queue = (self.copy.name(), self.copy.store());
+        self.commits.ask_deferred(context, queue, intake);
     }
 
     pub(super) fn note_last(&mut self, from: Instance, number: u64) {
@@ -428,6 +450,7 @@ impl OwnedQueue {
     /// Closes the queue at this node: stops any hand-off, and asks the nodes with its replicas to
     /// remove them.
     pub(super) fn close(mut self, context: &mut Context, releases: &mut Releases) {
+        self.ask_deferred(context, None);
         self.handoff.stop(context);
         self.copy.release_all(context, releases);
     }

@@ -42,6 +42,8 @@ pub(super) struct Acked {
     /// is not from an edge.
     pub(super) age: Time,
     pub(super) previous: Option<u64>,
+    /// The task takes the reserve for small pushes, beyond the node's hard limit.
+    pub(super) is_reserved: bool,
 }
 
 impl Acked {

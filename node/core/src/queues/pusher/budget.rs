@@ -18,6 +18,14 @@ use crate::queues::context::Context;
 /// before the hard limit of twice the budget is reached.
 const QUEUE_SHARES: usize = 64;
 
+/// A few large tasks for a full queue can reach the hard limit. Beyond it, the budget divided by
+/// this is reserved for acked pushes to queues that stay within their share.
+const RESERVE_SHARES: usize = 2;
+
+/// After this many checks in a row at the hard limit, the tasks count as stuck. Until then, clients
+/// wait instead of getting errors, because a busy node reaches that limit, too.
+const STUCK_AFTER_CHECKS: u8 = 2;
+
 /// Limits the memory of this node's uncommitted tasks, and counts the acks that its clients wait
 /// for.
 ///
@@ -36,6 +44,10 @@ pub(in crate::queues) struct Budget {
     /// (`grouped_bytes`).
     bytes: usize,
     grouped_bytes: usize,
+    /// The part of `bytes` that takes the reserve for small pushes.
+    reserved_bytes: usize,
+    /// How many checks have found the node at its hard limit since it was last below.
+    full_checks: u8,
 }
 
 /// A client that pushes tasks.
@@ -44,6 +56,9 @@ struct Pusher {
     used: Used,
     /// For how many acks the client waits.
     awaited: usize,
+    /// Whether the node can answer the client's pushes with an error, unlike those of a PUSH socket
+    /// or an edge.
+    takes_errors: bool,
 }
 
 /// The count and the bytes of one client's uncommitted tasks, either in one queue or over all
@@ -77,7 +92,52 @@ impl Budget {
     /// socket. For a restricted client, [`Self::has_share`] must be true as well.
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client);
-        pusher.is_none_or(|it| !it.used.is_full(limits) && it.used.fits(self.usage(limits)))
+        pusher.is_none_or(|it| {
+            // Only its next push shows whether the client pushes to one of the stuck queues.
+            let may_try = self.is_stuck() && it.takes_errors && it.used.is_empty();
+            may_try || !it.used.is_full(limits) && it.used.fits(self.usage(limits))
+        })
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.full_checks >= STUCK_AFTER_CHECKS
+    }
+
+    pub(in crate::queues) fn is_at_hard_limit(&self, limits: &Limits) -> bool {
+        self.fullness(limits) == 2
+    }
+
+    /// Notes whether the node stays at its hard limit. Call it once a second.
+    pub(super) fn check(&mut self, context: &mut Context) {
+        if self.is_at_hard_limit(&context.limits) && !self.is_stuck() {
+            self.full_checks += 1;
+            if self.is_stuck() {
+                self.wake_all(context);
+            }
+        }
+    }
+
+    fn wake_all(&self, context: &mut Context) {
+        let pushers = BTreeSet::from_iter(self.pushers.keys().copied()).into_iter();
+        context.outputs.extend(pushers.map(Output::Client));
+    }
+
+    /// Whether a push may take the reserve beyond the hard limit. `queue_bytes` are the uncommitted
+    /// bytes of its queue, including the push.
+    pub(super) fn fits_reserve(
+        &self,
+        client: ClientId,
+        queue_bytes: usize,
+        limits: &Limits,
+    ) -> bool {
+        queue_bytes <= limits.uncommitted_bytes / QUEUE_SHARES
+            && self.reserved_bytes < limits.uncommitted_bytes / RESERVE_SHARES
+            && !self.has_used_share(client, limits)
+    }
+
+    /// Notes that the node can answer this client's pushes with an error.
+    pub(super) fn note_takes_errors(&mut self, client: ClientId) {
+        self.pushers.entry(client).or_default().takes_errors = true;
     }
 
     /// Whether a restricted client is within its share of the memory budget for uncommitted tasks,
@@ -151,6 +211,7 @@ impl Budget {
     pub(super) fn add(&mut self, push: &mut Push) {
         let bytes = push.cost();
         self.tasks += 1;
+        self.reserved_bytes += push.reserved_bytes();
         match push.source {
             Source::Pusher(client) | Source::Acked(client, _) => {
                 self.bytes += bytes;
@@ -200,8 +261,8 @@ impl Budget {
             self.tasks > 0 || self.bytes + self.grouped_bytes + self.awaited == 0
         });
         if self.fullness(&context.limits) < fullness {
-            let pushers = BTreeSet::from_iter(self.pushers.keys().copied()).into_iter();
-            context.outputs.extend(pushers.map(Output::Client));
+            self.full_checks = 0;
+            self.wake_all(context);
         }
     }
 
@@ -217,6 +278,7 @@ impl Budget {
     ) {
         let (bytes, has_failed) = (push.cost(), outcome == Outcome::Unreplicated);
         self.tasks -= 1;
+        self.reserved_bytes -= push.reserved_bytes();
         let client = match push.source {
             Source::Pusher(client) => client,
             Source::Acked(client, acked) => {

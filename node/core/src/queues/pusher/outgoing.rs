@@ -104,7 +104,19 @@ impl Push {
 
     /// The memory that the task takes.
     pub(super) fn cost(&self) -> usize {
-        OVERHEAD_BYTES + self.task.body.len()
+        Self::cost_of(&self.task.body)
+    }
+
+    pub(super) fn cost_of(body: &[u8]) -> usize {
+        OVERHEAD_BYTES + body.len()
+    }
+
+    /// How much the task takes of the reserve for small pushes.
+    pub(super) fn reserved_bytes(&self) -> usize {
+        match &self.source {
+            Source::Acked(_, acked) if acked.is_reserved => self.cost(),
+            _ => 0,
+        }
     }
 }
 

@@ -1,10 +1,13 @@
 //! How the owner accepts pushed tasks, and acks them when its replica has them, too.
 
+mod deferral;
+
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 
+use self::deferral::Deferred;
 use super::replicated::ReplicatedCopy;
 use crate::invariants::invariant;
 use crate::memory::Shrink;
@@ -82,6 +85,7 @@ struct Origin {
     /// Whether this owner has found tasks from the pusher's node missing, and has asked that node
     /// to resend all its uncommitted tasks.
     is_asked: bool,
+    deferred: Option<Deferred>,
     gone_since: Option<Time>,
 }
 
@@ -104,7 +108,8 @@ impl Commits {
     /// The pushers' nodes that have uncommitted tasks in this queue.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Instance> {
         let origins = self.origins.iter();
-        origins.filter_map(|(node, it)| (it.committed < it.received).then_some(*node))
+        let waiting = origins.filter(|(_, it)| it.committed < it.received || it.deferred.is_some());
+        waiting.map(|(node, _)| *node)
     }
 
     /// Makes the pending acks for all pushed tasks wait until the queue's new replica has the
@@ -246,7 +251,9 @@ impl Commits {
     pub(super) fn next(&self, store: &Store, now: Time) -> NextTask {
         let next = self.unacked.front().map(|it| it.id);
         next.filter(|id| store.state(*id) == Some(State::Uncommitted))
-            .map_or(NextTask::NONE, |id| NextTask::of(store, id, now))
+            .map(|id| NextTask::of(store, id, now))
+            .or_else(|| self.next_deferred())
+            .unwrap_or(NextTask::NONE)
     }
 
     /// Commits the pushed tasks that are replicated, as far as `capacity` allows. `acked` is the
@@ -351,7 +358,7 @@ impl Commits {
             // Earlier tasks from this pusher's node are missing. Refuse the batch, because its
             // cumulative ack would cover the missing tasks, too. Ask for a resend only once, since
             // that node may already have sent more batches.
-            if !std::mem::replace(&mut origin.is_asked, true) {
+            if origin.deferred.is_none() && !std::mem::replace(&mut origin.is_asked, true) {
                 let queue = queue.clone();
                 context.send(from, Message::PushAgain { queue });
             }
