@@ -51,10 +51,19 @@ impl<K: Copy + Ord> KeyOrder<K> {
         }
     }
 
+    /// The timestamp of the oldest idempotency key.
+    pub(crate) fn oldest(&self) -> Option<Time> {
+        self.first().map(|it| it.0)
+    }
+
+    fn first(&self) -> Option<(Time, K)> {
+        let firsts = self.new.front().into_iter().chain(self.merged.first());
+        firsts.min().copied()
+    }
+
     /// Removes and returns the oldest idempotency key, unless its timestamp is later than `until`.
     pub(crate) fn pop(&mut self, until: Time) -> Option<(Time, K)> {
-        let firsts = self.new.front().into_iter().chain(self.merged.first());
-        let oldest = *firsts.min().filter(|(at, _)| *at <= until)?;
+        let oldest = self.first().filter(|(at, _)| *at <= until)?;
         if !self.merged.remove(&oldest) {
             self.new.pop_front();
             self.popped += 1;

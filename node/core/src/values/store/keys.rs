@@ -32,10 +32,14 @@ impl Attempt {
 }
 
 /// The first attempt to publish each message, by partition and idempotency key.
+///
+/// Invariant: `oldest` has one entry for each of the `partitions`, and `len` counts their orders.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    attempts: HashMap<PartitionId, HashMap<u128, Attempt, FixedState>, FixedState>,
-    order: KeyOrder<(PartitionId, u128)>,
+    partitions: HashMap<PartitionId, PartitionKeys, FixedState>,
+    /// When the oldest key of each partition was stored.
+    oldest: BTreeSet<(Time, PartitionId)>,
+    len: usize,
     /// No idempotency key expires before this time. The keys are needed to recognize resent
     /// messages in the copies of nodes that were cut off.
     held_until: Option<Time>,
@@ -43,6 +47,13 @@ pub(super) struct Keys {
     pub(super) most_held: Option<usize>,
     /// The idempotency keys that are not yet written to the disk; `None` if this node has no disk.
     pub(super) new: Option<BTreeSet<(PartitionId, u128)>>,
+}
+
+/// Each partition has its own order, so that nothing of it remains when it moves to another node.
+#[derive(Debug, Default)]
+struct PartitionKeys {
+    attempts: HashMap<u128, Attempt, FixedState>,
+    order: KeyOrder<u128>,
 }
 
 /// The result of [`Keys::note`], which compares two attempts to publish with the same idempotency
@@ -73,9 +84,8 @@ impl Keys {
     /// Stores an attempt to publish under its idempotency key. If the key already has an attempt,
     /// the one with the earlier stamp is stored, and the other is returned as the resend.
     pub(super) fn note(&mut self, partition: PartitionId, key: u128, attempt: Attempt) -> Noted {
-        let attempts = self.attempts.entry(partition).or_default();
         let rank = |it: &Attempt| (it.stamp, it.id);
-        let (is_new, resend) = match attempts.get(&key) {
+        let (is_new, resend) = match self.get(partition, key) {
             None => (true, None),
             // If the two attempts are a key's lifetime apart, store the newer one and report no
             // resend. They are different messages, because a publisher may reuse an expired
@@ -88,32 +98,53 @@ impl Keys {
             Some(known) => (true, Some(*known)),
         };
         if is_new {
-            attempts.insert(key, attempt);
+            self.insert(partition, key, attempt);
             if let Some(new) = self.new.as_mut().filter(|it| it.len() < MOST_KEYS) {
                 new.insert((partition, key));
             }
-            self.order.push(attempt.at, (partition, key));
-            if self.order.len() > MOST_KEYS {
+            if self.len > MOST_KEYS {
                 self.forget_oldest(Time::MAX);
             }
         }
         Noted { is_new, resend }
     }
 
+    fn insert(&mut self, partition: PartitionId, key: u128, attempt: Attempt) {
+        let keys = self.partitions.entry(partition).or_default();
+        let oldest = keys.order.oldest();
+        if oldest.is_none_or(|it| attempt.at < it) {
+            if let Some(at) = oldest {
+                self.oldest.remove(&(at, partition));
+            }
+            self.oldest.insert((attempt.at, partition));
+        }
+
+        keys.attempts.insert(key, attempt);
+        self.len -= keys.order.len();
+        keys.order.push(attempt.at, key);
+        self.len += keys.order.len();
+    }
+
     /// The first attempt to publish a message with this idempotency key, if the key is known.
     pub(super) fn get(&self, partition: PartitionId, key: u128) -> Option<&Attempt> {
-        self.attempts.get(&partition)?.get(&key)
+        self.partitions.get(&partition)?.attempts.get(&key)
     }
 
     /// The idempotency keys of a partition, each with the first attempt to publish its message.
     pub(super) fn of(&self, partition: PartitionId) -> impl Iterator<Item = (u128, Attempt)> {
-        let all = self.attempts.get(&partition).into_iter().flatten();
+        let keys = self.partitions.get(&partition).into_iter();
+        let all = keys.flat_map(|it| &it.attempts);
         all.map(|(key, attempt)| (*key, *attempt))
     }
 
     /// Forgets the idempotency keys of a partition.
     pub(super) fn forget(&mut self, partition: PartitionId) {
-        self.attempts.remove(&partition);
+        if let Some(keys) = self.partitions.remove(&partition)
+            && let Some(at) = keys.order.oldest()
+        {
+            self.oldest.remove(&(at, partition));
+            self.len -= keys.order.len();
+        }
     }
 
     /// Suspends the expiry of all idempotency keys for [`KEY_LIFETIME`] from the time `clock`.
@@ -130,11 +161,11 @@ impl Keys {
     /// resends. That is so if the partition has idempotency keys, and nodes are or were recently
     /// cut off.
     pub(super) fn may_have_resends(&self, partition: PartitionId) -> bool {
-        self.are_held() && self.attempts.contains_key(&partition)
+        self.are_held() && self.partitions.contains_key(&partition)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.order.len()
+        self.len
     }
 
     fn holds_expired(&self) -> bool {
@@ -157,18 +188,71 @@ impl Keys {
     /// Forgets the oldest idempotency key, if it was stored at or before `until`. Returns `false`
     /// if there is no such key.
     fn forget_oldest(&mut self, until: Time) -> bool {
-        let Some((at, (partition, key))) = self.order.pop(until) else {
+        let Some(&(at, partition)) = self.oldest.first().filter(|it| it.0 <= until) else {
             return false;
         };
-        if let Some(attempts) = self.attempts.get_mut(&partition)
-            && attempts.get(&key).is_some_and(|it| it.at == at)
-        {
-            attempts.remove(&key);
-            attempts.shrink();
-            if attempts.is_empty() {
-                self.attempts.remove(&partition);
-            }
+        self.oldest.pop_first();
+        self.len -= 1;
+
+        let keys = self.partitions.get_mut(&partition).expect("it is listed");
+        let (_, key) = keys
+            .order
+            .pop(at)
+            .expect("it is listed with its oldest key");
+        if keys.attempts.get(&key).is_some_and(|it| it.at == at) {
+            keys.attempts.remove(&key);
+            keys.attempts.shrink();
+        }
+        match keys.order.oldest() {
+            Some(next) => drop(self.oldest.insert((next, partition))),
+            None => drop(self.partitions.remove(&partition)),
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::Instance;
+    use crate::wire::MessageSeq;
+
+    fn note(keys: &mut Keys, partition: PartitionId, seconds: impl IntoIterator<Item = u64>) {
+        for second in seconds {
+            let attempt = Attempt {
+                stamp: Stamp::new(second),
+                id: (Instance(1), MessageSeq::new(second)),
+                displaced: Stamp::ZERO,
+                at: Time::from_secs(second),
+            };
+            keys.note(partition, second.into(), attempt);
+        }
+    }
+
+    #[test]
+    fn the_keys_of_a_partition_that_leaves_and_returns_count_once() {
+        let (mut keys, partition) = (Keys::default(), PartitionId::of_topic(b"a"));
+        note(&mut keys, partition, 1..=10);
+        keys.forget(partition);
+        assert_eq!(keys.len(), 0);
+        note(&mut keys, partition, 1..=10);
+        assert_eq!(keys.len(), 10);
+    }
+
+    #[test]
+    fn the_oldest_keys_of_all_partitions_go_first() {
+        let mut keys = Keys::default();
+        let [one, other] = [b"a", b"b"].map(|it| PartitionId::of_topic(it));
+        note(&mut keys, one, [5, 1, 4]);
+        note(&mut keys, other, [3, 6, 2]);
+        for second in 1..=6 {
+            let has = |keys: &Keys| {
+                [one, other]
+                    .iter()
+                    .any(|it| keys.get(*it, second).is_some())
+            };
+            assert!(has(&keys) && keys.forget_oldest(Time::MAX) && !has(&keys));
+        }
+        assert!(keys.len() == 0 && keys.partitions.is_empty() && keys.oldest.is_empty());
     }
 }
