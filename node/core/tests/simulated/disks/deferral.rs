@@ -188,6 +188,10 @@ fn large_tasks_that_wait_at_a_full_queue_leave_room_for_small_ones() {
     stored.pass(3);
     assert!(stored.table_bytes(1, "pushes") >= 2 * BUDGET);
 
+    // Only a client that can get an error is still read.
+    stored.mesh.open(1, ClientId(200), ClientKind::Pusher);
+    let mut may_read = |client| stored.mesh.at(1, |it, _| it.may_read(client));
+    assert!(may_read(CLIENT) && !may_read(ClientId(200)));
     let answers = stored.send(1, &["$zmesh.push", "2", "other", "x"]);
     assert_eq!(answers, ["$zmesh.pushed 2"]);
     let answers = stored.send(1, &["$zmesh.push", "3", "full", "x"]);
