@@ -272,7 +272,8 @@ pub(super) const HANDOFF_ANNOUNCE_EVERY: Time = Time::from_secs(2);
 
 /// If a peer hands a queue off to this node, but this node's ring names that peer as the owner,
 /// this node waits this long before it hands the queue back. The peer may have the newer ring, and
-/// a needless hand-off would mark the tasks as redelivered.
+/// a needless hand-off would mark the tasks as redelivered. The same holds for the messages of a
+/// group, if their publisher's node takes this node for the owner.
 pub(super) const HANDOFF_RETURN_DELAY: Time = Time::from_secs(1);
 
 /// If a former owner sends no piece for this long, the new owner delivers without waiting for the

@@ -245,6 +245,7 @@ impl OwnedQueue {
         (from, after): (Instance, u64),
         (mut tasks, acked): (Vec<NewEntry>, &[AckedTask]),
     ) -> bool {
+        self.note_push(context);
         let (commits, copy) = (&mut self.commits, &mut self.copy);
         let queue = (&copy.name()[..], copy.content());
         commits.defer(queue, intake, (from, after), (&mut tasks, acked));

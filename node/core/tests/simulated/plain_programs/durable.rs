@@ -2,11 +2,14 @@
 
 use std::ops::Range;
 
+use rand::seq::SliceRandom;
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::Time;
+use zmesh_partition::Partition;
 
 use super::{At, NAME, World};
 use crate::endpoints::seconds;
+use crate::support::ring;
 
 const PREFIXES: [&str; 3] = ["raised", "cleared", "noted"];
 
@@ -103,6 +106,34 @@ fn each_publisher_keeps_its_order_across_prefixes() {
     let mut numbers = world.read_numbers_for(member, seconds(2));
     numbers.sort_by_key(|it| it / 1000);
     assert_eq!(numbers, Vec::from_iter(0..4000));
+}
+
+#[test]
+fn the_order_holds_in_whichever_order_the_nodes_learn_of_a_new_owner() {
+    for seed in 0..50 {
+        let mut world = World::new(seed);
+        let member = world.member(&PREFIXES);
+        world.mesh.pass(seconds(5));
+        let publisher = world.open(world.near, ClientKind::Publisher);
+        let (all, mut staying) = (world.mesh.ids(), world.mesh.ids());
+        let partition = Partition::of_topic(format!("$group.{NAME}").as_bytes());
+        staying.remove(&ring(&all).owner(partition).unwrap().0);
+
+        let mut sent = 0;
+        for members in [&staying, &all] {
+            let mut nodes = Vec::from_iter(all.iter().copied());
+            nodes.shuffle(&mut world.mesh.rng);
+            let (first, mut numbers) = (sent, Vec::new());
+            for node in nodes {
+                world.mesh.view_of(node, &all, members);
+                world.publish(publisher, sent..sent + 20);
+                sent += 20;
+                numbers.extend(world.read_numbers_for(member, Time::from_millis(200)));
+            }
+            numbers.extend(world.read_numbers_for(member, seconds(3)));
+            assert_eq!(numbers, Vec::from_iter(first..sent), "seed {seed}");
+        }
+    }
 }
 
 #[test]

@@ -23,6 +23,8 @@ use crate::wire::queues::{Message, TaskId};
 pub(super) struct Arrival {
     /// Unacked pieces of hand-offs to this node, in order.
     unacked: VecDeque<UnackedPiece>,
+    /// When the first message of a group arrived although this node did not own the group.
+    early_at: Option<Time>,
 }
 
 /// A piece of another node's hand-off, which is merged but not acked yet.
@@ -65,15 +67,24 @@ impl Arrival {
         now >= first.at + HANDOFF_STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 
-    /// Whether the peer `node` may have a newer ring than this node. That is so if the peer has
-    /// just handed off a piece of the queue to this node, and has not stated since that their rings
-    /// are equal.
-    pub(super) fn may_be_ahead(&self, node: Instance, now: Time) -> bool {
-        let mut pieces = self.unacked.iter();
-        pieces.any(|it| it.from == node && !it.has_same_ring && now < it.at + HANDOFF_RETURN_DELAY)
+    /// Notes a message from a publisher's node whose ring may be newer than this node's. The owner
+    /// in the older ring would get the group's queues one by one, and deliver them out of order.
+    pub(super) fn note_early_message(&mut self, now: Time) {
+        self.early_at.get_or_insert(now);
+    }
+
+    /// Whether this node may be about to learn that it owns the queue instead of `owner`. That is
+    /// so if `owner` has just handed off a piece, or a group's message has just arrived, and
+    /// `owner` has not stated since that their rings are equal.
+    pub(super) fn may_be_behind(&self, owner: Instance, now: Time) -> bool {
+        let pieces = self.unacked.iter();
+        let pieces = pieces.filter(|it| it.from == owner && !it.has_same_ring);
+        let mut arrivals = pieces.map(|it| it.at).chain(self.early_at);
+        arrivals.any(|at| now < at + HANDOFF_RETURN_DELAY)
     }
 
     pub(super) fn note_same_ring(&mut self, node: Instance) {
+        self.early_at = None;
         self.unacked
             .iter_mut()
             .for_each(|it| it.has_same_ring |= it.from == node);

@@ -124,7 +124,7 @@ impl Handoff {
             matches!(self.phase, Phase::Acked(it) if it == to) && self.merges == copy.merges();
         if self.transfer_to(to).is_none() && !(has_ids && self.is_complete(copy)) {
             self.stop(context);
-            if to != context.me && !arrival.may_be_ahead(to, now) {
+            if to != context.me && !arrival.may_be_behind(to, now) {
                 let reader = if has_ids {
                     Reader::of_tasks()
                 } else {

@@ -5,6 +5,7 @@ use super::merge::{merge_finished, merge_piece};
 use super::{OwnedQueue, Source};
 use crate::copies::{Amount, Moving};
 use crate::mesh::Instance;
+use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::copy::Held;
 use crate::queues::owner::releases::Releases;
@@ -170,6 +171,18 @@ impl OwnedQueue {
         (self.arrival.has_unacked() || !self.copy().is_empty())
             && self.handoff.is_staying()
             && context.owner_of(self.name()) == to
+    }
+
+    /// Delays the hand-off of a group's messages that may have reached their next owner early. A
+    /// node that drains cannot be that owner.
+    pub(super) fn note_push(&mut self, context: &mut Context) {
+        if self.name().starts_with(GROUP)
+            && context.cached_owner_of(self.name()) != context.me
+            && self.handoff.is_staying()
+            && !context.mesh.is_draining()
+        {
+            self.arrival.note_early_message(context.now);
+        }
     }
 
     pub(in crate::queues::owner) fn note_same_ring(&mut self, node: Instance) {
