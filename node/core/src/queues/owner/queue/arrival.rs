@@ -25,6 +25,8 @@ pub(super) struct Arrival {
     unacked: VecDeque<UnackedPiece>,
     /// When the first message of a group arrived although this node did not own the group.
     early_at: Option<Time>,
+    /// Whether the owner has stated since then that it has the same ring as this node.
+    has_same_ring: bool,
 }
 
 /// A piece of another node's hand-off, which is merged but not acked yet.
@@ -79,12 +81,13 @@ impl Arrival {
     pub(super) fn may_be_behind(&self, owner: Instance, now: Time) -> bool {
         let pieces = self.unacked.iter();
         let pieces = pieces.filter(|it| it.from == owner && !it.has_same_ring);
-        let mut arrivals = pieces.map(|it| it.at).chain(self.early_at);
+        let early_at = self.early_at.filter(|_| !self.has_same_ring);
+        let mut arrivals = pieces.map(|it| it.at).chain(early_at);
         arrivals.any(|at| now < at + HANDOFF_RETURN_DELAY)
     }
 
     pub(super) fn note_same_ring(&mut self, node: Instance) {
-        self.early_at = None;
+        self.has_same_ring = self.early_at.is_some();
         self.unacked
             .iter_mut()
             .for_each(|it| it.has_same_ring |= it.from == node);
