@@ -8,6 +8,7 @@
 mod absorb;
 mod format;
 mod order;
+mod repeats;
 mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::format::{FormatError, Write};
+use self::repeats::ReadKeys;
 use crate::mesh::{Evidence, Stored, Time};
 use crate::names::groups::GROUP;
 use crate::wire::queues::Attempts;
@@ -53,6 +55,9 @@ pub struct Rows {
     /// had replicas of them.
     #[serde(skip)]
     pub(crate) loss: Option<Stored>,
+    /// Needed only while the rows are read.
+    #[serde(skip)]
+    pub(crate) read_keys: ReadKeys,
 }
 
 /// Identifies either a partition of last values by its number, or a queue by a hash of its name.

@@ -49,6 +49,8 @@ impl Core {
         self.budgets = Budgets::of(limit);
         let patterns = &mut self.base.patterns;
         patterns.values.handle_memory(limit);
+        let held = self.budgets.held_key_bytes(0);
+        patterns.values.limit_held_keys(held);
         patterns.router.handle_budgets(self.budgets);
         patterns.queues.handle_budgets(self.budgets);
         patterns.services.handle_budgets(self.budgets);

@@ -8,7 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{
-    BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope, SeenRow,
+    BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, RecentIds, Rows, Scope,
+    SeenRow,
 };
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
@@ -267,10 +268,15 @@ impl Rows {
                     },
                 ));
             }
-            RECENT => drop(self.recent.insert(key.try_get_u64()?, decode(value)?)),
+            RECENT => self.read_recent(key.try_get_u64()?, decode(value)?),
             _ => return Err(FormatError::Malformed),
         }
         Ok(())
+    }
+
+    fn read_recent(&mut self, number: u64, mut row: RecentIds) {
+        self.read_keys.remove_repeats(&mut row);
+        self.recent.insert(number, row);
     }
 
     fn queue(&mut self, name: &[u8]) -> &mut QueueRows {

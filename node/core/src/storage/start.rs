@@ -65,7 +65,8 @@ pub(super) struct Meeting {
 }
 
 impl Start {
-    pub(super) fn new(rows: Rows, now: Awake) -> Self {
+    pub(super) fn new(mut rows: Rows, now: Awake) -> Self {
+        rows.read_keys = Default::default();
         Self {
             rows,
             message_ids: BTreeMap::new(),

@@ -109,6 +109,20 @@ impl Keys {
         Noted { is_new, resend }
     }
 
+    /// Whether to merge another copy's key. An expired one that does not fit would go at once, but
+    /// a whole disk can be merged before that.
+    pub(super) fn has_room_for(
+        &self,
+        partition: PartitionId,
+        key: u128,
+        attempt: &Attempt,
+        clock: Time,
+    ) -> bool {
+        self.most_held.is_none_or(|most| self.len < most)
+            || !attempt.has_expired(clock)
+            || self.get(partition, key).is_some()
+    }
+
     fn insert(&mut self, partition: PartitionId, key: u128, attempt: Attempt) {
         let keys = self.partitions.entry(partition).or_default();
         let oldest = keys.order.oldest();

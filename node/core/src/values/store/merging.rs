@@ -236,6 +236,12 @@ impl Store {
                 displaced: it.follows,
                 at: since(it.age_ms, now),
             };
+            if !self
+                .keys
+                .has_room_for(partition, it.key, &attempt, super::clock(now))
+            {
+                continue;
+            }
             let noted = self.keys.note(partition, it.key, attempt);
             is_new |= noted.is_new;
             resends.extend(noted.resend.map(|later| (later, it.key)));

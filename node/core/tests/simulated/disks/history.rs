@@ -40,6 +40,25 @@ fn expired_keys_are_held_for_a_dead_host_only_while_they_fit() {
 }
 
 #[test]
+fn a_start_loads_no_more_expired_keys_than_fit() {
+    let mut stored = Stored::new(3);
+    stored.kill(3);
+    stored.write_values(0..1200);
+    stored.pass(150);
+    let table = stored.kill(2);
+    stored.kill(1);
+
+    let node = stored.boot(table);
+    stored.mesh.input(node, memory_for(400));
+    let mut most = 0;
+    for _ in 0..300 {
+        stored.mesh.wait(Time::from_millis(50));
+        most = most.max(stored.keys(node));
+    }
+    assert_eq!(most, 200);
+}
+
+#[test]
 fn expired_keys_of_tasks_go_as_soon_as_they_no_longer_fit() {
     let mut stored = Stored::new(3);
     for node in [1, 2] {
