@@ -3,7 +3,7 @@
 //!
 //! The first frame of a pushed message names the queue. So a PUSH socket that sends only a payload
 //! creates a queue with each message. Stray queues may use at most half of the node's limit of
-//! queues, so that real queues still find room.
+//! queues, so that real queues still find room. A node with little memory allows fewer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,8 @@ impl Strays {
     }
 
     fn free(&self, context: &Context) -> usize {
-        (context.limits.queues / 2).saturating_sub(self.names.len())
+        let most = context.limits.queues.min(context.limits.unused_queues) / 2;
+        most.saturating_sub(self.names.len())
     }
 
     /// Whether there is room for another stray queue: one with no worker, and only tasks without a
@@ -88,5 +89,23 @@ fn ask_again(context: &mut Context, queue: &Bytes, nodes: BTreeSet<Instance>) {
     for node in nodes {
         let queue = queue.clone();
         context.send(node, Message::PushAgain { queue });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queues::Limits;
+
+    #[test]
+    fn a_node_with_little_memory_takes_fewer_stray_queues() {
+        let free = |unused_queues| {
+            let limits = Limits {
+                unused_queues,
+                ..Limits::default()
+            };
+            Strays::default().free(&Context::new(Instance(1), limits))
+        };
+        assert_eq!([usize::MAX, 2048].map(free), [5000, 1024]);
     }
 }
