@@ -239,7 +239,8 @@ fn a_line_that_no_node_accepts_is_an_error() {
     stdin.write_all(b"first\n").expect("written");
     socket.recv_multipart(0).expect("a message");
     drop(socket);
-    stdin.write_all(b"second\n").expect("written");
+    // The program can send some lines before it notices the end of the connection.
+    std::thread::spawn(move || while stdin.write_all(b"more\n").is_ok() {});
     let run = program.run();
     assert_eq!(run.code, Some(2));
     assert!(run.stderr.contains("no node answers"), "{}", run.stderr);
