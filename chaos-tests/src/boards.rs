@@ -57,11 +57,6 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
         "only edges have this metric, and the console warns you if an edge is offline",
     ),
     (
-        "zmesh_uplink_overflow_total",
-        "only edges have this metric, and the console warns you if an edge has no room to store \
-         more messages for its hub",
-    ),
-    (
         "zmesh_key_last_used_timestamp_seconds",
         "you need this metric only when you replace the mesh's key, to see whether the old key is \
          still in use",

@@ -641,6 +641,13 @@ groups:
           summary: '{{ $labels.node }}: Publishers have to wait{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: look for a slow link, or for a slow subscriber with the policy `block`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshpublishersthrottled'
+      - alert: ZmeshDataDropped
+        expr: zmesh_finding{finding="data_dropped"} > 0 unless on (job, cluster, node, subject) zmesh_finding{finding="data_dropped", subject!~"values_refused|edge_forbidden"}
+        labels: { severity: ticket, finding: data_dropped, reason: '{{ $labels.subject }}' }
+        annotations:
+          summary: '{{ $labels.node }}: A node has dropped data in the last ten minutes{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: `zmesh check` says what and when, and the runbook explains each reason.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdatadropped'
       - alert: ZmeshServiceDown
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="service_down"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
@@ -657,6 +664,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Requests name a service without workers, perhaps by mistake{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start its workers, or correct the name.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshserviceunknown'
+      - alert: ZmeshWorkStuck
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="request_stuck"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, subject) (zmesh_finding{finding="service_down"} > 0 or last_over_time(ALERTS{alertname="ZmeshServiceDown", alertstate="firing"}[5m]))
+        for: 1m
+        labels: { severity: ticket, finding: request_stuck, service: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A request at an endpoint has had no reply for a minute{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: restart a worker that hangs, and then the caller; add workers, or raise `deadline`.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkstuck'
       - alert: ZmeshRequestsFail
         expr: max by (job, cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="requests_fail"}[1m]) > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, subject) (zmesh_finding{finding="service_down"} > 0 or last_over_time(ALERTS{alertname="ZmeshServiceDown", alertstate="firing"}[5m]))
         for: 2m
@@ -687,7 +702,7 @@ groups:
         labels: { severity: ticket, finding: queue_paused, queue: '{{ $labels.subject }}' }
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue is paused{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: `zmesh queue resume` ends that.'
+          description: 'To do: `zmesh queue resume QUEUE` ends that.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuepaused'
       - alert: ZmeshQueueOutage
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_outage"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
@@ -711,8 +726,24 @@ groups:
         labels: { severity: ticket, finding: worker_broken, queue: '{{ $labels.subject }}' }
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A worker fails tasks that other workers then do{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: repair or stop it: `zmesh connections` at its node shows its address.'
+          description: 'To do: repair or stop it: `zmesh check` names its program or address.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkerbroken'
+      - alert: ZmeshWorkStuck
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="task_stuck"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1m
+        labels: { severity: ticket, finding: task_stuck, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A job hangs, or a failing message holds up its topic{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: `zmesh check` names the worker or the message, and the remedy.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkstuck'
+      - alert: ZmeshWorkStuck
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="pushes_wait"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster) zmesh_finding{finding=~"stray_queues|tasks_over_budget|acks_wait|disk_failing|link_down"} > 0 unless on (job, cluster, subject) (zmesh_finding{finding="queue_full"} > 0 or zmesh_finding_muted{finding="queue_full"} > 0)
+        for: 1m
+        labels: { severity: ticket, finding: pushes_wait, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue commits none of the tasks that a node has for it{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: check the logs, disks and links of its owner and replica: `zmesh queue` names them.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkstuck'
       - alert: ZmeshConsumerRestarting
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="consumer_restarting"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: consumer_restarting, queue: '{{ $labels.subject }}' }
@@ -889,6 +920,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: An edge cannot reach its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: check its uplink, its key and the network; it keeps trying, and its backlog waits.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkoffline'
+      - alert: ZmeshUplinkRouteBroken
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_route_broken"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1m
+        labels: { severity: ticket, finding: uplink_route_broken }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: An edge is online, but could not reconnect to an address of its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: repair what the error names, and reload the edge, which then tries all addresses again.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkroutebroken'
       - alert: ZmeshUplinkBehind
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_behind"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m

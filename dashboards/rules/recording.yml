@@ -301,10 +301,16 @@ groups:
         labels: { finding: messages_dropped, runbook: zmeshdrops, title: 'Messages were dropped', remedy: 'the runbook explains each reason' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: data_dropped, runbook: zmeshdatadropped, title: 'A node has dropped data in the last ten minutes', remedy: '`zmesh check` says what and when, and the runbook explains each reason' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: service_down, runbook: zmeshservicedown, title: 'All requests of a service fail', remedy: 'start its workers, or repair them; `zmesh services` lists them' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: service_unknown, runbook: zmeshserviceunknown, title: 'Requests name a service without workers, perhaps by mistake', remedy: 'start its workers, or correct the name' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: request_stuck, runbook: zmeshworkstuck, title: 'A request at an endpoint has had no reply for a minute', remedy: 'restart a worker that hangs, and then the caller; add workers, or raise `deadline`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: requests_fail, runbook: zmeshrequestsfail, title: 'Some requests of a service fail', remedy: 'read the logs of its workers, start more, or raise its deadline' }
@@ -316,7 +322,7 @@ groups:
         labels: { finding: deliveries_wait, runbook: zmeshdeliverieswait, title: 'A node that was away delivers no tasks until a member has said which are finished', remedy: 'wait while that member loads its disk; otherwise check its link, or restart it' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: queue_paused, runbook: zmeshqueuepaused, title: 'A work queue is paused', remedy: '`zmesh queue resume` ends that' }
+        labels: { finding: queue_paused, runbook: zmeshqueuepaused, title: 'A work queue is paused', remedy: '`zmesh queue resume QUEUE` ends that' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_outage, runbook: zmeshqueueoutage, title: 'All tasks of a work queue fail', remedy: 'repair its workers before its `outage` ends, or pause the queue' }
@@ -325,7 +331,13 @@ groups:
         labels: { finding: queue_failing, runbook: zmeshqueuefailing, title: 'The tasks of a work queue keep failing, and none is done', remedy: '`zmesh queue tasks QUEUE` shows why; repair the workers, or let them reject bad tasks' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: worker_broken, runbook: zmeshworkerbroken, title: 'A worker fails tasks that other workers then do', remedy: 'repair or stop it: `zmesh connections` at its node shows its address' }
+        labels: { finding: worker_broken, runbook: zmeshworkerbroken, title: 'A worker fails tasks that other workers then do', remedy: 'repair or stop it: `zmesh check` names its program or address' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: task_stuck, runbook: zmeshworkstuck, title: 'A job hangs, or a failing message holds up its topic', remedy: '`zmesh check` names the worker or the message, and the remedy' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: pushes_wait, runbook: zmeshworkstuck, title: 'A work queue commits none of the tasks that a node has for it', remedy: 'check the logs, disks and links of its owner and replica: `zmesh queue` names them' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: consumer_restarting, runbook: zmeshconsumerrestarting, title: 'A program without acks keeps taking from a backlog and ending', remedy: 'if it crashes at its start, stop it until it is repaired' }
@@ -398,6 +410,9 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: uplink_offline, runbook: zmeshuplinkoffline, title: 'An edge cannot reach its hub', remedy: 'check its uplink, its key and the network; it keeps trying, and its backlog waits' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: uplink_route_broken, runbook: zmeshuplinkroutebroken, title: 'An edge is online, but could not reconnect to an address of its hub', remedy: 'repair what the error names, and reload the edge, which then tries all addresses again' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: uplink_behind, runbook: zmeshuplinkbehind, title: 'Something has waited for an uplink for 15 seconds', remedy: 'send less or get a faster line; if it waits for the hub, make room there or start its missing consumer' }

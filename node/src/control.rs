@@ -2,6 +2,7 @@
 
 mod api;
 mod console;
+mod drops;
 mod findings;
 mod link_totals;
 mod moved;
@@ -18,6 +19,7 @@ use zmesh_core::mesh::Time;
 use zmesh_gossip::NodeId;
 
 pub(crate) use self::api::mesh::MeshCache;
+pub(crate) use self::drops::watch_drops;
 pub(crate) use self::link_totals::LinkTotals;
 use self::moved::report_view_change;
 pub(crate) use self::server::serve;
@@ -27,6 +29,7 @@ use crate::drain::Drain;
 use crate::driver::{DataHandle, Phase};
 use crate::events::Events;
 use crate::findings::Configured;
+use crate::findings::drops::DropHistory;
 use crate::gossip::view::{Membership, View};
 use crate::metrics::Metrics;
 
@@ -51,6 +54,7 @@ pub(crate) struct Shared {
     /// Why the last reload was refused, if it was.
     pub(crate) refused_reload: Mutex<Option<String>>,
     pub(crate) configured: Mutex<Configured>,
+    pub(crate) drops: Mutex<DropHistory>,
     pub(crate) mesh: MeshCache,
     pub(crate) web: Web,
     /// Locked while an answer to `/metrics` is built.

@@ -6,6 +6,9 @@
 
 pub mod catalogue;
 mod changes;
+#[cfg(test)]
+mod counters;
+pub(crate) mod drops;
 mod facts;
 mod kind;
 mod mesh;

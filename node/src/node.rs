@@ -285,10 +285,7 @@ fn spawn_control(
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (config, gossip, events) = (started.config, started.gossip, started.events);
     log_access(&config);
-    log_memory(&config);
-    if let Some(memory) = config.memory_limit {
-        trim::fit_allocator(memory);
-    }
+    apply_memory_limit(&config);
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
@@ -327,6 +324,7 @@ fn spawn_control(
         metrics: events.metrics().clone(),
         events,
         refused_reload: Mutex::default(),
+        drops: Mutex::default(),
         mesh: MeshCache::default(),
         web,
         link_totals: Mutex::default(),
@@ -345,6 +343,13 @@ fn spawn_control(
     Ok(thread::Builder::new()
         .name("control".into())
         .spawn(move || run_control(runtime, gossip, data, shared, channels, &status))?)
+}
+
+fn apply_memory_limit(config: &NodeConfig) {
+    log_memory(config);
+    if let Some(memory) = config.memory_limit {
+        trim::fit_allocator(memory);
+    }
 }
 
 /// Runs the control thread until the node has stopped.
@@ -385,6 +390,7 @@ async fn control(
     let follow = control::follow_membership(gossip.watch(), channels.views, me, events);
     let follow = tokio::spawn(follow);
     tokio::spawn(publish_phase(Arc::clone(&shared), Arc::clone(status)));
+    tokio::spawn(control::watch_drops(Arc::clone(&shared)));
     tokio::spawn(reload::follow(
         Arc::clone(&shared),
         channels.reloads,

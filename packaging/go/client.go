@@ -22,6 +22,7 @@ type Client struct {
 	addresses []address
 	keys      *zmtp.Keys
 	name      string
+	program   map[string]string
 	timeout   time.Duration
 	// The index of the address that was found last. New links begin there.
 	preferred atomic.Int32
@@ -72,7 +73,7 @@ func New(nodes string, options ...Option) (*Client, error) {
 	for _, option := range options {
 		option(&o)
 	}
-	c := &Client{name: o.name, timeout: o.timeout}
+	c := &Client{name: o.name, program: describe(o.name), timeout: o.timeout}
 	_, err := rand.Read(c.random[:])
 	if err != nil {
 		return nil, err

@@ -144,6 +144,9 @@ func (r round) attempt(ctx context.Context, to target, hasChoice bool) (*conn, *
 	}
 	if r.is("XPUB") && hasChoice {
 		dealer := dialer{keys: r.keys, properties: map[string]string{"Socket-Type": "DEALER"}}
+		for _, name := range programProperties {
+			dealer.properties[name] = r.properties[name]
+		}
 		if c.monitor, err = dealer.open(ctx, to); err != nil {
 			c.close()
 			return nil, explainDial(to, err)

@@ -64,7 +64,7 @@ func newLink(ctx context.Context, client *Client, socketType string, protocol pr
 	l.dialer = dialer{
 		addresses:  client.addresses,
 		keys:       client.keys,
-		properties: map[string]string{"Socket-Type": socketType},
+		properties: client.properties(socketType),
 	}
 	l.ctx, l.cancel = context.WithCancel(ctx)
 	return l

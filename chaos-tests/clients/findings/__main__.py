@@ -21,6 +21,8 @@ MODULES = [
     "clients",
     "work",
     "backlogs",
+    "waits",
+    "drops",
     "storage",
     "history",
     "settings",

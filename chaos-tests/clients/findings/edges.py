@@ -1,12 +1,13 @@
 """Edges that have lost their hub, or that it turns down."""
 
+import signal
 from typing import Any
 
 import lab
 import zmq
 
 from .clients import KEY
-from .machines import Node
+from .machines import Node, shell
 from .scene import Play, scene
 
 
@@ -52,6 +53,34 @@ def the_hub_is_down(play: Play) -> None:
         hub.kill()
         finding.appears(None)
         hub.start()
+
+
+@scene("uplink_route_broken", seconds=15)
+def the_spare_url_of_an_edge_has_an_unknown_certificate(play: Play) -> None:
+    script = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \\
+        -subj /CN=zmesh -keyout spare.key -out spare.crt"""
+    shell(script, folder=play.lab.folder)
+    hub, edge = hub_and_edge(play, key=KEY, tls_cert="spare.crt", tls_key="spare.key")
+    with play.watch("uplink_route_broken", edge) as finding:
+        edge.restart(uplink=[hub.address, f"wss://{hub.address}/zmesh-uplink"])
+        finding.appears(None, says="the server's certificate")
+        edge.restart(uplink=[hub.address])
+
+
+@scene("uplink_route_broken", seconds=150)
+def the_spare_address_of_an_edge_stays_down(play: Play) -> None:
+    hub, spare = play.single(), play.node("spare")
+    edge = play.node("edge", uplink=[hub.address, spare.address], uplink_ping="1s")
+    edge.start()
+    play.scraped = [edge]
+    lab.until("the uplink", lambda: hub.list("edges"))
+    with play.watch("uplink_route_broken", edge) as finding:
+        assert hub.address not in finding.appears(None, spare.address, after=140)["text"]
+        spare.start()
+        lab.wait_for_mesh([spare])
+        edge.process.popen.send_signal(signal.SIGHUP)
+    assert not spare.list("edges") and "WARN" not in spare.process.errors()
+    assert "the uplink is down" not in edge.process.errors()
 
 
 @scene("uplink_behind", seconds=25)

@@ -23,6 +23,7 @@ CRITICAL = {
 MINOR = {
     "clients_denied",
     "consumer_restarting",
+    "data_dropped",
     "dead_letters",
     "link_backlog",
     "link_lossy",
@@ -62,6 +63,9 @@ WITHOUT_ALERT = {"members_too_many"}
 # A busy machine or a change of members causes these at any time, and they are then true.
 OF_LOAD = {"data_moving", "member_suspect"}
 ALERTS_OF_LOAD = {"ZmeshGossipStarved", "ZmeshMemberSuspect"}
+
+# This outlasts every scene that has dropped anything.
+AFTERMATH = {"data_dropped"}
 
 EXIT_CODES = {"minor": 0, "warning": 1, "critical": 2}
 

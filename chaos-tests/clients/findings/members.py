@@ -117,6 +117,17 @@ def a_job_delays_a_drain(play: Play) -> None:
         play.scraped.remove(b)
 
 
+@scene(seconds=20)
+def a_job_with_progress_reports_is_no_stuck_drain(play: Play) -> None:
+    a, b = play.mesh(2, drain_timeout="20s")
+    play.peer(a).push("jobs", "long")
+    play.start(b, "pull", "jobs", "--command=sleep 100")
+    lab.until("the job", lambda: a.find("queues", "jobs")["given"])
+    b.process.popen.terminate()
+    lab.until("half the time", lambda: b.metric("zmesh_drain_seconds", "") > 10)
+    assert not b.metric("zmesh_finding", "drain_slow")
+
+
 @scene("messages_lost", seconds=15)
 def a_node_crashes_with_messages_in_flight(play: Play) -> None:
     a, b = play.mesh(2)

@@ -65,7 +65,7 @@ class Watch:
     ) -> None:
         self.sighting = Sighting(entry)
         self._play, self._name, self._at, self._flags = play, entry["name"], at, flags
-        self._tolerated = {*beside, *expected.OF_LOAD} - {self._name}
+        self._tolerated = {*beside, *expected.OF_LOAD, *expected.AFTERMATH} - {self._name}
         self._has_metric = entry["source"] == "node"
 
     def is_absent(self, asks_check: bool) -> None:
@@ -120,7 +120,8 @@ class Watch:
         others = [it for it in findings if it["name"] not in {self._name, *self._tolerated}]
         assert not others, f"check also has {others}"
         for it in findings:
-            assert it["level"] == expected.level(it["name"]) and it["text"] and it["remedy"], it
+            level = "minor" if it["muted"] else expected.level(it["name"])
+            assert it["level"] == level and it["text"] and it["remedy"], it
         worst = max((expected.EXIT_CODES[it["level"]] for it in findings), default=0)
         assert code == worst, f"check exits with {code} for {findings}"
         return findings

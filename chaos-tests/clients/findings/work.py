@@ -94,6 +94,25 @@ def the_database_of_the_workers_is_down(play: Play) -> None:
         database.touch()
 
 
+@scene()
+def a_rate_limit_is_no_outage(play: Play) -> None:
+    a = play.single()
+    pusher, worker = play.peer(a), play.peer(a)
+    worker.send("$zmesh.work", "mails", "1")
+
+    def fail_tasks(*how: str) -> None:
+        for number in range(15):
+            pusher.push("mails", str(number))
+            verb, *rest = how
+            worker.send(verb, worker.receive()[0], *rest)
+
+    fail_tasks("$zmesh.retry", "3600000", "429 Too Many Requests")
+    play.run(a, "check")
+    assert not a.metric("zmesh_finding", "queue_outage")
+    fail_tasks("$zmesh.failed", "no database")
+    lab.until("the outage", lambda: a.metric("zmesh_finding", "queue_outage"))
+
+
 @scene("queue_failing")
 def the_only_task_of_a_quiet_queue_keeps_failing(play: Play) -> None:
     rule = {"name": "jobs", "warn-after": "1s", "attempts": 100, "max-retry-delay": "1s"}

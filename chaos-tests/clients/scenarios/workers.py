@@ -1,5 +1,7 @@
 """Scenarios of workers: how they begin, run, fail and stop."""
 
+from pathlib import Path
+
 from lab import until
 
 from .stage import Stage, numbers, scenario
@@ -15,6 +17,17 @@ def a_worker_runs_as_many_jobs_as_its_concurrency(stage: Stage) -> None:
     assert stage.queue(queue)["ready"] == 1
     stage.open_gate()
     worker.expect("end", 4)
+
+
+@scenario(since="0.2.3")
+def a_node_knows_the_program_of_a_worker(stage: Stage) -> None:
+    queue = stage.name()
+    stage.client().start("work", queue)
+    stage.wait_for_worker("queues", queue)
+    connections = [it for node in stage.nodes for it in node.list("connections")]
+    (program,) = [it["program"] for it in connections if queue in it["work_queues"]]
+    assert program["name"] and "zmesh" in program["library"], program
+    assert Path(f"/proc/{int(program['pid'])}").exists()
 
 
 @scenario()

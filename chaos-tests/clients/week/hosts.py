@@ -1,7 +1,9 @@
 """Meshes that run the files of `zmesh init`, each node on a host of its own."""
 
 import subprocess
-from collections.abc import Sequence
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from findings.machines import Node
@@ -23,6 +25,11 @@ class Host(Node):
 
     def daemon(self, *words: str) -> Process:
         return self.lab.start(f"{self.name}-{words[0]}", self._command(words))
+
+    def script(self, name: str) -> Process:
+        """Starts a program of this folder with the mesh's key."""
+        command = [sys.executable, str(Path(__file__).with_name(f"{name}.py")), self.key]
+        return self.lab.start(f"{self.name}-{name}", [*self._enter, *command])
 
     def run(self, *words: str) -> bool:
         """Returns whether the command has succeeded. Thousands run, so they share one log."""
@@ -48,12 +55,13 @@ class Mesh:
         for it in self.hosts:
             it.password = lab.run("key", "--http-password", it.key)
 
-    def allow_wait(self, queue: str, seconds: float) -> None:
-        """Gives a queue the rule of `zmesh init` with a `warn-after`, as the manual advises."""
+    def add_rule(self, queue: str, times: Mapping[str, float]) -> None:
+        """Gives a queue the rule of `zmesh init` with further times, as the manual advises."""
+        added = "".join(f'{key} = "{seconds:.0f}s"\n' for key, seconds in times.items())
         for it in self.hosts:
             text = it.file.read_text()
             retries = text.split('[[work-queue]]\nprefix = ""\n')[1].split("\n\n")[0]
-            rule = f'name = "{queue}"\nwarn-after = "{seconds:.0f}s"\n{retries}'
+            rule = f'name = "{queue}"\n{added}{retries}'
             it.file.write_text(f"{text}\n[[work-queue]]\n{rule}\n")
 
     def start(self) -> None:

@@ -14,6 +14,10 @@ from .hosts import Mesh
 # The times of the alerts are real, so these are, too. Cron pauses for longer than an alert waits.
 CRON_SECONDS, REQUEST_SECONDS, DEPLOY_SECONDS = 90, 4, 10
 BAD_INPUT = 0.1
+# Without its time limit, a video would take long enough to fire an alert.
+JOB_WARN_SECONDS, VIDEO_SECONDS = 60, 200
+# Videos and bursts of webhooks come this often.
+BATCH_SECONDS, WEBHOOKS = 300, 30
 
 WORKERS = {
     "prices": ("reply", "sleep 0.2; grep -v bad"),
@@ -38,14 +42,22 @@ class Team:
         self._closed = threading.Event()
 
     def open(self) -> None:
-        self.production.allow_wait("reports", 1.25 * self.day_seconds)
-        self.production.allow_wait("mails", 2 * CRON_SECONDS)
+        self.production.add_rule("reports", {"warn-after": 1.25 * self.day_seconds})
+        self.production.add_rule("mails", {"warn-after": 2 * CRON_SECONDS})
+        self.production.add_rule("thumbs", {"warn-after": JOB_WARN_SECONDS})
+        self.production.add_rule("videos", {"warn-after": JOB_WARN_SECONDS, "time-limit": 3600})
         self.production.start()
         self.staging.start()
         for name in WORKERS:
             self.start_worker(name)
-        a, _, c = self.production.hosts
-        self._subscriber = c.daemon("sub", "news")
+        a, b, c = self.production.hosts
+        video = f"--command=sleep {VIDEO_SECONDS}; echo done"
+        # The deployments leave these running. Each prints a line for a message or task.
+        self._receivers = [
+            c.daemon("sub", "news"),
+            b.script("webhooks"),
+            b.daemon("pull", "videos", "--concurrency=2", video),
+        ]
         hasty = "request", "prices", "tea", "--deadline=50ms"
         programs: list[tuple[str, float, Callable[[], bool]]] = [
             ("prices", REQUEST_SECONDS, lambda: a.run("request", "prices", self._article())),
@@ -55,8 +67,13 @@ class Team:
             ("reports", self.day_seconds / 6, lambda: self.push("reports")),
             ("invoices", max(self.day_seconds / 2, 180), lambda: self.push("invoices")),
             ("mails", 20, lambda: self.push("mails")),
+            ("videos", BATCH_SECONDS, lambda: self.push("videos")),
+            ("webhooks", BATCH_SECONDS, lambda: all(map(self.push, ["webhooks"] * WEBHOOKS))),
             ("cron", CRON_SECONDS, self._send_mails),
         ]
+        # A short week would otherwise end before their first tasks do.
+        for queue in ["videos", *["webhooks"] * WEBHOOKS]:
+            self.push(queue)
         for it in programs:
             threading.Thread(target=self._repeat, args=it, daemon=True).start()
 
@@ -69,9 +86,10 @@ class Team:
         """A week without alerts proves nothing if the programs have not run."""
         for name, runs in self.runs.items():
             assert self.successes[name] > runs / 2, f"{name} has mostly failed"
-        for it in [self._subscriber, *self._workers.values()]:
+        for it in [*self._receivers, *self._workers.values()]:
             assert it.runs(), f"{it.log.stem} has ended: {it.errors()[-400:]}"
-        assert self._subscriber.lines, "the subscriber has got nothing"
+        for it in self._receivers:
+            assert it.lines, f"{it.log.stem} has got nothing"
 
     def push(self, queue: str) -> bool:
         return self.hosts[0].run("push", queue, "task", "--ack")

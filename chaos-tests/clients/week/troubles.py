@@ -64,6 +64,10 @@ def cause(team: Team) -> Iterator[Trouble]:
         "a deployed worker only fails", "ZmeshQueueFailing", "queue", "invoices", 19 * MINUTE
     )
 
+    b.daemon("pull", "thumbs", "--command=sleep 3600")
+    team.push("thumbs")
+    yield Trouble("a job hangs", "ZmeshWorkStuck", "queue", "thumbs", 4 * MINUTE)
+
     (b.disk / "old-backups").write_bytes(bytes(40 << 20))
     yield Trouble("backups fill a disk", "ZmeshDiskFillingUp", "node", b.name, 12 * MINUTE)
 

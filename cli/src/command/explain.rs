@@ -51,7 +51,11 @@ fn text(report: &Explain) -> String {
     if has_owner(report) {
         rows.extend(ownership);
     }
-    rows.push(("wanted by", wanted_by(&report.nodes)));
+    rows.push(("wanted by", wanted_by(report)));
+    if report.work_queue {
+        let note = "a work queue has this name, but gets only pushed tasks: see `zmesh queue`";
+        rows.push(("note", note.into()));
+    }
     let rows = rows
         .iter()
         .map(|(name, value)| format!("{name:<11} {}", printable(value)));
@@ -75,17 +79,30 @@ fn is_direct(node: &ExplainNode) -> bool {
     node.order == "publisher"
 }
 
-fn wanted_by(nodes: &[ExplainNode]) -> String {
+fn wanted_by(report: &Explain) -> String {
+    let nodes = &report.nodes;
     let subscribers = nodes.iter().map(|node| u64::from(node.subscribers)).sum();
     let subscribed_nodes = nodes.iter().filter(|node| node.subscribers > 0).count();
-    match subscribers {
-        0 => "none: messages are accepted and discarded".into(),
-        _ => format!(
+    let subscribers = (subscribers > 0).then(|| {
+        format!(
             "{} at {subscribed_nodes} of {}",
             counted(subscribers, "subscriber"),
             counted(nodes.len() as u64, "node")
-        ),
+        )
+    });
+    let all = Vec::from_iter(subscribers.into_iter().chain(other_receivers(report)));
+    match all.is_empty() {
+        true if report.kept => "none: only its last values are stored".into(),
+        true => "none: messages are accepted and discarded".into(),
+        false => all.join(", "),
     }
+}
+
+/// The groups and the followers of a topic.
+pub(super) fn other_receivers(report: &Explain) -> Vec<String> {
+    let groups = report.groups.iter().map(|it| format!("group {it}"));
+    let followers = (report.followers > 0).then(|| counted(report.followers, "follower"));
+    groups.chain(followers).collect()
 }
 
 fn table(report: &Explain) -> Table {
@@ -190,6 +207,18 @@ mod tests {
         assert!(shown.contains("10.0.0.1:1 and 4 more"), "{shown}");
         assert!(shown.contains("queue_full, 1m 5s ago"), "{shown}");
         assert!(!shown.contains('\u{1b}'), "{shown}");
+    }
+
+    #[test]
+    fn groups_followers_and_stored_values_count_as_wanted() {
+        let mut report = Explain {
+            nodes: vec![node("n1", 0)],
+            kept: true,
+            ..Explain::default()
+        };
+        assert_eq!(wanted_by(&report), "none: only its last values are stored");
+        (report.groups, report.followers) = (vec!["billing".into()], 2);
+        assert_eq!(wanted_by(&report), "group billing, 2 followers");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use anyhow::Result;
 use zmesh_node::report::current::{Hop, Trace};
 
 use super::ask::AskArgs;
+use super::explain::other_receivers;
 use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::output::Align::*;
@@ -55,11 +56,27 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
         }
     };
     let report: Trace = http::read(node, &body)?;
-    output::print(&if args.ask.json { body } else { text(&report) })?;
+    output::print(&match args.ask.json {
+        true => body,
+        false => text(&report) + &unreached(args, topic).unwrap_or_default(),
+    })?;
     Ok(match report.done {
         true => Outcome::Done,
         false => Outcome::Negative,
     })
+}
+
+/// A line on the groups and followers of a topic, if it has any.
+fn unreached(args: &TraceArgs, topic: &str) -> Option<String> {
+    let node = args.ask.target.node();
+    let Answer::Yes(body) = http::get(node, "explain", &[("topic", topic)]).ok()? else {
+        return None;
+    };
+    let others = other_receivers(&http::read(node, &body).ok()?).join(", ");
+    let others = Some(printable(&others)).filter(|it| !it.is_empty())?;
+    Some(format!(
+        "\nreal messages also go to {others}; a trace goes only to subscribers"
+    ))
 }
 
 fn text(report: &Trace) -> String {

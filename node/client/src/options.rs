@@ -7,6 +7,7 @@ use std::{env, fmt, fs};
 
 use zmesh_handshake::handshake::Keys;
 use zmesh_handshake::keys::{KeyError, KeyPair, PublicKey, public_key};
+use zmesh_handshake::program::Program;
 
 use crate::ErrorKind::BadOption;
 use crate::link::Nodes;
@@ -14,6 +15,8 @@ use crate::{Client, Error, Result};
 
 /// Half the time for which nodes remember ids.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+const LIBRARY: &str = concat!("zmesh-client ", env!("CARGO_PKG_VERSION"));
 
 /// Leaves room for a suffix within the 255 bytes of a subscriber's name.
 const MAX_NAME_BYTES: usize = 200;
@@ -201,12 +204,13 @@ impl Options {
                 u128::from_le_bytes(zmesh_handshake::random_bytes())
             )
         };
+        let program = Program::own(self.name.as_deref(), LIBRARY);
         let name = self.name.unwrap_or_else(random);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.starts_with('\0') {
             let rule = "a name has 1 to 200 bytes, and does not begin with a zero byte";
             return Err(BadOption.because(rule));
         }
-        let nodes = Nodes::new(&self.nodes, keys, self.observer)?;
+        let nodes = Nodes::new(&self.nodes, keys, program, self.observer)?;
         Ok(Client::new(nodes, name, self.timeout))
     }
 }

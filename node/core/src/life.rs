@@ -16,7 +16,7 @@ pub use self::drain::{Abandoned, Connections};
 pub use self::fitness::Reach;
 use self::fitness::{DEAF, Fitness};
 use self::members::Members;
-pub use self::steps::{Act, Facts, Steps};
+pub use self::steps::{Act, Facts, RUNNING_JOBS, Steps};
 pub use self::timers::JOIN_TIMEOUT;
 use self::timers::{FITNESS_CHECK_EVERY, PROGRESS_CHECK_EVERY};
 use crate::core::{Core, Input};

@@ -51,6 +51,7 @@ pub use self::limits::Limits;
 pub(crate) use self::publish::acked::MISSED;
 pub use self::publish::acked::message_key;
 pub(crate) use self::publish::orders::Orders;
+pub use self::publish::origin::Unreceived;
 pub(crate) use self::publish::origin::{Guarded, Storing};
 pub(crate) use self::publish::owner::for_each_message;
 pub use self::publish::topics::TopicStats;

@@ -284,6 +284,8 @@ impl Driver {
                 settings: config.uplink.clone(),
                 joined: Rc::default(),
                 reloaded: Rc::default(),
+                routes_reloaded: Rc::default(),
+                broken_routes: None,
                 last_error: None,
             }),
             edge_warn_after: Cell::new(config.edge_warn_after),

@@ -17,6 +17,7 @@ use super::greeting::{
     put_property,
 };
 use crate::keys::{KeyPair, PublicKey};
+use crate::program::Program;
 
 /// libzmq sends the rest of its greeting after the first bytes of the server's greeting. Other
 /// clients wait for the whole greeting: after this time, they get one with the mechanism NULL.
@@ -83,6 +84,8 @@ pub struct Remote {
     pub identity: Vec<u8>,
     /// Its user name, with the mechanism PLAIN. It is not verified.
     pub username: Option<Vec<u8>>,
+    /// What its program says about itself.
+    pub program: Option<Box<Program>>,
     /// Its public key, if the connection is encrypted.
     pub key: Option<PublicKey>,
     /// The key of this side that it uses, if it is a client.
@@ -223,6 +226,7 @@ impl Pending {
             answers_pings: self.answers_pings,
             socket_type: socket_type_of(self.metadata())?,
             identity: self.property("Identity").unwrap_or_default(),
+            program: Program::of(self.metadata()).map(Box::new),
             username: self.credentials.username,
             key: self.credentials.key,
             server_key: self.credentials.server_key,

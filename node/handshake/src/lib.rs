@@ -8,6 +8,7 @@ pub mod dial;
 pub mod greeting;
 pub mod handshake;
 pub mod keys;
+pub mod program;
 
 use rand::TryRng;
 use rand::rngs::SysRng;

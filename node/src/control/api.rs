@@ -3,7 +3,7 @@
 
 mod absent;
 mod backup;
-mod connections;
+pub(super) mod connections;
 mod drain;
 pub(super) mod edges;
 mod elsewhere;
@@ -12,6 +12,7 @@ mod forget;
 pub(super) mod mesh;
 mod missing;
 mod operations;
+mod programs;
 pub(super) mod queues;
 mod reach;
 mod requests;

@@ -5,10 +5,11 @@ use std::sync::PoisonError;
 use std::time::Instant;
 
 use axum::Json;
+use zmesh_core::life::RUNNING_JOBS;
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::pubsub::PeerStats;
 use zmesh_core::queues::{DropReason, QueueStats, Queues};
-use zmesh_core::services::Failing;
+use zmesh_core::services::{Failing, Services};
 use zmesh_core::text;
 
 use super::Shared;
@@ -17,6 +18,7 @@ use super::api::queues::describe;
 use super::api::services::name_in;
 use crate::driver::{Driver, Losses};
 use crate::findings::catalogue::KINDS;
+use crate::findings::drops::Counter;
 use crate::findings::{
     self, About, Entry, Facts, Finding, Kind, Local, Mute, Refusal, Signal, Source,
 };
@@ -27,11 +29,18 @@ use crate::report::current as report;
 /// How many subjects of one finding have a series of their own.
 const SUBJECTS: usize = 20;
 
+/// Uncommitted tasks and requests without a deadline are reported after this time. A restart takes
+/// far less.
+const LATE_AFTER: Time = Time::from_secs(60);
+
 /// What the data thread knows beyond the overview.
 pub(super) struct Sources {
     /// All of them, because the overview lists only some.
     queues: Vec<QueueStats>,
     drops: Vec<(String, DropReason, u64)>,
+    counters: Vec<Counter>,
+    waiting_pushes: Vec<(String, Time)>,
+    waiting_requests: Vec<(String, Time)>,
     refused_queues: Vec<String>,
     expired_groups: Vec<String>,
     early_ends: Vec<(String, u64)>,
@@ -45,6 +54,7 @@ pub(super) struct Sources {
     overflowed_edges: Vec<String>,
     unreturned: Vec<String>,
     is_alone: bool,
+    do_jobs_continue: bool,
     needs_replica: bool,
     overdue_news: Vec<Instance>,
     slows_writes: bool,
@@ -63,6 +73,9 @@ impl Sources {
         driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             drops: drops(core.queues(), now),
+            counters: super::drops::counters(core),
+            waiting_pushes: waiting_pushes(core.queues(), now),
+            waiting_requests: waiting_requests(core.services(), now),
             refused_queues: Vec::from_iter(
                 core.queues()
                     .refused()
@@ -80,6 +93,7 @@ impl Sources {
             emptied_edges: core.emptied_edges(),
             overflowed_edges: core.overflowed_edges(),
             unreturned: core.absences().unreturned().iter().cloned().collect(),
+            do_jobs_continue: core.queues().do_jobs_continue(),
             is_alone: !core.mesh().has_successor(),
             needs_replica: core.mesh().needs_replica(),
             overdue_news: core.overdue_news(now),
@@ -119,6 +133,8 @@ impl Sources {
             "leaving" => shared.drain.report("leaving").await,
             _ => None,
         };
+        // This wait is part of each restart with long jobs, and its end loses nothing.
+        let drain = drain.filter(|it| it.waits_for != RUNNING_JOBS || !self.do_jobs_continue);
         let mut refusals = shared.events.refusals().current(Instant::now());
         self.denials
             .retain(|lasting| !refusals.iter().any(|it| it.has_right_of(lasting)));
@@ -127,6 +143,9 @@ impl Sources {
         let local = Local {
             refusals,
             drops: self.drops,
+            recent_drops: shared.note_drops(self.counters),
+            waiting_pushes: self.waiting_pushes,
+            waiting_requests: self.waiting_requests,
             refused_queues: self.refused_queues,
             expired_groups: self.expired_groups,
             early_ends: self.early_ends,
@@ -166,6 +185,20 @@ fn drops(queues: &Queues, now: Time) -> Vec<(String, DropReason, u64)> {
     };
     let all = of(DropReason::NoRoom).chain(of(DropReason::TooOld));
     all.chain(of(DropReason::GroupBehind)).collect()
+}
+
+fn waiting_pushes(queues: &Queues, now: Time) -> Vec<(String, Time)> {
+    let late = queues.waiting_pushes(now).filter(|it| it.1 >= LATE_AFTER);
+    let late = late.take(SUBJECTS);
+    late.map(|(queue, waited)| (text::of(queue), waited))
+        .collect()
+}
+
+fn waiting_requests(services: &Services, now: Time) -> Vec<(String, Time)> {
+    let all = services.waiting_requests(now);
+    let late = all.filter(|(name, age)| *age >= LATE_AFTER.max(services.deadline_of(name)));
+    let late = late.take(SUBJECTS);
+    late.map(|(name, age)| (text::of(name), age)).collect()
 }
 
 /// `GET /api/v1/findings`: the catalogue.

@@ -50,6 +50,10 @@ struct Snapshot {
     tasks: Vec<queues::QueueStats>,
     usage: Vec<(bytes::Bytes, f64)>,
     ages: Vec<(bytes::Bytes, Time)>,
+    waits: [(&'static str, Time); 5],
+    follower_gaps: u64,
+    forbidden: u64,
+    unwanted: u64,
     peers: Vec<PeerStats>,
     topics: Vec<TopicStats>,
     connections: BTreeMap<String, usize>,
@@ -70,6 +74,7 @@ impl Snapshot {
         for client in driver.clients.borrow().values() {
             *connections.entry(client.socket_type.clone()).or_default() += 1;
         }
+        let waits = oldest_items(driver);
         driver.read(|core| Self {
             stats: driver.stats(),
             services: core.services().stats(),
@@ -83,6 +88,10 @@ impl Snapshot {
             tasks: core.queues().busiest(NAMED),
             usage: core.queues().fullest(NAMED),
             ages: core.queues().oldest(NAMED, driver.now()),
+            waits,
+            follower_gaps: core.services().follower_gaps(),
+            unwanted: core.router().unwanted().map_or(0, |it| it.messages),
+            forbidden: core.router().forbidden().map_or(0, |it| it.messages),
             peers: core.router().peer_stats(core.sessions()).collect(),
             topics: core.router().topics(),
             connections,
@@ -122,6 +131,7 @@ pub(super) async fn metrics(
     copy_view(metrics, &view, &shared);
     copy_gossip(metrics, &view.membership.stats);
     copy_messages(metrics, &snapshot.stats);
+    copy_waits_and_gaps(metrics, &snapshot);
     copy_requests(metrics, &snapshot.services);
     copy_queues(metrics, &snapshot.queues);
     copy_kept(metrics, &snapshot.kept, snapshot.refused_values);
@@ -404,6 +414,36 @@ fn copy_topics(metrics: &Metrics, snapshot: &Snapshot) {
     }
     let others = snapshot.stats.other_topics;
     metrics.add(&catalogue::TOPIC_MESSAGES, &[OTHERS], others);
+}
+
+/// The age of the oldest item at each place that has no metric of its own.
+fn oldest_items(driver: &Driver) -> [(&'static str, Time); 5] {
+    let subscriber = super::api::connections::longest_lag(driver);
+    let now = driver.now();
+    driver.read(|core| {
+        let pushes = core.queues().waiting_pushes(now).map(|it| it.1);
+        let requests = core.services().waiting_requests(now).map(|it| it.1);
+        [
+            ("job", core.queues().longest_job()),
+            ("push", pushes.max().unwrap_or_default()),
+            ("request", requests.max().unwrap_or_default()),
+            ("sticky_topic", core.queues().longest_block()),
+            ("subscriber", subscriber),
+        ]
+    })
+}
+
+fn copy_waits_and_gaps(metrics: &Metrics, snapshot: &Snapshot) {
+    for (place, age) in &snapshot.waits {
+        metrics.set(&catalogue::OLDEST, &[place], age.as_secs_f64());
+    }
+    metrics.raise(
+        &catalogue::FOLLOWER_GAPS,
+        &[],
+        snapshot.follower_gaps as f64,
+    );
+    metrics.raise(&catalogue::MESSAGES_UNWANTED, &[], snapshot.unwanted as f64);
+    metrics.raise(&catalogue::UPLINK_FORBIDDEN, &[], snapshot.forbidden as f64);
 }
 
 fn copy_named(metrics: &Metrics, snapshot: &Snapshot) {

@@ -1,10 +1,13 @@
 //! What a node knows by itself, as the input of its findings.
 
+use std::time::Duration;
+
 use zmesh_core::mesh::Time;
 use zmesh_core::queues::DropReason;
 use zmesh_core::services::Failing;
 use zmesh_data::refusals::Refusal;
 
+use super::drops::RecentDrop;
 use crate::report::current::{Difference, Drain, Edges, Member, Overview, Queue};
 use crate::settings::NodeConfig;
 
@@ -55,6 +58,12 @@ pub(crate) struct Local {
     pub(crate) drops_tombstones: bool,
     /// The queues that have dropped tasks lately, why, and how many.
     pub(crate) drops: Vec<(String, DropReason, u64)>,
+    /// The other data that it has dropped lately.
+    pub(crate) recent_drops: Vec<RecentDrop>,
+    /// The queues that have long committed none of its tasks, and for how long.
+    pub(crate) waiting_pushes: Vec<(String, Duration)>,
+    /// The services for which a request without a deadline has long waited, and for how long.
+    pub(crate) waiting_requests: Vec<(String, Duration)>,
     /// Some of the queues that it refuses, because it has too many.
     pub(crate) refused_queues: Vec<String>,
     /// The prefixes that have lost their `keep` rule, and the time until their values are erased.

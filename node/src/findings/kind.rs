@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::words::printable;
 use super::{Finding, Level};
+use crate::report::current::Worker;
 
 /// One entry of the catalogue.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +36,7 @@ pub enum About {
     Node,
     /// The other end of one of that node's links.
     Peer,
-    /// Why that node refuses clients.
+    /// Why that node refuses clients, or has dropped data.
     Reason,
     /// An endpoint of that node.
     Endpoint,
@@ -174,6 +175,7 @@ impl Kind {
             remedy: self.remedy.into(),
             runbook: self.alert.anchor(),
             muted: false,
+            client: None,
         }
     }
 
@@ -191,6 +193,12 @@ impl Kind {
 }
 
 impl Finding {
+    /// Notes the client that causes it, so that an answer about the mesh can name its program.
+    pub(super) fn caused_by(self, worker: &Worker) -> Self {
+        let client = Some((worker.node.clone(), worker.id));
+        Self { client, ..self }
+    }
+
     /// Replaces the general remedy.
     pub(super) fn advise(self, remedy: impl AsRef<str>) -> Self {
         let remedy = printable(remedy.as_ref());

@@ -36,10 +36,20 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
         });
     }
     found.splice(..0, unattended(mesh, &found));
+    remove_explained_pushes(&mut found);
     sort(&mut found);
     let mut seen = BTreeSet::new();
     found.retain(|it| seen.insert(identity(it)));
     found
+}
+
+/// A full queue explains why its pushes wait, even if an operator has muted that.
+fn remove_explained_pushes(found: &mut Vec<Finding>) {
+    let is_cause = |name: &str| CAUSES_OF_WAITING_PUSHES.split('|').any(|it| it == name);
+    let has_cause = found.iter().any(|it| !it.muted && is_cause(&it.name));
+    let full = found.iter().filter(|it| it.name == QUEUE_FULL.name);
+    let full = BTreeSet::from_iter(full.map(|it| it.subject.clone()));
+    found.retain(|it| it.name != PUSHES_WAIT.name || !has_cause && !full.contains(&it.subject));
 }
 
 /// Sorts the worst to the front and the muted to the end, and otherwise as the catalogue does.
@@ -52,7 +62,7 @@ pub fn sort(findings: &mut [Finding]) {
 pub(super) fn worst_form(name: &str) -> &str {
     let is = |kinds: &[super::Kind]| kinds.iter().any(|it| it.name == name);
     match () {
-        () if is(&[SERVICE_UNKNOWN, REQUESTS_FAIL]) => SERVICE_DOWN.name,
+        () if is(&[SERVICE_UNKNOWN, REQUEST_STUCK, REQUESTS_FAIL]) => SERVICE_DOWN.name,
         () if is(&[DATA_AT_RISK]) => DATA_MISSING.name,
         () if is(&[NODE_JOINING]) => NODE_NOT_READY.name,
         () if is(&[DISK_FAILING]) => MEMBER_DISK_FAILING.name,

@@ -1,6 +1,7 @@
 //! The current JSON types of clients.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,9 @@ pub struct Connection {
     /// Its name, if the node knows its key from the folder of clients, or its token names it.
     #[serde(default)]
     pub client: Option<String>,
+    /// What its program says about itself. The libraries do that.
+    #[serde(default)]
+    pub program: Option<Program>,
     /// Whether the connection is encrypted.
     #[serde(default)]
     pub encrypted: bool,
@@ -67,7 +71,10 @@ pub struct Connection {
     /// The first 5 services that it offers.
     #[serde(default)]
     pub services: Vec<String>,
-    /// Whether it has more prefixes, work queues or services than are listed.
+    /// Up to 5 topics that it follows.
+    #[serde(default)]
+    pub follows: Vec<String>,
+    /// Whether it has more prefixes, work queues, services or followed topics than are listed.
     #[serde(default)]
     pub truncated: bool,
     /// Messages received from it, of any kind: published messages, requests, tasks and others.
@@ -96,6 +103,9 @@ pub struct Connection {
     /// For how many seconds a subscriber has read none of its messages, from a minute on.
     #[serde(default)]
     pub stuck_for_seconds: Option<f64>,
+    /// For how many seconds the oldest message in its queue has waited.
+    #[serde(default)]
+    pub oldest_seconds: Option<f64>,
     /// The parts of its queue: first the one for topics without a rule, then one for each queue
     /// rule that applied so far.
     #[serde(default)]
@@ -110,4 +120,36 @@ pub struct Connection {
     pub undone_bytes: u64,
     /// Whether the node has paused reading from it (back-pressure).
     pub paused: bool,
+}
+
+/// The self-description of a client. Nothing in it is verified.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Program {
+    /// The name of the client, or else of its executable.
+    pub name: String,
+    /// Its library with the version, or empty.
+    pub library: String,
+    /// Its process id, or empty.
+    pub pid: String,
+}
+
+impl fmt::Display for Program {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pid = (!self.pid.is_empty()).then(|| format!("pid {}", self.pid));
+        let library = (!self.library.is_empty()).then(|| self.library.clone());
+        match Vec::from_iter(pid.into_iter().chain(library)).join(", ") {
+            details if details.is_empty() => write!(out, "{}", self.name),
+            details => write!(out, "{} ({details})", self.name),
+        }
+    }
+}
+
+impl Connection {
+    /// A subscriber counts as slow if its messages have waited for this many seconds.
+    pub const LATE_SECONDS: f64 = 60.0;
+
+    /// For how many seconds its oldest message has waited, if that makes it slow.
+    pub fn late_by_seconds(&self) -> Option<f64> {
+        self.oldest_seconds.filter(|it| *it >= Self::LATE_SECONDS)
+    }
 }

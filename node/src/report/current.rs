@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 pub use zmesh_core::core::Move;
 
-pub use super::clients::{Connection, Connections};
+pub use super::clients::{Connection, Connections, Program};
 pub use super::findings::{Finding, Level};
 pub use super::jobs::{
-    DeadTask, DeadTaskPart, DeadTasks, Paused, Queue, Queues, RunningTask, RunningTasks,
+    BlockedTopic, DeadTask, DeadTaskPart, DeadTasks, LongestJob, Paused, Queue, Queues,
+    RunningTask, RunningTasks,
 };
 pub use super::*;
 
@@ -79,8 +80,8 @@ pub struct Overview {
     pub queued_bytes: u64,
     /// Publishers that are paused now (back-pressure).
     pub publishers_throttled: u32,
-    /// Subscribers that are stuck, or whose queue is full or dropped messages within the last
-    /// minute; at most 10, those with the most bytes first.
+    /// Subscribers that are stuck or a minute behind, or whose queue is full or dropped messages
+    /// within the last minute; at most 10, those with the most bytes first.
     pub slow: Vec<Connection>,
     /// The topics of this node's publishers, the busiest first; at most 20.
     pub topics: Vec<Topic>,
@@ -235,6 +236,39 @@ pub struct Forgotten {
     pub name: String,
     /// The nodes that have not confirmed it.
     pub silent: Vec<String>,
+}
+
+/// `GET /api/v1/explain?topic=T`: where messages on a topic go, and why.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Explain {
+    /// The topic as given.
+    pub topic: String,
+    /// The part of it that determines the partition.
+    pub key: String,
+    /// Its partition.
+    pub partition: u16,
+    /// Name of the owner.
+    pub owner: String,
+    /// Why this member is the owner, in words.
+    pub why: String,
+    /// Names of the members that follow it, nearest first.
+    pub successors: Vec<String>,
+    /// View hash of the answering node.
+    pub view_hash: String,
+    /// What each live node knows about the topic, sorted by name.
+    pub nodes: Vec<ExplainNode>,
+    /// The groups that collect the topic.
+    #[serde(default)]
+    pub groups: Vec<String>,
+    /// How many clients follow it.
+    #[serde(default)]
+    pub followers: u64,
+    /// Whether its last values are stored.
+    #[serde(default)]
+    pub kept: bool,
+    /// Whether a work queue has this name. It gets no published messages.
+    #[serde(default)]
+    pub work_queue: bool,
 }
 
 /// `GET /api/v1/links`.

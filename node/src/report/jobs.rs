@@ -89,6 +89,43 @@ pub struct Queue {
     /// The workers that fail all their tasks, which other workers then do.
     #[serde(default)]
     pub broken_workers: Vec<Worker>,
+    /// The task that has been in flight for the longest time.
+    #[serde(default)]
+    pub longest_job: Option<LongestJob>,
+    /// In a sticky group, the topic that has waited longest behind a failing message.
+    #[serde(default)]
+    pub blocked_topic: Option<BlockedTopic>,
+    /// Whether `owner` hands it off. Its workers are at the next owner then.
+    #[serde(default)]
+    pub moving_away: bool,
+}
+
+/// A task in flight.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LongestJob {
+    /// Its id.
+    pub id: String,
+    /// Its worker.
+    pub worker: Worker,
+    /// For how long it has been the oldest task of that worker.
+    pub seconds: f64,
+    /// Whether that exceeds the queue's `time`, and its `time-limit` plus `warn-after`.
+    pub overdue: bool,
+}
+
+/// A failing message of a sticky group, for which the later ones of its topic wait.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BlockedTopic {
+    /// The id of the failing message.
+    pub id: String,
+    /// Its topic, cut to 255 bytes.
+    pub topic: String,
+    /// The reason of its last failure, if the owner knows it.
+    pub reason: String,
+    /// For how long the topic's next message has waited.
+    pub seconds: f64,
+    /// Whether that exceeds the queue's `warn-after`.
+    pub overdue: bool,
 }
 
 /// `GET /api/v1/dead-tasks?queue=NAME`: the dead letters of a queue.

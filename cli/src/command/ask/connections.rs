@@ -83,7 +83,7 @@ fn endpoints(endpoints: &[Endpoint]) -> Table {
     table
 }
 
-/// Who a connection is, and why it is slow or was slow recently.
+/// Who a connection is, what it does, and why it is slow or was slow recently.
 fn note(connection: &Connection) -> String {
     let full = connection.queue.iter().filter_map(|part| {
         let rule = match part.prefix.as_str() {
@@ -95,6 +95,11 @@ fn note(connection: &Connection) -> String {
     });
     let stuck = connection.stuck_for_seconds;
     let full = full.chain(stuck.map(|it| format!("stuck for {}", age(it))));
+    let full = full.chain(
+        connection
+            .late_by_seconds()
+            .map(|it| format!("{} behind", age(it))),
+    );
     let dropped = connection.seconds_since_drop;
     let dropped = dropped.map(|seconds| format!("last drop {} ago", age(seconds)));
     let held = connection.paused.then(|| "throttled".to_string());
@@ -104,7 +109,8 @@ fn note(connection: &Connection) -> String {
         let names = names.map_or(String::new(), |names| format!(" ({})", quoted(names)));
         format!("denied: {count} × {right}{names}")
     });
-    let name = connection.client.iter().cloned();
+    let program = connection.program.iter().map(ToString::to_string);
+    let name = program.chain(connection.client.clone());
     let standing = connection
         .name
         .iter()
@@ -117,6 +123,7 @@ fn note(connection: &Connection) -> String {
         .iter()
         .map(|it| format!("endpoint {it}"));
     let notes = name
+        .chain(roles(connection))
         .chain(endpoint)
         .chain(standing)
         .chain(denied)
@@ -125,6 +132,19 @@ fn note(connection: &Connection) -> String {
         .chain(held);
     let notes: Vec<String> = notes.collect();
     notes.join(", ")
+}
+
+/// What a connection receives.
+fn roles(connection: &Connection) -> impl Iterator<Item = String> {
+    let all = [
+        ("works for", &connection.work_queues),
+        ("serves", &connection.services),
+        ("subscribes to", &connection.prefixes),
+        ("follows", &connection.follows),
+    ];
+    let roles = all.into_iter().filter(|it| !it.1.is_empty());
+    let roles = roles.map(|(verb, names)| format!("{verb} {}", quoted(names)));
+    roles.chain(connection.truncated.then(|| "and more".into()))
 }
 
 /// Names in quotes, because they may be empty or contain commas.

@@ -6,6 +6,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use zmesh_handshake::dial::{Address, Target};
 use zmesh_handshake::handshake::Keys;
+use zmesh_handshake::program::Program;
 
 use super::address;
 use crate::options::Observer;
@@ -25,6 +26,7 @@ pub(crate) enum Phase {
 pub(crate) struct Nodes {
     pub(super) addresses: Vec<Address>,
     pub(super) keys: Option<Keys>,
+    pub(super) program: Program,
     preferred: Mutex<Target>,
     /// Each link has a receiver until it has ended.
     pub(super) phase: watch::Sender<Phase>,
@@ -39,7 +41,12 @@ impl Nodes {
         self.addresses.len() == 1
     }
 
-    pub(crate) fn new(list: &str, keys: Option<Keys>, observer: Observer) -> Result<Self> {
+    pub(crate) fn new(
+        list: &str,
+        keys: Option<Keys>,
+        program: Program,
+        observer: Observer,
+    ) -> Result<Self> {
         let mut addresses: Vec<Address> = Vec::new();
         for given in list.split(',').map(str::trim) {
             let address = address::parse(given)?;
@@ -51,6 +58,7 @@ impl Nodes {
         Ok(Self {
             addresses,
             keys,
+            program,
             preferred: Mutex::default(),
             phase: watch::Sender::new(Phase::Running),
             loss: OnceLock::new(),

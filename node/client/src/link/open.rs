@@ -102,7 +102,8 @@ impl Attempt<'_> {
         let (mut reader, mut writer) = self.connect().await.map_err(|it| self.failed(it))?;
         let mut stream = tokio::io::join((&mut reader).take(u64::MAX), &mut writer);
         let keys = self.nodes.keys.clone();
-        let shaken = connect_with(&mut stream, socket_type, properties, keys);
+        let properties = [properties, &self.nodes.program.properties()].concat();
+        let shaken = connect_with(&mut stream, socket_type, &properties, keys);
         let shaken = timeout(self.patience, shaken).await;
         // A node closes without a reason, but greets first unless it is full or leaving.
         let has_greeted = stream.reader().limit() < u64::MAX;

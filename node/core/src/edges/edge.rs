@@ -390,6 +390,10 @@ impl Edge {
         self.requests
             .review(context, &mut self.facts, &self.sessions, local);
         self.messages.follow_hub(&self.sessions);
+        if let Some(terms) = self.sessions.terms() {
+            let allowed = terms.allowed(Right::Publish).clone();
+            context.base.patterns.router.storing().allowed = Some(allowed);
+        }
         self.messages.review(context, &mut self.facts, local);
         let wanted = self.facts.wanted();
         let [subscribed, mirrored] = [&wanted, &self.keeper.mirrored()].map(|all| {

@@ -249,3 +249,7 @@ pub(super) const WAIT_SAMPLE_EVERY: Time = Time::from_secs(1);
 
 /// How often a hub removes its statistics on waiting data for the edges that it has forgotten.
 pub(super) const WAIT_SWEEP_EVERY: Time = Time::from_secs(60);
+
+/// For this long after an acked message on a topic that the hub forbids, the edge counts as lacking
+/// that permission.
+pub(super) const FORBIDDEN_REPORTED_FOR: Time = Time::from_secs(30);

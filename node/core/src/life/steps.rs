@@ -6,6 +6,9 @@
 use super::timers::{DRAIN_RESERVE, SENDER_STUCK_AFTER, WITHDRAWAL_TIMEOUT};
 use crate::mesh::Time;
 
+/// What a drain says that it waits for, while its workers finish their tasks.
+pub const RUNNING_JOBS: &str = "running jobs";
+
 /// The facts that decide whether a drain can take its next step.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts {
@@ -255,7 +258,7 @@ impl Steps {
             Step::Copies | Step::Senders | Step::LastMessages | Step::HandOn => {
                 "other nodes to take this node's messages"
             }
-            Step::Jobs => "running jobs",
+            Step::Jobs => RUNNING_JOBS,
             Step::Readers | Step::Flush => "its subscribers to read their messages",
             Step::StuckSenders => {
                 "room for its senders' messages, in a full queue or at a slow node"

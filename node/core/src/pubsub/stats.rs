@@ -262,6 +262,8 @@ pub struct ClientStats {
     /// Since when a lane of the client's queue has been full; the earliest time if several are.
     /// `None` if no lane is full.
     pub full_since: Option<Time>,
+    /// When the oldest message that waits for the client was queued.
+    pub waiting_since: Option<Time>,
     /// Bytes that the client has published, and that have not yet reached all nodes that subscribe
     /// to them.
     pub undone_bytes: usize,

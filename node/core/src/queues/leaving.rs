@@ -25,6 +25,12 @@ impl Queues {
         self.dispatch_local();
     }
 
+    /// Whether all jobs at this node's workers can go on after its restart, because the workers
+    /// report their progress.
+    pub fn do_jobs_continue(&self) -> bool {
+        self.workers.report_all_jobs()
+    }
+
     /// Notes that this draining node has begun to disconnect its clients.
     pub fn handle_withdrawal(&mut self) {
         self.pushes.withdraw();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::copy::QueueCopy;
-use super::{DropReason, Queues};
+use super::{BlockedTopic, DropReason, LongestJob, Queues};
 use crate::copies::Moving;
 use crate::memory::{RANGE_BYTES, Usage};
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
@@ -124,6 +124,12 @@ pub struct QueueStats {
     pub failing: Option<FailingTasks>,
     /// When the current outage began, in which all tasks of the queue fail.
     pub outage_since: Option<Time>,
+    /// The task that has been in flight for the longest time.
+    pub longest_job: Option<LongestJob>,
+    /// In a sticky group, the topic that has waited longest behind a failing message.
+    pub blocked: Option<BlockedTopic>,
+    /// Whether the queue has another owner by now, to which its workers have gone.
+    pub is_moving_away: bool,
     /// For each worker: its node, its client id, its credit, and how many tasks it has in flight.
     pub workers: Vec<(Instance, ClientId, u32, usize)>,
     /// The workers that seem broken: they keep failing tasks that other workers then complete.
@@ -178,6 +184,22 @@ impl Queues {
     /// The `max` queues whose oldest ready tasks have waited longest, with these times.
     pub fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
         self.owner.oldest(max, now)
+    }
+
+    /// The age of the oldest task in flight, in the queues that this node owns.
+    pub fn longest_job(&self) -> Time {
+        self.owner.longest_job(&self.context)
+    }
+
+    /// The longest time for which a topic of a sticky group has waited behind a failing message.
+    pub fn longest_block(&self) -> Time {
+        self.owner.longest_block(&self.context)
+    }
+
+    /// Each queue for which this node has uncommitted tasks, and for how long they have waited
+    /// without a commit.
+    pub fn waiting_pushes(&self, now: Time) -> impl Iterator<Item = (&Bytes, Time)> {
+        self.pushes.waits(self.context.mesh.awake_time(now))
     }
 
     /// The queues that have recently dropped tasks for the reason `why`, each with its number of

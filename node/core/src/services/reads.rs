@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
-use zmesh_zmtp::frames::{FrameLimits, Item, WIDEST, item_at, last_frame};
+use zmesh_zmtp::frames::{FrameLimits, Item, WIDEST, frames, item_at, last_frame};
 use zmesh_zmtp::parts::Parts;
 
 use self::open::{Open, OpenReads, Step};
@@ -129,9 +129,30 @@ pub(super) struct Reads {
     pages: Pages,
     next_tick: Option<Time>,
     is_withdrawn: bool,
+    /// How many reads were answered with a gap.
+    gaps: u64,
 }
 
 impl Reads {
+    pub(super) fn gaps(&self) -> u64 {
+        self.gaps
+    }
+
+    /// The client and the topic of each open read.
+    pub(super) fn followed(&self) -> impl Iterator<Item = (ClientId, &Bytes)> {
+        self.open.all().map(|it| (it.client, &it.read.topic))
+    }
+
+    pub(super) fn topics_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
+        self.open.all_of(client).map(|it| &it.read.topic)
+    }
+
+    fn answer(&mut self, context: &mut Context, open: &Open, page: &Bytes) {
+        let status = frames(page, 0..page.len()).next();
+        self.gaps += u64::from(status.is_some_and(|(_, range)| page[range] == *b"gap"));
+        open.read.answer(context, open.client, page);
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Time> {
         self.next_tick
     }
@@ -249,7 +270,7 @@ impl Reads {
         match found {
             Found::Page(page) if is_message(&page) => match step {
                 Step::Page(_) => self.share(context, open, &page),
-                _ => open.read.answer(context, open.client, &page),
+                _ => self.answer(context, &open, &page),
             },
             Found::Missing => open.read.fail(context, open.client, Code::Timeout, MISSING),
             Found::Large => self.ask(context, open),
@@ -277,7 +298,7 @@ impl Reads {
         let mut full = Vec::new();
         for (index, (open, page)) in all.into_iter().zip(pages).enumerate() {
             match index == 0 || has_room(context, open.client) {
-                true => open.read.answer(context, open.client, &page),
+                true => self.answer(context, &open, &page),
                 false => full.push(open),
             }
         }

@@ -1,5 +1,7 @@
 //! Statistics of services, and the trace of what has happened to each request at this node.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{AskedStats, Failing, Services};
@@ -92,6 +94,22 @@ impl Services {
         ]
     }
 
+    /// How many reads of this node's followers were answered with a gap.
+    pub fn follower_gaps(&self) -> u64 {
+        self.reads.gaps()
+    }
+
+    /// How many of this node's clients wait for the next messages of a topic.
+    pub fn followers_of(&self, topic: &[u8]) -> usize {
+        let reads = self.reads.followed().filter(|it| it.1 == topic);
+        BTreeSet::from_iter(reads.map(|it| it.0)).len()
+    }
+
+    /// The topics for whose next messages a client waits.
+    pub fn followed_by(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
+        self.reads.topics_of(client).map(|it| &it[..])
+    }
+
     /// The statistics of up to `most` services that this node owns, sorted by name.
     pub fn list(&self, most: usize) -> Vec<ServiceStats> {
         self.pools.list(most)
@@ -113,6 +131,17 @@ impl Services {
         let has_rule = |name: &[u8]| self.context.rule(name).name.as_bytes() == name;
         let pending = self.asks.pending_since();
         self.asks.by_service.failing(has_rule, &pending, now)
+    }
+
+    /// For each service, the age of the oldest request without a deadline whose client waits.
+    pub fn waiting_requests(&self, now: Time) -> impl Iterator<Item = (&Bytes, Time)> {
+        let oldest = self.asks.awaited_since(&self.context).into_iter();
+        oldest.map(move |(service, since)| (service, now.saturating_sub(since)))
+    }
+
+    /// The time after which other requests to this service fail.
+    pub fn deadline_of(&self, service: &[u8]) -> Time {
+        self.context.rule(service).deadline
     }
 
     /// This node's statistics of request/reply, summed over all services.

@@ -21,6 +21,7 @@ mod progress;
 mod pushes;
 mod requests;
 mod rings;
+mod stuck;
 
 use std::sync::Arc;
 

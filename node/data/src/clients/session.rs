@@ -102,6 +102,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         endpoint: endpoint.clone(),
         kind: shaken.kind,
         socket_type: remote.socket_type,
+        program: remote.program,
         zmtp_minor: remote.minor,
         since: driver.now(),
         web,

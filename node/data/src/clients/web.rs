@@ -78,6 +78,7 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
             socket_type: client.socket.name,
             identity,
             username: client.socket.username,
+            program: None,
             key: None,
             server_key: None,
         },

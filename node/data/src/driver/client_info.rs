@@ -9,6 +9,7 @@ use zmesh_core::connection::Connection;
 use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::Time;
 use zmesh_core::settings::Right;
+use zmesh_handshake::program::Program;
 
 use super::web::WebInfo;
 use super::{EndpointState, Handle};
@@ -25,6 +26,7 @@ pub struct ClientInfo {
     /// `None` on the client port.
     pub endpoint: Option<Rc<EndpointState>>,
     pub socket_type: String,
+    pub program: Option<Box<Program>>,
     pub kind: ClientKind,
     pub zmtp_minor: u8,
     pub since: Time,

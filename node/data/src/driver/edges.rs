@@ -23,6 +23,10 @@ pub(crate) struct UplinkState {
     pub(crate) joined: Rc<Notify>,
     /// The settings have been reloaded, so the next attempt to connect is due.
     pub(crate) reloaded: Rc<Notify>,
+    /// The same for the probes of the hub's addresses.
+    pub(crate) routes_reloaded: Rc<Notify>,
+    /// The addresses at which these probes fail, with their errors.
+    pub(crate) broken_routes: Option<String>,
 }
 
 impl Driver {
@@ -40,7 +44,9 @@ impl Driver {
 
     /// Ends the pause between attempts to connect, also after a refused login at the proxy.
     pub fn retry_uplink(&self) {
-        self.uplink.borrow().reloaded.notify_one();
+        let uplink = self.uplink.borrow();
+        uplink.reloaded.notify_one();
+        uplink.routes_reloaded.notify_one();
     }
 
     pub(crate) fn close_uplink(&self) {
@@ -122,6 +128,8 @@ impl Driver {
             rtt_us: status.round_trip.map(|it| it.as_micros() as u64),
             backlog: backlog(status.backlog, status.messages),
             waiting: status.waits.iter().map(describe_wait).collect(),
+            broken_routes: (self.uplink.borrow().broken_routes.clone())
+                .filter(|_| holder == Some(self.me.instance)),
             outbox_full: status.is_outbox_full,
             overflow_total: status.overflowed,
             denied: status

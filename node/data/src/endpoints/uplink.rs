@@ -2,10 +2,12 @@
 
 mod http;
 mod open;
+mod probes;
 mod proxy;
 mod route;
 mod wss;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -19,6 +21,7 @@ use zmesh_core::core::{Core, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
 use self::open::{Opened, open};
+use self::probes::Probes;
 use self::route::{Routes, first_hops};
 use crate::clients;
 use crate::driver::{DrainPhase, Driver, Phase};
@@ -70,6 +73,8 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     }
     spawn_local(become_ready(Rc::clone(&driver)));
     let mut dialer = Dialer::new(Rc::clone(&driver));
+    let probes = Rc::clone(&dialer.probes);
+    spawn_local(probes::keep_probing(Rc::clone(&driver), probes));
     let reloaded = Rc::clone(&driver.uplink.borrow().reloaded);
     while driver.drain_phase() < DrainPhase::Withdrawn {
         let pause = match holds(&driver) {
@@ -114,6 +119,7 @@ struct Dialer {
     logged: BTreeSet<String>,
     /// The error and the time of the last login that the proxy has refused.
     refused_login: Option<(String, Instant)>,
+    probes: Rc<RefCell<Probes>>,
 }
 
 impl Dialer {
@@ -136,6 +142,7 @@ impl Dialer {
             online_at: None,
             logged: BTreeSet::new(),
             refused_login: None,
+            probes: Rc::default(),
         }
     }
 
@@ -147,6 +154,8 @@ impl Dialer {
             Ok(found) => found,
             Err(error) => return self.pause(false, error),
         };
+        self.probes.borrow_mut().note_uplink(target.index);
+        probes::report(&self.driver, &self.probes.borrow());
         let address = self.driver.uplink.borrow().settings.addresses[target.index].clone();
         let served = until_leaving(
             &self.driver,

@@ -122,6 +122,10 @@ pub struct Uplink {
     pub local: Vec<String>,
     /// While it is offline: why this node's last attempt has failed.
     pub last_error: Option<String>,
+    /// At the node that has the connection: the addresses of the hub at which a new one would fail,
+    /// with their errors.
+    #[serde(default)]
+    pub broken_routes: Option<String>,
     /// Whether the outbox of acked messages is full.
     #[serde(default)]
     pub outbox_full: bool,

@@ -13,6 +13,7 @@ use crate::curve::client;
 use crate::greeting::{
     GREETING_BYTES, Mechanism, answers_pings, check_greeting, greeting, metadata,
 };
+use crate::program::Program;
 
 /// The mechanism of an outgoing connection.
 pub enum Security<'a> {
@@ -60,6 +61,7 @@ pub async fn connect_with<'a>(
         socket_type: socket_type_of(&metadata)?,
         identity: Vec::new(),
         username: None,
+        program: Program::of(&metadata).map(Box::new),
         key,
         server_key: None,
     };

@@ -29,9 +29,17 @@ const NAME_BYTES: usize = 255;
 /// How long a subscriber is listed after it has dropped a message.
 const LATELY: Time = Time::from_secs(60);
 
-pub(super) async fn connections(State(shared): Asked) -> Answer {
-    let ask = |driver: &Driver| report::Connections {
-        connections: list_connections(driver),
+#[derive(Deserialize)]
+pub(super) struct ListQuery {
+    id: Option<u32>,
+}
+
+pub(super) async fn connections(State(shared): Asked, Query(query): Query<ListQuery>) -> Answer {
+    let ask = move |driver: &Driver| report::Connections {
+        connections: match query.id {
+            Some(id) => Vec::from_iter(find_connection(driver, ClientId(id))),
+            None => list_connections(driver),
+        },
         endpoints: driver.endpoint_reports(),
     };
     Ok(Json(shared.data.ask(ask).await.ok_or(Stopping)?).into_response())
@@ -48,8 +56,7 @@ pub(super) struct ClientQuery {
 pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQuery>) -> Answer {
     let id = ClientId(query.id);
     let close = move |driver: &Driver| {
-        let stats = driver.read(|core| core.router().client_stats(id))?;
-        let connection = describe(driver, id, driver.clients.borrow().get(&id)?, &stats);
+        let connection = find_connection(driver, id)?;
         if query.peer.is_some_and(|it| it != connection.peer) {
             return None;
         }
@@ -74,8 +81,30 @@ pub(super) async fn endpoints(State(shared): Asked) -> Answer {
     Ok(Json(report::Endpoints { endpoints }).into_response())
 }
 
-/// Subscribers that are stuck, or whose queue is full or dropped something lately; those with the
-/// most bytes first.
+pub(super) fn find_connection(driver: &Driver, id: ClientId) -> Option<report::Connection> {
+    let stats = driver.read(|core| core.router().client_stats(id))?;
+    let clients = driver.clients.borrow();
+    Some(describe(driver, id, clients.get(&id)?, &stats))
+}
+
+/// For how long the oldest message in a subscriber's queue has waited. The messages of a passive
+/// subscriber wait on purpose, until another node has delivered them.
+fn lag(stats: &ClientStats, now: Time) -> Option<Time> {
+    let is_active = stats.name.as_ref().is_none_or(|(_, delivers)| *delivers);
+    let since = stats.waiting_since.filter(|_| is_active)?;
+    Some(now.saturating_sub(since))
+}
+
+/// The age of the oldest message in the queue of any subscriber.
+pub(in crate::control) fn longest_lag(driver: &Driver) -> Time {
+    let (clients, now) = (driver.clients.borrow(), driver.now());
+    let stats = |id: &ClientId| driver.read(|core| core.router().client_stats(*id));
+    let lags = clients.keys().filter_map(|id| lag(&stats(id)?, now));
+    lags.max().unwrap_or_default()
+}
+
+/// Subscribers that are stuck or far behind, or whose queue is full or dropped something lately;
+/// those with the most bytes first.
 pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
     let now = driver.now();
     let clients = driver.clients.borrow();
@@ -85,7 +114,9 @@ pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
         let drops = stats.lanes.iter().filter_map(|lane| lane.dropped_at);
         let slow = stats.full_since.is_some() || drops.max().as_ref().is_some_and(lately);
         let is_stuck = info.connection.borrow().stuck_since().is_some();
-        (slow || is_stuck).then(|| describe(driver, *id, info, &stats))
+        let lag = lag(&stats, now).unwrap_or_default();
+        let is_late = lag.as_secs_f64() >= report::Connection::LATE_SECONDS;
+        (slow || is_stuck || is_late).then(|| describe(driver, *id, info, &stats))
     });
     let mut slow: Vec<report::Connection> = slow.collect();
     slow.sort_by_key(|connection| std::cmp::Reverse(connection.queue_bytes));
@@ -141,6 +172,7 @@ fn describe(
     let prefixes = driver.read(|core| Names::of(core.router().prefixes_of(id)));
     let queues = driver.read(|core| Names::of(core.queues().queues_of(id)));
     let services = driver.read(|core| Names::of(core.services().services_of(id)));
+    let follows = driver.read(|core| Names::of(core.services().followed_by(id)));
     let unwritten = info.connection.borrow().unwritten();
     // Requesters, workers and pushers send and receive other messages than publishers and
     // subscribers.
@@ -149,8 +181,7 @@ fn describe(
         ClientKind::Publisher | ClientKind::Subscriber => stats.taken_messages,
         _ => info.handle.received_messages.get(),
     };
-    let (guard, denied) = (driver.guards.borrow(), info.denied.iter());
-    let web = info.web.as_ref();
+    let (web, denied) = (info.web.as_ref(), info.denied.iter());
     report::Connection {
         id: id.0.into(),
         peer: info.peer.to_string(),
@@ -159,13 +190,8 @@ fn describe(
         zmtp: format!("3.{}", info.zmtp_minor),
         age_seconds: now.saturating_sub(info.since).as_secs_f64(),
         protocol: web.map_or("zmtp", |it| it.protocol.name()).into(),
-        client: match web {
-            Some(_) => info.rule.as_ref().map(|it| it.name.clone()),
-            None => info
-                .key
-                .as_ref()
-                .and_then(|key| guard.client_name(key).map(String::from)),
-        },
+        client: client_name(driver, info),
+        program: program_of(info),
         encrypted: info.key.is_some() || web.is_some_and(|it| it.is_tls),
         denied: denied
             .clone()
@@ -177,10 +203,13 @@ fn describe(
         name: stats.name.as_ref().map(|(name, _)| text::of(name)),
         delivers: stats.name.as_ref().is_some_and(|(_, delivers)| *delivers),
         subscriptions: stats.subscriptions as u32,
-        truncated: prefixes.has_more || queues.has_more || services.has_more,
+        truncated: [&prefixes, &queues, &services, &follows]
+            .iter()
+            .any(|it| it.has_more),
         prefixes: prefixes.listed,
         work_queues: queues.listed,
         services: services.listed,
+        follows: follows.listed,
         taken_messages: taken,
         delivered_messages: stats.delivered_messages + outbound.messages,
         dropped_messages: stats.dropped_messages,
@@ -192,12 +221,30 @@ fn describe(
         queue_policy: lanes.first().map_or("", |lane| lane.policy.name()).into(),
         full_for_seconds: ago(stats.full_since),
         stuck_for_seconds: ago(info.connection.borrow().stuck_since()),
+        oldest_seconds: lag(stats, now).map(|it| it.as_secs_f64()),
         queue: lanes.iter().map(|lane| part(lane, now)).collect(),
         unwritten_messages: unwritten.messages,
         unwritten_bytes: unwritten.bytes,
         undone_bytes: stats.undone_bytes as u64,
         paused: stats.paused,
     }
+}
+
+/// The name of the client's key or token.
+fn client_name(driver: &Driver, info: &ClientInfo) -> Option<String> {
+    match info.web {
+        Some(_) => info.rule.as_ref().map(|it| it.name.clone()),
+        None => (driver.guards.borrow().client_name(info.key.as_ref()?)).map(String::from),
+    }
+}
+
+fn program_of(info: &ClientInfo) -> Option<report::Program> {
+    let program = info.program.as_deref()?.clone();
+    Some(report::Program {
+        name: program.name,
+        library: program.library,
+        pid: program.pid,
+    })
 }
 
 fn dropped_by_reason(lanes: &[LaneStats]) -> BTreeMap<String, u64> {

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use zmesh_core::names::groups;
 use zmesh_core::names::is_reserved;
 use zmesh_core::text;
@@ -22,6 +22,18 @@ use crate::report::current as report;
 #[derive(Deserialize)]
 pub(super) struct TopicQuery {
     pub(super) topic: String,
+}
+
+/// What one node knows about a topic, with its part of the totals.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Here {
+    #[serde(flatten)]
+    node: report::ExplainNode,
+    groups: Vec<String>,
+    followers: u64,
+    kept: bool,
+    work_queue: bool,
 }
 
 /// Explains the topic with this node's knowledge.
@@ -52,14 +64,15 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
     let (own, others) = tokio::join!(here(&shared, topic.clone()), others);
     let own = own.ok_or(Stopping)?;
     let others = others.into_iter().map(|(name, answer)| {
-        answer.unwrap_or_else(|error| report::ExplainNode {
-            name,
-            error: Some(error),
-            ..report::ExplainNode::default()
+        answer.unwrap_or_else(|error| {
+            let mut silent = Here::default();
+            (silent.node.name, silent.node.error) = (name, Some(error));
+            silent
         })
     });
-    let mut nodes: Vec<report::ExplainNode> = others.chain([own]).collect();
-    nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    let (groups, kept) = (own.groups.clone(), own.kept);
+    let mut all: Vec<Here> = others.chain([own]).collect();
+    all.sort_by(|a, b| a.node.name.cmp(&b.node.name));
     let reason = {
         let view = Arc::clone(&view);
         tokio::task::spawn_blocking(move || why(&view, partition)).await
@@ -71,13 +84,17 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
         why: reason.unwrap_or_default(),
         successors,
         view_hash: hash_text(view.membership.view_hash),
-        nodes,
+        groups,
+        kept,
+        followers: all.iter().map(|it| it.followers).sum(),
+        work_queue: all.iter().any(|it| it.work_queue),
+        nodes: all.into_iter().map(|it| it.node).collect(),
         topic,
     })
     .into_response())
 }
 
-async fn here(shared: &Shared, topic: String) -> Option<report::ExplainNode> {
+async fn here(shared: &Shared, topic: String) -> Option<Here> {
     let topic = text::bytes(&topic);
     let partition = Partition::of_topic(&topic);
     let asked = shared.data.ask(move |driver| {
@@ -87,14 +104,16 @@ async fn here(shared: &Shared, topic: String) -> Option<report::ExplainNode> {
         let peers: Vec<String> = peers
             .filter_map(|id| clients.get(id).map(|client| client.peer.to_string()))
             .collect();
-        (found, peers)
+        let followers = driver.read(|core| core.services().followers_of(&topic));
+        let is_queue = driver.read(|core| core.queues().queue(&topic).is_some());
+        (found, peers, followers, is_queue)
     });
-    let ((known, now), clients) = asked.await?;
+    let ((known, now), clients, followers, work_queue) = asked.await?;
     let view = Arc::clone(&shared.view.borrow());
     let owner = view.ring.table().owner(partition);
     let prefixes = known.prefixes.iter();
     let sends_to = name_in(&view.names(), known.sends_to);
-    Some(report::ExplainNode {
+    let node = report::ExplainNode {
         name: shared.name.clone(),
         error: None,
         owner: owner.map(|id| name_of(&view, id)).unwrap_or_default(),
@@ -110,6 +129,14 @@ async fn here(shared: &Shared, topic: String) -> Option<report::ExplainNode> {
             reason: reason.name().into(),
             seconds_ago: now.saturating_sub(at).as_secs_f64(),
         }),
+    };
+    let parts = known.groups.iter().filter_map(|it| groups::parts(it));
+    Some(Here {
+        node,
+        groups: parts.map(|(group, _)| text::of(group)).collect(),
+        followers: followers as u64,
+        kept: known.is_kept,
+        work_queue,
     })
 }
 

@@ -305,7 +305,9 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
         findings: None,
         mutes: shared.configured().mutes.clone(),
     };
-    mesh.findings = Some(findings::of_mesh(&mesh));
+    let mut found = findings::of_mesh(&mesh);
+    super::programs::name_programs(shared, &mut found).await;
+    mesh.findings = Some(found);
     for overview in mesh.nodes.iter_mut().flat_map(|it| &mut it.overview) {
         overview.findings = None;
     }

@@ -13,7 +13,7 @@ use axum::extract::{Query, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
 use zmesh_core::mesh::{ClientId, Time};
-use zmesh_core::queues::QueueStats;
+use zmesh_core::queues::{BlockedTopic, LongestJob, QueueStats};
 use zmesh_core::settings::WARN_AFTER;
 use zmesh_core::text;
 
@@ -150,7 +150,48 @@ pub(in crate::control) fn describe(
         done_total: queue.counts.done,
         dead_total: queue.counts.dead,
         broken_workers: broken.map(worker).collect(),
+        longest_job: queue
+            .longest_job
+            .map(|it| describe_job(it, &queue, &workers, names)),
+        blocked_topic: queue.blocked.as_ref().map(describe_blocked),
+        moving_away: queue.is_moving_away,
         staff: staff(&workers),
         workers,
+    }
+}
+
+/// `workers` describes those of `queue`. A worker that is stopping is not among them.
+fn describe_job(
+    job: LongestJob,
+    queue: &QueueStats,
+    workers: &[report::Worker],
+    names: &HashMap<u64, &str>,
+) -> report::LongestJob {
+    let mut all = queue.workers.iter().zip(workers);
+    let worker = all.find(|(it, _)| (it.0, it.1) == job.worker);
+    let (node, client) = job.worker;
+    let stopping = || report::Worker {
+        node: name_in(names, node),
+        id: client.0.into(),
+        credit: 0,
+        outstanding: 1,
+    };
+    report::LongestJob {
+        id: job.id.shown(0),
+        worker: worker.map_or_else(stopping, |it| it.1.clone()),
+        seconds: job.age.as_secs_f64(),
+        overdue: job.is_overdue,
+    }
+}
+
+fn describe_blocked(blocked: &BlockedTopic) -> report::BlockedTopic {
+    const TOPIC_BYTES: usize = 255;
+    let topic = &blocked.topic;
+    report::BlockedTopic {
+        id: blocked.id.shown(0),
+        topic: text::of(&topic[..text::boundary(topic, TOPIC_BYTES)]),
+        reason: String::from_utf8_lossy(&blocked.reason).into(),
+        seconds: blocked.age.as_secs_f64(),
+        overdue: blocked.is_overdue,
     }
 }

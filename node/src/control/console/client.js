@@ -74,6 +74,7 @@ export class ClientPage {
     terms(this.facts, [
       ["State", stateCell(client).text],
       ["Address", client.peer],
+      ["Program", [client.program?.name, client.program?.pid && `pid ${client.program.pid}`, client.program?.library].filter(Boolean).join(", ") || "unknown"],
       ["Socket", `${client.socket_type} over ${protocol}${client.encrypted ? ", encrypted" : ""}`],
       ["Connected for", seconds(client.age_seconds)],
       ["Rights of", client.client ?? "no named client"],

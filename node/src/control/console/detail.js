@@ -248,10 +248,13 @@ export class Detail {
     const wanting = nodes.filter((it) => it.subscribers);
     const who = wanting.slice(0, 12).map((it) => `${it.name} (${it.subscribers})`);
     if (wanting.length > 12) who.push(`and ${wanting.length - 12} more`);
+    const receivers = (explain.groups ?? []).map((it) => `group ${it}`);
+    if (explain.followers) receivers.push(`followers (${explain.followers})`);
+    if (who.length) receivers.unshift(`Subscribers at ${who.join(", ")}`);
     const steps = [
       "The publisher's node",
       ...(isDirect ? [] : [`${owner}, the owner`]),
-      who.length ? `Subscribers at ${who.join(", ")}` : "No subscribers",
+      receivers.join("; ") || "No subscribers",
     ];
     const drawn = JSON.stringify(steps);
     if (parts.drawn !== drawn) parts.way.replaceChildren(...steps.map((step) => make("li", {}, step)));

@@ -257,6 +257,7 @@ export function slowness(client) {
   const { full_for_seconds: full, stuck_for_seconds: stuck, seconds_since_drop: drop } = client;
   if (full !== null && full !== undefined) return `! full for ${seconds(full)}`;
   if (stuck) return `! stuck for ${seconds(stuck)}`;
+  if (client.oldest_seconds >= 60) return `! ${seconds(client.oldest_seconds)} behind`;
   if (drop !== null && drop !== undefined) return `dropped ${seconds(drop)} ago`;
   return "";
 }

@@ -58,7 +58,7 @@ const KINDS = {
     title: "Clients",
     sums: (it) => `${exact(it.sent)} published, ${exact(it.received)} delivered, ${exact(it.dropped)} dropped`,
     columns: [
-      ["Client", "name", ({ name, connection: it }) => linkCell("client", name, `${it.socket_type} ${it.peer} ${it.client ?? it.name ?? ""}`.trim())],
+      ["Client", "name", ({ name, connection: it }) => linkCell("client", name, `${it.socket_type} ${it.peer} ${[it.client ?? it.name, it.program?.name].filter(Boolean).join(" ")}`.trim())],
       ["Role", null, (it) => roleCell(it.connection)],
       ["State", "", (it) => stateCell(it.connection)],
       ["At", "node", (it) => nodeCell(it.node)],

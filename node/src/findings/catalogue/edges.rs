@@ -24,6 +24,13 @@ pub const UPLINK_OFFLINE: Kind = Kind::new("uplink_offline", Warning, "edges")
         "check its uplink, its key and the network; it keeps trying, and its backlog waits",
     )
     .ticket("ZmeshUplinkOffline", 300);
+pub const UPLINK_ROUTE_BROKEN: Kind = Kind::new("uplink_route_broken", Warning, "edges")
+    .about(About::Edge)
+    .says(
+        "An edge is online, but could not reconnect to an address of its hub",
+        "repair what the error names, and reload the edge, which then tries all addresses again",
+    )
+    .ticket("ZmeshUplinkRouteBroken", 60);
 pub const UPLINK_BEHIND: Kind = Kind::new("uplink_behind", Warning, "edges")
     .about(About::Edge)
     .says(

@@ -8,6 +8,11 @@ use crate::findings::{About, Kind};
 const DOWN: &str = "on (job, cluster, subject) (zmesh_finding{finding=\"service_down\"} > 0 or \
     last_over_time(ALERTS{alertname=\"ZmeshServiceDown\", alertstate=\"firing\"}[5m]))";
 
+/// Dropped messages, slow subscribers and evictions have alerts of their own. Gaps are routine for
+/// followers that have been away, and messages without a receiver for some publishers.
+const ALERTED_ELSEWHERE: &str = "on (job, cluster, node, subject) zmesh_finding{\
+    finding=\"data_dropped\", subject!~\"values_refused|edge_forbidden\"}";
+
 pub const MAX_CONNECTIONS: Kind = Kind::new("max_connections", Warning, "node")
     .says(
         "A node has all the clients that it may have",
@@ -64,6 +69,14 @@ pub const MESSAGES_DROPPED: Kind = Kind::new("messages_dropped", Warning, "drops
     .about(About::Mesh)
     .says("Messages were dropped", "the runbook explains each reason")
     .in_promql("ZmeshDrops");
+pub const DATA_DROPPED: Kind = Kind::new("data_dropped", Minor, "drops")
+    .about(About::Reason)
+    .says(
+        "A node has dropped data in the last ten minutes",
+        "`zmesh check` says what and when, and the runbook explains each reason",
+    )
+    .ticket("ZmeshDataDropped", 0)
+    .unless(ALERTED_ELSEWHERE);
 pub const SERVICE_DOWN: Kind = Kind::new("service_down", Critical, "workers")
     .about(About::Service)
     .says(
@@ -79,6 +92,14 @@ pub const SERVICE_UNKNOWN: Kind = Kind::new("service_unknown", Minor, "requests"
     )
     .ticket("ZmeshServiceUnknown", 300)
     .bridges(60)
+    .unless(DOWN);
+pub const REQUEST_STUCK: Kind = Kind::new("request_stuck", Warning, "workers")
+    .about(About::Service)
+    .says(
+        "A request at an endpoint has had no reply for a minute",
+        "restart a worker that hangs, and then the caller; add workers, or raise `deadline`",
+    )
+    .ticket("ZmeshWorkStuck", 60)
     .unless(DOWN);
 pub const REQUESTS_FAIL: Kind = Kind::new("requests_fail", Minor, "requests")
     .about(About::Service)

@@ -3,9 +3,21 @@
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
+/// The findings that explain why the tasks for any queue are not committed. They hide
+/// [`PUSHES_WAIT`], and so does [`QUEUE_FULL`] for the same queue.
+pub(in crate::findings) const CAUSES_OF_WAITING_PUSHES: &str =
+    "stray_queues|tasks_over_budget|acks_wait|disk_failing|link_down";
+const PUSHES_EXPLAINED: &str = "on (job, cluster) zmesh_finding{finding=~\"\
+    stray_queues|tasks_over_budget|acks_wait|disk_failing|link_down\"} > 0 \
+    unless on (job, cluster, subject) (zmesh_finding{finding=\"queue_full\"} > 0 or \
+    zmesh_finding_muted{finding=\"queue_full\"} > 0)";
+
 pub const QUEUE_PAUSED: Kind = Kind::new("queue_paused", Warning, "workers")
     .about(About::Queue)
-    .says("A work queue is paused", "`zmesh queue resume` ends that")
+    .says(
+        "A work queue is paused",
+        "`zmesh queue resume QUEUE` ends that",
+    )
     .ticket("ZmeshQueuePaused", 3600);
 pub const QUEUE_OUTAGE: Kind = Kind::new("queue_outage", Critical, "workers")
     .about(About::Queue)
@@ -25,9 +37,24 @@ pub const WORKER_BROKEN: Kind = Kind::new("worker_broken", Warning, "workers")
     .about(About::Queue)
     .says(
         "A worker fails tasks that other workers then do",
-        "repair or stop it: `zmesh connections` at its node shows its address",
+        "repair or stop it: `zmesh check` names its program or address",
     )
     .ticket("ZmeshWorkerBroken", 120);
+pub const TASK_STUCK: Kind = Kind::new("task_stuck", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "A job hangs, or a failing message holds up its topic",
+        "`zmesh check` names the worker or the message, and the remedy",
+    )
+    .ticket("ZmeshWorkStuck", 60);
+pub const PUSHES_WAIT: Kind = Kind::new("pushes_wait", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "A work queue commits none of the tasks that a node has for it",
+        "check the logs, disks and links of its owner and replica: `zmesh queue` names them",
+    )
+    .ticket("ZmeshWorkStuck", 60)
+    .unless(PUSHES_EXPLAINED);
 pub const CONSUMER_RESTARTING: Kind = Kind::new("consumer_restarting", Minor, "workers")
     .about(About::Queue)
     .says(
@@ -118,3 +145,19 @@ pub const TASKS_OVER_BUDGET: Kind = Kind::new("tasks_over_budget", Warning, "cop
         "raise tasks-budget, or add workers or a node",
     )
     .ticket("ZmeshTasksOverBudget", 300);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_causes_hide_the_finding_and_the_alert_for_waiting_pushes() {
+        assert!(PUSHES_EXPLAINED.contains(&format!("\"{CAUSES_OF_WAITING_PUSHES}\"")));
+        for cause in CAUSES_OF_WAITING_PUSHES.split('|') {
+            assert!(
+                crate::findings::catalogue::named(cause).is_some(),
+                "{cause}"
+            );
+        }
+    }
+}

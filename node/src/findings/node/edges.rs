@@ -39,6 +39,10 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
         found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));
     }
+    if let Some(routes) = uplink.and_then(|it| it.broken_routes.as_ref()) {
+        let text = format!("a new uplink would fail at {routes}");
+        found.push(UPLINK_ROUTE_BROKEN.found(edge, text));
+    }
     if let Some(wait) = uplink.and_then(|it| EdgeWait::behind(&it.waiting)) {
         found.push(UPLINK_BEHIND.found(edge, format!("the uplink is behind: {}", waited(wait))));
     }

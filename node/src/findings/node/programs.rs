@@ -5,6 +5,7 @@ use zmesh_core::text;
 use zmesh_core::wire::services::Code;
 
 use crate::findings::catalogue::*;
+use crate::findings::drops::{Cause, RecentDrop};
 use crate::findings::words::{bytes, counted, duration, thousands};
 use crate::findings::{Facts, Finding, Refusal};
 use crate::report::current::{Endpoint, Overview};
@@ -21,8 +22,14 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.push(PUBLISHERS_THROTTLED.found(name, format!("{publishers} throttled at {name}")));
     }
     found.extend(slow(overview));
+    found.extend(local.recent_drops.iter().map(|it| dropped(name, it)));
     found.extend(duplicate(name, &local.refusals));
     found.extend(local.failing.iter().map(failing));
+    for (service, waited) in &local.waiting_requests {
+        let time = duration(waited.as_secs_f64());
+        let text = format!("a request from {name} to {service} has had no reply for {time}");
+        found.push(REQUEST_STUCK.found(service, text));
+    }
     let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
     found.extend(endpoints.map(|it| down(name, it)));
     found
@@ -93,15 +100,75 @@ fn slow(overview: &Overview) -> Option<Finding> {
     let (worst, name) = (overview.slow.first()?, &overview.node.name);
     let stuck = worst.stuck_for_seconds.map(duration);
     let stuck = stuck.map(|it| format!(", nothing read for {it}"));
+    let late = worst.late_by_seconds().map(duration);
+    let late = late.map(|it| format!(", {it} behind"));
+    let program = worst.program.as_ref().map(|it| format!("{it} at "));
     let text = format!(
-        "{} at {name}, first {} ({} queued, {} dropped{})",
+        "{} at {name}, first {}{} ({} queued, {} dropped{})",
         counted(overview.slow.len() as u64, "slow subscriber"),
+        program.unwrap_or_default(),
         worst.peer,
         bytes(worst.queue_bytes),
         thousands(worst.dropped_messages),
-        stuck.unwrap_or_default()
+        stuck.or(late).unwrap_or_default()
     );
     Some(SUBSCRIBER_SLOW.found(name, text))
+}
+
+fn dropped(node: &str, recent: &RecentDrop) -> Finding {
+    let RecentDrop {
+        counter,
+        count,
+        ago,
+    } = recent;
+    let messages = counted(*count, "message");
+    let (what, remedy) = match counter.cause {
+        Cause::Message(reason) => (
+            format!("has dropped {messages} ({})", reason.name()),
+            "the runbook explains each reason under ZmeshDrops",
+        ),
+        Cause::Disconnected => (
+            format!("has disconnected {}", counted(*count, "slow subscriber")),
+            "the node's log names them; make them faster, or raise queue-size",
+        ),
+        Cause::Evicted => (
+            format!(
+                "has evicted the last values of {}",
+                counted(*count, "topic")
+            ),
+            "raise kept-size or add a node, and publish the values again",
+        ),
+        Cause::Refused => (
+            format!(
+                "has refused {}, because kept-size is full",
+                counted(*count, "last value")
+            ),
+            "raise kept-size, delete topics, or add a node",
+        ),
+        Cause::FollowerGap => (
+            format!("has reported {} to followers", counted(*count, "gap")),
+            "raise `keep` of their topics, so that it covers their pauses",
+        ),
+        Cause::Unwanted => (
+            format!(
+                "has acked {messages} without a receiver, such as on {}",
+                counter.example
+            ),
+            "correct the topic, or start its subscriber; if that is normal, mute \
+             data_dropped:no_receiver",
+        ),
+        Cause::Forbidden => (
+            format!(
+                "has acked {messages} that its hub forbids, such as on {}",
+                counter.example
+            ),
+            "allow the topic in the edge's [[client]] rule at the hub, and publish them again",
+        ),
+    };
+    let text = format!("{node} {what}, last {} ago", duration(ago.as_secs_f64()));
+    DATA_DROPPED
+        .found(counter.cause.name(), text)
+        .advise(remedy)
 }
 
 fn failing(service: &Failing) -> Finding {

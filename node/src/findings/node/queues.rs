@@ -5,7 +5,7 @@ use zmesh_core::queues::DropReason;
 use crate::findings::catalogue::*;
 use crate::findings::words::{bytes, counted, duration, some_of, tasks, thousands};
 use crate::findings::{Facts, Finding};
-use crate::report::current::Queue;
+use crate::report::current::{BlockedTopic, Queue, Worker};
 
 /// Time for a new replica to complete after a node has joined or left. A large one may take
 /// longer while it makes progress.
@@ -28,7 +28,13 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.extend(workers(queue, is_outbox(facts, queue)));
         found.extend(failing(queue).filter(|_| !is_outbox(facts, queue)));
         found.extend(broken_workers(queue));
+        found.extend(stuck(queue).filter(|_| !is_outbox(facts, queue)));
         found.extend(of_content(facts, queue));
+    }
+    for (queue, waited) in &facts.local.waiting_pushes {
+        let (node, time) = (facts.name(), duration(waited.as_secs_f64()));
+        let text = format!("{queue} has committed none of the tasks from {node} for {time}");
+        found.push(PUSHES_WAIT.found(queue, text));
     }
     let refused = facts.local.refused_queues.iter();
     found.extend(refused.map(|queue| without_slot(name, queue)));
@@ -72,7 +78,7 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
     let name = &queue.name;
     Some(if queue.paused {
         QUEUE_PAUSED.found(name, format!("queue {name} is paused"))
-    } else if is_outbox {
+    } else if is_outbox || queue.moving_away {
         return None;
     } else if let Some(seconds) = queue.outage_for_seconds {
         let text = format!("all tasks of {name} have failed for {}", duration(seconds));
@@ -96,8 +102,55 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
             duration(seconds),
             tasks(queue.ready, "waits", "wait")
         );
-        QUEUE_BEHIND.found(name, text)
+        let finding = QUEUE_BEHIND.found(name, text);
+        // More workers would not help a topic that waits for a failing message.
+        match queue
+            .blocked_topic
+            .as_ref()
+            .filter(|it| it.seconds >= seconds)
+        {
+            Some(blocked) => finding.advise(unblock(name, blocked)),
+            None => finding,
+        }
     })
+}
+
+fn stuck(queue: &Queue) -> Option<Finding> {
+    let name = &queue.name;
+    if let Some(job) = queue.longest_job.as_ref().filter(|it| it.overdue) {
+        let (Worker { id, node, .. }, time) = (&job.worker, duration(job.seconds));
+        let text = format!(
+            "worker {id} at {node} has had task {} of {name} for {time}",
+            job.id
+        );
+        let remedy = "kill the worker if its job hangs: SIGTERM waits for the job. Set \
+                      `time-limit` in the queue's rule, which ends hung jobs and permits long ones";
+        return Some(
+            TASK_STUCK
+                .found(name, text)
+                .advise(remedy)
+                .caused_by(&job.worker),
+        );
+    }
+
+    // These states explain why the message makes no progress.
+    let is_explained = queue.paused || queue.outage_for_seconds.is_some();
+    let blocked = queue.blocked_topic.as_ref();
+    let blocked = blocked.filter(|it| it.overdue && !is_explained)?;
+    let (BlockedTopic { id, topic, .. }, time) = (blocked, duration(blocked.seconds));
+    let mut text = format!("topic {topic} of {name} has waited for {time} behind message {id}");
+    if !blocked.reason.is_empty() {
+        text += &format!(", which has failed ({})", blocked.reason);
+    }
+    Some(TASK_STUCK.found(name, text).advise(unblock(name, blocked)))
+}
+
+fn unblock(queue: &str, blocked: &BlockedTopic) -> String {
+    format!(
+        "repair the consumer, or let it reject the message, or remove the message with \
+         `zmesh queue cancel '{queue}' {}`",
+        blocked.id
+    )
 }
 
 fn failing(queue: &Queue) -> Option<Finding> {
@@ -129,7 +182,11 @@ fn broken_workers(queue: &Queue) -> Option<Finding> {
         1 => format!("worker {named} fails all its tasks of {name}, which others then do"),
         _ => format!("workers {named} fail all their tasks of {name}, which others then do"),
     };
-    Some(WORKER_BROKEN.found(name, text))
+    let finding = WORKER_BROKEN.found(name, text);
+    Some(match &broken[..] {
+        [only] => finding.caused_by(only),
+        _ => finding,
+    })
 }
 
 fn dropped((name, why, count): &(String, DropReason, u64)) -> Finding {
@@ -211,6 +268,19 @@ mod tests {
         };
         let queues = [(None, false), (Some(9.0), false), (Some(9.0), true)];
         assert_eq!(queues.map(count), [1, 0, 1]);
+    }
+
+    #[test]
+    fn a_queue_that_moves_away_does_not_lack_workers() {
+        let count = |moving_away| {
+            let queue = Queue {
+                ready: 1,
+                moving_away,
+                ..Queue::default()
+            };
+            found(&[queue], &Local::default()).len()
+        };
+        assert_eq!([false, true].map(count), [1, 0]);
     }
 
     #[test]

@@ -49,7 +49,7 @@ class AsyncClient:
         timeout: float = 60.0,
         on_state: StateHandler | None = None,
     ) -> None:
-        self._nodes, self._timeout = Nodes(nodes, key, server_key), timeout
+        self._nodes, self._timeout = Nodes(nodes, key, server_key, name), timeout
         given = name.encode() if name else None
         if given and (len(given) > 200 or given[0] == 0):
             raise ValueError("a name has at most 200 bytes, and does not begin with a zero byte")

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 import zmq
 import zmq.auth
 
-from . import sockets
+from . import program, sockets
 from .addresses import Address, Endpoint, Lookup, lookup
 from .process import PerProcess
 
@@ -23,8 +23,13 @@ HEAD_START_SECONDS = 0.1
 
 class Nodes:
     def __init__(
-        self, nodes: str | Iterable[str] | None, key: Path | None, server_key: Path | None
+        self,
+        nodes: str | Iterable[str] | None,
+        key: Path | None,
+        server_key: Path | None,
+        name: str | None = None,
     ) -> None:
+        self._name = name
         given = nodes or os.environ.get("ZMESH_NODE") or "127.0.0.1:5555"
         parsed = (
             Address(it.strip()) for it in (given.split(",") if isinstance(given, str) else given)
@@ -67,6 +72,7 @@ class Nodes:
     def socket(self, kind: int) -> sockets.Socket:
         socket = sockets.new(kind)
         socket.connect_timeout = 2000
+        program.describe(socket, self._name)
         for option, value in self._curve.items():
             socket.set(option, value)
         return socket

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::Edge;
 use super::outboxes::{backlog, is_outbox};
 use crate::base::Base;
+use crate::edges::timers::FORBIDDEN_REPORTED_FOR;
 use crate::edges::waits::notable;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
@@ -87,7 +88,12 @@ impl Edge {
             .held()
             .take(MAX_DENIED)
             .map(|it| (Right::Publish, it.clone()));
-        let names = queues
+        let forbidden = base.router().forbidden();
+        let forbidden = forbidden.filter(|it| base.context.now < it.at + FORBIDDEN_REPORTED_FOR);
+        let forbidden = forbidden.map(|it| (Right::Publish, it.topic.clone()));
+        let names = forbidden
+            .into_iter()
+            .chain(queues)
             .chain(services)
             .chain(workers)
             .chain(writes)

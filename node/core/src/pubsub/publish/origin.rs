@@ -20,6 +20,7 @@ pub(crate) use self::acked::Acked;
 pub(crate) use self::backlog::{Backlog, Waiting};
 pub(crate) use self::guarded::Guarded;
 pub(crate) use self::storing::Storing;
+pub use self::storing::Unreceived;
 pub(crate) use self::unheard::Unheard;
 use super::accumulator::Accumulator;
 use super::buffered::{Buffered, Messages};

@@ -1,5 +1,7 @@
 //! Describes one topic for `zmesh explain`.
 
+use bytes::Bytes;
+
 use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::groups;
@@ -18,6 +20,10 @@ pub struct Explained {
     /// The prefixes that this node's clients subscribe to and that match the topic, and the names
     /// of their groups that match it. The list is sorted, and has at most 20 entries.
     pub prefixes: Vec<Vec<u8>>,
+    /// The queues of the groups of the whole mesh that collect the topic, at most 20.
+    pub groups: Vec<Bytes>,
+    /// Whether the topic's last values are stored.
+    pub is_kept: bool,
     /// Number of this node's clients that subscribe to the topic.
     pub subscribers: usize,
     /// Up to 20 of this node's clients that subscribe to the topic.
@@ -48,6 +54,9 @@ impl Router {
         let context = self.context.at(now);
         let partition = context.partitions.of_topic(topic);
         let stream = Origin::stream_of(context, topic);
+        let mut queues = self.origin.groups.queues_of(&context.nodes, topic);
+        queues.retain(|it| !groups::is_nameless(it));
+        queues.truncate(LISTED);
         let set = context.clients.matcher.find(topic);
         let (ids, lane) = context.clients.matcher.wanted_by(set);
         let all = self
@@ -66,6 +75,8 @@ impl Router {
         let (undone_messages, moving) = self.origin.in_flight.standing(stream);
         Explained {
             prefixes,
+            groups: queues,
+            is_kept: stream.is_values(),
             subscribers: ids.len(),
             clients: ids.iter().take(LISTED).copied().map(ClientId).collect(),
             policy: context.clients.matcher.policy(lane),

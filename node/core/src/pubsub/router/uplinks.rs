@@ -7,7 +7,7 @@ use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{CASUAL_TOPIC, Prefixes, groups, is_reserved};
 use crate::output::{Output, Receipt};
-use crate::pubsub::{DropReason, Guarded, Storing, system};
+use crate::pubsub::{DropReason, Guarded, Storing, Unreceived, system};
 use crate::wire::Stamp;
 
 impl Router {
@@ -134,6 +134,16 @@ impl Router {
     /// Whether this edge's outbox is full, and how many messages were published while it was full.
     pub(crate) fn overflow(&self) -> (bool, u64) {
         (self.origin.storing.is_full, self.origin.storing.overflowed)
+    }
+
+    /// At an edge: the acked messages that nobody has got, because the hub forbids their topics.
+    pub fn forbidden(&self) -> Option<&Unreceived> {
+        self.origin.storing.forbidden.as_ref()
+    }
+
+    /// The other acked messages that had no subscriber, group or `keep` rule.
+    pub fn unwanted(&self) -> Option<&Unreceived> {
+        self.origin.storing.unwanted.as_ref()
     }
 
     /// At a hub: notes that two internal clients publish and subscribe for the same edge, so that

@@ -394,6 +394,11 @@ impl Client {
             }
         });
         let lanes: Vec<LaneStats> = lanes.collect();
+        let waits = self
+            .queue
+            .lanes()
+            .iter()
+            .filter_map(|it| it.waiting_since());
         ClientStats {
             subscriptions: self.subscribed.prefixes().len(),
             taken_messages: publisher.taken,
@@ -402,6 +407,7 @@ impl Client {
             queue_messages: self.queue.messages(),
             queue_bytes: self.queue.bytes(),
             full_since: lanes.iter().filter_map(|lane| lane.full_since).min(),
+            waiting_since: waits.min(),
             undone_bytes: publisher.undone,
             paused: publisher.paused,
             name: self.progress.as_ref().map(|it| it.shown()),

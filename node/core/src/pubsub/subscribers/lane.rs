@@ -64,6 +64,7 @@ pub(crate) struct Push {
 #[derive(Debug)]
 struct Entry {
     at: u64,
+    since: Time,
     what: Waiting,
 }
 
@@ -135,7 +136,7 @@ impl Lane {
         if push.copy && held.size().1 <= COPY_AT_ONCE_BYTES {
             held.compact();
         }
-        self.add(push.at, Waiting::Messages(held.clone()), false);
+        self.add(push.at, push.now, Waiting::Messages(held.clone()), false);
         missed.note_queued(held, push.at);
         if blocked {
             Pushed::Blocked
@@ -258,6 +259,13 @@ impl Lane {
         self.full_since
     }
 
+    /// When the oldest waiting message was queued.
+    pub(crate) fn waiting_since(&self) -> Option<Time> {
+        let mut entries = self.entries.iter();
+        let oldest = entries.find(|it| matches!(it.what, Waiting::Messages(_)));
+        oldest.map(|it| it.since)
+    }
+
     /// When the lane last dropped something.
     pub(crate) fn dropped_at(&self) -> Option<Time> {
         self.dropped_at
@@ -291,7 +299,7 @@ impl Lane {
         }
         match self.entries.back_mut().map(|entry| &mut entry.what) {
             Some(Waiting::Gap(gap)) => *gap += messages,
-            _ => self.add(push.at, Waiting::Gap(messages), false),
+            _ => self.add(push.at, push.now, Waiting::Gap(messages), false),
         }
     }
 
@@ -302,7 +310,7 @@ impl Lane {
         let mut dropped = Dropped::default();
         let mut gap = None;
         while (self.bytes > most || dropped.messages == 0)
-            && let Some(Entry { at, what }) = self.take_first()
+            && let Some(Entry { at, what, .. }) = self.take_first()
         {
             // The report takes the place of the first drop. At that of the last, it would keep
             // falling back behind the messages of other lanes.
@@ -320,7 +328,7 @@ impl Lane {
             gap = Some((first, before + lost));
         }
         if let Some((at, messages)) = gap.filter(|_| push.reports_drops) {
-            self.add(at, Waiting::Gap(messages), true);
+            self.add(at, push.now, Waiting::Gap(messages), true);
         }
         self.count(dropped.messages, dropped.bytes, push.now);
         dropped
@@ -334,10 +342,10 @@ impl Lane {
         }
     }
 
-    fn add(&mut self, at: u64, what: Waiting, first: bool) {
+    fn add(&mut self, at: u64, since: Time, what: Waiting, first: bool) {
         self.bytes += what.cost();
         self.messages += what.messages();
-        let entry = Entry { at, what };
+        let entry = Entry { at, since, what };
         if first {
             self.entries.push_front(entry);
         } else {

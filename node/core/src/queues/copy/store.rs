@@ -466,6 +466,16 @@ impl Store {
             .filter_map(|(_, id)| Some((*id, self.get(*id)?)))
     }
 
+    /// The tasks that wait for a retry or for the end of a delay.
+    pub(in crate::queues) fn postponed(&self) -> impl Iterator<Item = (TaskId, &Task)> {
+        let all = self.later.iter().chain(&self.delayed);
+        all.filter_map(|(_, id)| Some((*id, self.get(*id)?)))
+    }
+
+    pub(in crate::queues) fn task_at(&self, order: Order) -> Option<&Task> {
+        self.tasks.at(order)
+    }
+
     /// Dead letters, oldest first.
     pub(in crate::queues) fn dead_tasks(&self) -> impl Iterator<Item = (TaskId, &Task)> {
         self.at(self.dead.iter())

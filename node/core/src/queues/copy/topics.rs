@@ -99,6 +99,15 @@ impl Topics {
         self.holders_of(hash(task)).next().flatten()
     }
 
+    /// The position of the first ready message with the same topic as `task`.
+    pub(in crate::queues) fn next_behind(&self, task: &Task) -> Option<Order> {
+        let topic = hash(task);
+        let mut ready = self
+            .ready
+            .range((topic, Order::START)..=(topic, Order::MAX));
+        ready.next().map(|it| it.0.1)
+    }
+
     fn holders_of(&self, topic: Topic) -> impl Iterator<Item = Option<WorkerId>> {
         let holders = self.holders.range((topic, None)..).map(|it| *it.0);
         holders.take_while(move |it| it.0 == topic).map(|it| it.1)

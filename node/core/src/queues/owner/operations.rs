@@ -222,6 +222,22 @@ impl QueueOwner {
         queues
     }
 
+    pub(in crate::queues) fn longest_job(&self, context: &Context) -> Time {
+        let jobs = self
+            .queues
+            .active()
+            .filter_map(|it| it.longest_job(context));
+        jobs.map(|it| it.age).max().unwrap_or_default()
+    }
+
+    pub(in crate::queues) fn longest_block(&self, context: &Context) -> Time {
+        let topics = self
+            .queues
+            .active()
+            .filter_map(|it| it.blocked_topic(context));
+        topics.map(|it| it.age).max().unwrap_or_default()
+    }
+
     /// The queues that this node refuses, because it has too many queues.
     pub(in crate::queues) fn refused_queues(&self) -> impl Iterator<Item = &Bytes> {
         let refused = self.admission.refused_queues();

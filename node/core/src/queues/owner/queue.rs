@@ -32,6 +32,7 @@ mod replicated;
 mod retry;
 mod stats;
 mod sticky;
+mod stuck;
 mod time_limit;
 mod transfer;
 mod worker_pool;
@@ -53,6 +54,8 @@ use self::redelivery::Redelivery;
 use self::renewal::Renewal;
 use self::replicated::ReplicatedCopy;
 pub(super) use self::replicated::Source;
+use self::stuck::OldestJobs;
+pub use self::stuck::{BlockedTopic, LongestJob};
 use self::worker_pool::WorkerPool;
 use super::capacity::{Capacity, Intake, NextTask};
 use super::releases::Releases;
@@ -81,6 +84,7 @@ pub(super) struct OwnedQueue {
     sweep: Sweep,
     chores: Chores,
     watch: Watch,
+    oldest_jobs: OldestJobs,
     /// When an operator last paused or resumed the queue at this node.
     switched_at: Option<Time>,
     /// Counters of what has become of the queue's tasks, such as done or cancelled. The field
@@ -102,6 +106,7 @@ impl OwnedQueue {
             sweep: Sweep::default(),
             chores: Chores::default(),
             watch: Watch::default(),
+            oldest_jobs: OldestJobs::default(),
             switched_at: None,
             counts: Counts::default(),
         }
@@ -402,6 +407,8 @@ impl OwnedQueue {
     pub(super) fn check(&mut self, context: &mut Context) {
         self.assert_invariants(context);
         self.commits.expire(context);
+        let now = context.awake_time();
+        self.oldest_jobs.review(&self.consumers, now);
         self.redelivery
             .check(context, &mut self.copy, &mut self.consumers);
         self.end_pauses(context);

@@ -159,6 +159,11 @@ impl Outgoing {
         !self.was_full_lately(now) && now < self.progress_at + GROUP_STALLED_AFTER
     }
 
+    /// For how long its tasks have waited without a commit.
+    pub(super) fn waited(&self, now: Awake) -> Time {
+        now.since(self.progress_at)
+    }
+
     /// Another queue of its group commits tasks, behind which these may have to wait.
     pub(super) fn note_progress(&mut self, now: Awake) {
         self.progress_at = now;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::Pushes;
 use super::outgoing::Outgoing;
-use crate::mesh::Instance;
+use crate::mesh::{Awake, Instance, Time};
 use crate::names::groups;
 use crate::queues::context::Context;
 
@@ -37,6 +37,13 @@ impl Pushes {
             }
             last = stem;
         }
+    }
+
+    /// For how long the tasks for each queue have waited without a commit.
+    pub(in crate::queues) fn waits(&self, now: Awake) -> impl Iterator<Item = (&Bytes, Time)> {
+        self.queues
+            .iter()
+            .map(move |(queue, it)| (queue, it.waited(now)))
     }
 
     /// Notes a commit in `queue` for all queues of its group.

@@ -101,6 +101,12 @@ impl Worker {
         self.in_flight.iter().map(|(id, it)| (*id, &it.queue))
     }
 
+    /// The queue of each task on which the worker has reported no progress.
+    pub(super) fn unreported(&self) -> impl Iterator<Item = &Bytes> {
+        let tasks = self.in_flight.values();
+        tasks.filter(|it| it.reported.is_none()).map(|it| &it.queue)
+    }
+
     /// The queue of a task, if the worker has the task.
     pub(super) fn queue_of(&self, id: TaskId) -> Option<&Bytes> {
         self.in_flight.get(&id).map(|it| &it.queue)

@@ -48,6 +48,12 @@ impl Workers {
         self.clients.iter().map(count).sum()
     }
 
+    /// Whether the workers report progress on all their [`jobs`](Self::jobs).
+    pub(in crate::queues) fn report_all_jobs(&self) -> bool {
+        let mut all = self.clients.iter();
+        all.all(|(client, worker)| worker.unreported().all(|it| goes_on(*client, worker, it)))
+    }
+
     /// Whether a client has a task that a drain would wait for.
     pub(in crate::queues) fn is_awaited(&self, client: ClientId) -> bool {
         self.clients

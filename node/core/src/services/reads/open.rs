@@ -63,6 +63,15 @@ impl OpenReads {
         self.of_client.get(&client).map_or(0, BTreeSet::len)
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = &Open> {
+        self.by_number.values()
+    }
+
+    pub(super) fn all_of(&self, client: ClientId) -> impl Iterator<Item = &Open> {
+        let numbers = self.of_client.get(&client).into_iter().flatten();
+        numbers.filter_map(|it| self.by_number.get(it))
+    }
+
     pub(super) fn count_with(&self, rule: &ClientRule) -> usize {
         self.of_rule.get(&rule.name).copied().unwrap_or(0)
     }

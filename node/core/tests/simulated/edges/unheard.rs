@@ -176,4 +176,9 @@ fn a_forbidden_topic_and_a_value_without_a_known_rule_stay_at_the_edge() {
     );
     assert!(world.receive(member).is_empty());
     assert!(world.get(HUB, "v").is_empty());
+    let forbidden = world.core(A).router().forbidden().unwrap();
+    assert_eq!(
+        (forbidden.messages, &forbidden.topic[..]),
+        (1, &b"sale"[..])
+    );
 }

@@ -17,6 +17,9 @@ pub(super) const LOGIN_PAUSE: Duration = Duration::from_secs(5 * 60);
 pub(super) const LOGIN_REMEDY: &str = "check uplink-proxy and uplink-proxy-password-file. To avoid \
     locking the account, the edge tries again only after 5 minutes or a reload";
 
+/// A part of each error in which the proxy demands a login.
+pub(super) const NO_LOGIN: &str = "(407 ";
+
 /// After this, the stream leads to `hub`, which is `HOST:PORT`. The proxy resolves that name.
 pub(super) async fn connect(
     stream: &mut TcpStream,

@@ -54,6 +54,9 @@ pub(super) async fn connect(
     }
 }
 
+/// The beginning of the error for a refused certificate, and of no other error.
+pub(super) const CERTIFICATE: &str = "the server's certificate";
+
 fn explain_tls(error: &io::Error, has_ca: bool) -> String {
     use CertificateError::{
         BadSignature, Expired, ExpiredContext, NotValidForNameContext, NotValidYetContext,
@@ -91,7 +94,7 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> String {
         }
         other => &format!("is invalid ({other}): replace it"),
     };
-    format!("the server's certificate {problem}")
+    format!("{CERTIFICATE} {problem}")
 }
 
 fn explain(answer: &Answer) -> String {

@@ -48,3 +48,9 @@ pub const UPLINK_OVERFLOW: Metric = counter(
     "Acked messages that an edge could not store for its hub, because its outbox was full. Only \
      the nodes of an edge have this metric.",
 );
+pub const UPLINK_FORBIDDEN: Metric = counter(
+    "zmesh_uplink_forbidden_total",
+    &[],
+    "Acked messages that nobody has received, because they had no subscriber at the edge, and the \
+     hub's rule forbids their topic.",
+);

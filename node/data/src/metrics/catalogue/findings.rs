@@ -1,6 +1,6 @@
 //! The metric of findings, and of the states that only findings watch.
 
-use crate::metrics::metric::{Metric, gauge};
+use crate::metrics::metric::{Metric, counter, gauge};
 
 pub const FINDING: Metric = gauge(
     "zmesh_finding",
@@ -19,4 +19,9 @@ pub const CERTIFICATE_VALID: Metric = gauge(
     "zmesh_certificate_valid_seconds",
     &[],
     "How long the node's TLS certificate is still valid, if it has one.",
+);
+pub const MESSAGES_UNWANTED: Metric = counter(
+    "zmesh_messages_unwanted_total",
+    &[],
+    "Acked messages of this node's publishers that had no subscriber, group or `keep` rule.",
 );

@@ -41,3 +41,8 @@ pub const TOMBSTONES_DROPPED: Metric = counter(
     "Deletions and evictions of last values that this node has forgotten in less than a week, \
      because their tombstones did not fit into memory.",
 );
+pub const FOLLOWER_GAPS: Metric = counter(
+    "zmesh_follower_gaps_total",
+    &[],
+    "Reads of this node's followers that were answered with a gap.",
+);

@@ -77,6 +77,9 @@ impl Origin {
             }
         };
         self.unheard.note(&topic, topic.len() + rest.len());
+        if !is_value && !is_stored && groups.is_empty() && !client.is_internal() {
+            self.check_receivers(context, &topic);
+        }
         let Segment { bytes, .. } = match is_stored {
             true => system::stored(key, &topic, &rest),
             false => system::acked(key, &topic, &rest),
@@ -99,16 +102,14 @@ impl Origin {
         };
         let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
         self.end_buffer(context, owner, receiver, &bytes);
-        if !groups.is_empty() {
-            let grouped = groups.into_iter().map(|queue| Grouped {
-                queue,
-                body: bytes.clone(),
-                receipt: Some(receipt),
-                publisher: None,
-            });
-            context
-                .outputs
-                .push_back(Output::Grouped(grouped.collect()));
+        send_to_groups(context, groups, &bytes, receipt);
+    }
+
+    /// Notes an acked message if it has no subscriber.
+    fn check_receivers(&mut self, context: &mut Context, topic: &[u8]) {
+        let nodes = context.nodes.find(topic);
+        if context.nodes.ids(nodes).is_empty() {
+            self.storing.note_unreceived(topic, context.now);
         }
     }
 
@@ -196,4 +197,18 @@ impl Origin {
         }
         receipt
     }
+}
+
+fn send_to_groups(context: &mut Context, queues: Vec<Bytes>, body: &Bytes, receipt: Receipt) {
+    if queues.is_empty() {
+        return;
+    }
+    let grouped = queues.into_iter().map(|queue| Grouped {
+        queue,
+        body: body.clone(),
+        receipt: Some(receipt),
+        publisher: None,
+    });
+    let output = Output::Grouped(grouped.collect());
+    context.outputs.push_back(output);
 }

@@ -3,9 +3,13 @@
 use bytes::Bytes;
 
 use super::unstored::Unstored;
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups};
 use crate::output::PublishError;
+use crate::text;
+
+/// Operators see this much of a topic.
+const SHOWN_BYTES: usize = 255;
 
 /// Decides which of the messages that ask for an ack enter an edge's outbox.
 ///
@@ -25,9 +29,39 @@ pub(crate) struct Storing {
     pub(crate) overflowed: u64,
     pub(crate) is_edge: bool,
     pub(crate) unstored: Unstored,
+    /// The topics that the hub's rule was last known to allow.
+    pub(crate) allowed: Option<Prefixes>,
+    /// The messages that nobody has received because of that rule, and for any other reason.
+    pub(crate) forbidden: Option<Unreceived>,
+    pub(crate) unwanted: Option<Unreceived>,
+}
+
+/// Acked messages that nobody has received.
+#[derive(Clone, Debug)]
+pub struct Unreceived {
+    /// How many there were.
+    pub messages: u64,
+    /// The topic of the last one.
+    pub topic: Bytes,
+    /// When that was published.
+    pub at: Time,
 }
 
 impl Storing {
+    /// Notes an acked message without a receiver.
+    pub(super) fn note_unreceived(&mut self, topic: &[u8], now: Time) {
+        let is_forbidden = self.allowed.as_ref().is_some_and(|it| !it.covers(topic));
+        let all = match is_forbidden && !self.local.covers(topic) {
+            true => &mut self.forbidden,
+            false => &mut self.unwanted,
+        };
+        *all = Some(Unreceived {
+            messages: 1 + all.as_ref().map_or(0, |it| it.messages),
+            topic: Bytes::copy_from_slice(&topic[..text::boundary(topic, SHOWN_BYTES)]),
+            at: now,
+        });
+    }
+
     /// Decides whether an edge stores a message in its outbox for the hub. Fails if the outbox is
     /// full and set to refuse messages. For a last value, `value_of` lists the groups that match
     /// its topic, because one of them may already collect it for the hub.

@@ -67,6 +67,25 @@ impl Consumers {
         &mut self.pool
     }
 
+    /// All workers, including those that accept no more tasks.
+    pub(super) fn ids(&self) -> impl Iterator<Item = WorkerId> {
+        let pool = self.pool.iter().map(|(worker_id, _)| worker_id);
+        pool.chain(self.leaving.keys()).copied()
+    }
+
+    pub(super) fn has(&self, worker_id: &WorkerId, id: TaskId) -> bool {
+        let (worker, leaving) = (self.pool.get(worker_id), self.leaving.get(worker_id));
+        worker.is_some_and(|it| it.number(id).is_some())
+            || leaving.is_some_and(|it| it.tasks.contains(&id))
+    }
+
+    pub(super) fn oldest_task(&self, worker_id: &WorkerId) -> Option<TaskId> {
+        match self.pool.get(worker_id) {
+            Some(worker) => worker.first(),
+            None => self.leaving.get(worker_id)?.tasks.iter().min().copied(),
+        }
+    }
+
     /// Whether any worker takes tasks, still has some, or will take some soon.
     pub(super) fn is_any_active(&self) -> bool {
         let mut leaving = self.leaving.values();

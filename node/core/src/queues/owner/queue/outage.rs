@@ -15,7 +15,7 @@ use crate::queues::timers::{
     MAX_FAILURE_GAP, MAX_OUTAGE_SPACING, MIN_OUTAGE_SPACING, OUTAGE_BEGINS_AFTER,
     OUTAGE_RELAPSE_WITHIN, OUTAGE_RETRY_ROUND,
 };
-use crate::wire::queues::{Attempts, Change, Note, TaskId};
+use crate::wire::queues::{Attempts, Change, FailureKind, Note, TaskId};
 
 /// How many different tasks must fail in a row before the owner assumes an outage of the workers.
 /// Tasks that had already failed while other tasks succeeded do not count, because they may be bad
@@ -32,6 +32,9 @@ const MAX_TASKS: usize = 10_000;
 /// From then on, a task's first failure uses up an attempt even in an outage. The task then cannot
 /// start another outage, because only tasks without counted failures can.
 const MAX_RELAPSES: u8 = 2;
+
+/// How many recent failures decide whether the workers postpone their tasks, or fail them.
+const RECENT_FAILURES: i8 = 5;
 
 /// A sort key that tells which of two tasks was delivered first: the time of the delivery, and then
 /// the task's position in the queue.
@@ -50,6 +53,8 @@ pub(super) struct Outage {
     /// The first task that has failed since the last success, and whether a second task has failed,
     /// too.
     failed: Option<(TaskId, bool)>,
+    /// By how many of the recent failures those that workers have postponed outnumber the others.
+    postponed: i8,
 }
 
 /// The tasks that have failed since the workers were last known to be healthy.
@@ -89,6 +94,20 @@ impl Outage {
         self.episode
             .filter(|_| self.is_active)
             .map(|it| it.began_at)
+    }
+
+    /// Whether the workers mostly postpone their tasks, as at a rate limit. The tasks keep their
+    /// attempts as in any outage, but nothing needs a repair.
+    pub(super) fn is_postponing(&self) -> bool {
+        self.postponed > 0
+    }
+
+    fn note_kind(&mut self, why: FailureKind) {
+        let change = match why {
+            FailureKind::Deferred(_) => 1,
+            _ => -1,
+        };
+        self.postponed = (self.postponed + change).clamp(-RECENT_FAILURES, RECENT_FAILURES);
     }
 
     /// Whether the queue has neither a recent outage of its workers nor failures that could begin
@@ -162,7 +181,9 @@ impl Outage {
         copy: &mut ReplicatedCopy,
         workers: &WorkerPool,
         (id, by): (TaskId, Option<WorkerId>),
+        why: FailureKind,
     ) -> (u8, bool) {
+        self.note_kind(why);
         let before = failures_of(copy, id);
         let is_last = before + 1 >= context.rule(copy.name()).attempts;
         // Do not count a failure of the last attempt if the worker is known to fail tasks that
@@ -263,7 +284,7 @@ impl Outage {
             self.streak = Streak::default();
             return;
         }
-        if last.is_none() {
+        if last.is_none() && !self.is_postponing() {
             context
                 .outputs
                 .push_back(Output::Outage(copy.name().clone(), limit));

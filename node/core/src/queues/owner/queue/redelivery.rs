@@ -392,7 +392,9 @@ impl Redelivery {
                 self.outage.note_rejected(id);
                 ((attempt.failures() + 1).min(Attempts::MAX_FAILURES), true)
             }
-            _ if is_failure && !is_excused => self.outage.count(context, copy, workers, (id, from)),
+            _ if is_failure && !is_excused => {
+                self.outage.count(context, copy, workers, (id, from), why)
+            }
             _ => (attempt.failures(), false),
         };
         let attempt = match failed > attempt.failures() {

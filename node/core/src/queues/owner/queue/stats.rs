@@ -28,10 +28,9 @@ impl OwnedQueue {
     /// Since when the queue's workers have been failing all tasks, if they are. `None` for a paused
     /// queue, because without deliveries the owner cannot tell whether they still do.
     fn outage_since(&self) -> Option<Time> {
-        self.redelivery
-            .outage()
-            .since()
-            .filter(|_| !self.is_paused())
+        let outage = self.redelivery.outage();
+        let is_shown = !self.is_paused() && !outage.is_postponing();
+        outage.since().filter(|_| is_shown)
     }
 
     /// How soon the queue needs an operator's attention.
@@ -98,6 +97,9 @@ impl OwnedQueue {
             warn_after: rule.jobs.warn_after,
             failing: failing.beyond(rule.warn_after(), self.store(), context.now),
             outage_since: self.outage_since(),
+            longest_job: self.longest_job(context),
+            blocked: self.blocked_topic(context),
+            is_moving_away: !context.owns(self.name()),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
             broken: broken.map(|it| *it.0).collect(),

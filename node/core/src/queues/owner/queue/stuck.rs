@@ -1,0 +1,116 @@
+//! Finds the tasks that neither wait for a free worker nor come to an end: jobs that hang, and
+//! failing messages that hold up their topic in a sticky group.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::OwnedQueue;
+use super::consumers::Consumers;
+use crate::mesh::{Awake, Time, WorkerId};
+use crate::queues::context::Context;
+use crate::queues::copy::{State, topic_of};
+use crate::wire::queues::TaskId;
+
+/// So many of the tasks in flight, and of those that await a retry, are searched.
+const MAX_SEARCHED: usize = 1000;
+
+/// The task that has been the oldest of its worker for the longest time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LongestJob {
+    /// The id of the task.
+    pub id: TaskId,
+    /// The worker.
+    pub worker: WorkerId,
+    /// For how long the task has been its oldest.
+    pub age: Time,
+    /// Whether that exceeds what the queue's rule leads one to expect.
+    pub is_overdue: bool,
+}
+
+/// A failing message of a sticky group, for which the later ones of its topic wait.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockedTopic {
+    /// The id of the failing message.
+    pub id: TaskId,
+    /// Its topic.
+    pub topic: Bytes,
+    /// The reason of its last failure, if this owner knows it.
+    pub reason: Bytes,
+    /// For how long the topic's next message has waited since the first failure.
+    pub age: Time,
+    /// Whether that exceeds the queue's `warn-after`.
+    pub is_overdue: bool,
+}
+
+/// For each busy worker, its oldest task, and since when that has been the oldest. A task that
+/// only waits in line at a worker with a high credit thus has no age.
+#[derive(Debug, Default)]
+pub(super) struct OldestJobs(BTreeMap<WorkerId, (TaskId, Awake)>);
+
+impl OldestJobs {
+    /// Runs whenever the queue is checked.
+    pub(super) fn review(&mut self, consumers: &Consumers, now: Awake) {
+        self.0.retain(|worker, (id, _)| consumers.has(worker, *id));
+        for worker in consumers.ids() {
+            if !self.0.contains_key(&worker)
+                && let Some(id) = consumers.oldest_task(&worker)
+            {
+                self.0.insert(worker, (id, now));
+            }
+        }
+    }
+}
+
+impl OwnedQueue {
+    pub(in crate::queues::owner) fn longest_job(&self, context: &Context) -> Option<LongestJob> {
+        // A task that has timed out counts only while its worker shows no sign of life.
+        let is_running = |worker: &WorkerId, id| match self.store().state(id) {
+            Some(State::Given(Some(by), _)) if by == *worker => true,
+            _ => self.workers().get(worker).is_some_and(|it| it.is_late()),
+        };
+        let jobs = self.oldest_jobs.0.iter();
+        let jobs = jobs.filter(|(worker, (id, _))| is_running(worker, *id));
+        let (worker, (id, since)) = jobs.min_by_key(|(_, (_, since))| *since)?;
+
+        let (rule, age) = (
+            context.rule(self.name()),
+            context.awake_time().since(*since),
+        );
+        let permitted = rule.jobs.time_limit.unwrap_or_default() + rule.warn_after();
+        Some(LongestJob {
+            id: *id,
+            worker: *worker,
+            age,
+            is_overdue: age > permitted.max(rule.time),
+        })
+    }
+
+    /// The topic that has waited longest behind a failing message.
+    pub(in crate::queues::owner) fn blocked_topic(
+        &self,
+        context: &Context,
+    ) -> Option<BlockedTopic> {
+        let store = self.store();
+        let topics = store.topics()?;
+        let in_flight = store.in_flight().take(MAX_SEARCHED);
+        let in_flight = in_flight.filter_map(|id| Some((id, store.get(id)?)));
+        let candidates = store.postponed().take(MAX_SEARCHED).chain(in_flight);
+        let waits = candidates.filter_map(|(id, task)| {
+            // Only a former owner knows since when a task without workers in its history fails.
+            let tried = task.tried.as_ref().filter(|_| !task.tried_by().is_empty());
+            let failed_for = context.now.saturating_sub(tried?.since);
+            let next = store.task_at(topics.next_behind(task)?)?;
+            let waited = next.waited(context.now);
+            Some((failed_for.min(waited), id, task))
+        });
+        let (age, id, task) = waits.max_by_key(|it| it.0)?;
+        Some(BlockedTopic {
+            id,
+            topic: Bytes::copy_from_slice(topic_of(&task.body)),
+            reason: task.reason(),
+            age,
+            is_overdue: age > context.rule(self.name()).warn_after(),
+        })
+    }
+}

@@ -1,0 +1,262 @@
+//! Tries the addresses of the hub while the edge is online. An uplink can last for weeks, and would
+//! hide that no new one could be opened.
+//!
+//! A probe ends after the handshake, so it opens no session.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+use zmesh_core::core::Core;
+use zmesh_handshake::dial::{Outcome, Round, Start, Target};
+
+use super::open::open;
+use super::route::{Routes, first_hops};
+use super::{holds, proxy, summarize, wss};
+use crate::driver::{DrainPhase, Driver};
+
+/// One probe follows the other after this many pings, an hour by default. With a proxy and TLS, a
+/// probe takes the bytes of about 50 pings.
+const PINGS_BETWEEN: u32 = 800;
+
+/// An address that has failed is tried again after this many pings, five minutes by default. The
+/// time doubles with each failure, up to [`PINGS_BETWEEN`].
+const PINGS_BEFORE_RETRY: u32 = 67;
+
+/// A node of the hub may be restarting, so an address counts as broken only if it has failed for
+/// this many pings, unless a certificate or a login was refused. That takes three probes.
+const PINGS_UNTIL_BROKEN: u32 = 2 * PINGS_BEFORE_RETRY;
+
+/// Unlike an edge that is offline, the probes do not try a refused login again by themselves.
+const LOGIN_REMEDY: &str = "check uplink-proxy and uplink-proxy-password-file, and reload";
+
+/// How often a node that has no uplink checks whether it has one now.
+const OFFLINE_PAUSE: Duration = Duration::from_secs(1);
+
+/// What the probes have found out about the addresses of the hub.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    routes: Vec<Route>,
+    /// No probe follows a refused login, because many refusals lock an account. A reload or a new
+    /// uplink ends that.
+    is_login_refused: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Route {
+    due: Instant,
+    failing: Option<Failing>,
+}
+
+/// The probes of an address that have failed in a row.
+#[derive(Clone, Debug)]
+struct Failing {
+    since: Instant,
+    /// The error of the last one.
+    error: String,
+    is_broken: bool,
+}
+
+/// Whether the error will not end by itself.
+fn is_refusal(error: &str) -> bool {
+    error.starts_with(wss::CERTIFICATE) || is_login(error) || error.contains(proxy::NO_LOGIN)
+}
+
+fn is_login(error: &str) -> bool {
+    error.ends_with(proxy::LOGIN_REMEDY)
+}
+
+impl Probes {
+    /// Makes all of `count` addresses due, as after a start or a reload.
+    fn restart(&mut self, count: usize, now: Instant) {
+        let untried = Route {
+            due: now,
+            failing: None,
+        };
+        self.routes.resize(count, untried);
+        self.routes.iter_mut().for_each(|it| it.due = now);
+        self.is_login_refused = false;
+    }
+
+    /// The index and the error of each broken address.
+    fn broken(&self) -> impl Iterator<Item = (usize, String)> {
+        let all = self.routes.iter().enumerate();
+        let failing = all.filter_map(|(index, it)| Some((index, it.failing.as_ref()?)));
+        let broken = failing.filter(|(_, it)| it.is_broken);
+        broken.map(|(index, it)| (index, it.error.replace(proxy::LOGIN_REMEDY, LOGIN_REMEDY)))
+    }
+
+    /// Notes that a real uplink has reached this address.
+    pub(super) fn note_uplink(&mut self, index: usize) {
+        self.is_login_refused = false;
+        if let Some(route) = self.routes.get_mut(index) {
+            route.failing = None;
+        }
+    }
+
+    /// The address whose turn is next, and when.
+    fn next(&self) -> Option<(usize, Instant)> {
+        let all = self.routes.iter().map(|it| it.due).enumerate();
+        all.min_by_key(|it| it.1).filter(|_| !self.is_login_refused)
+    }
+
+    fn note(&mut self, index: usize, result: Result<(), String>, ping: Duration, now: Instant) {
+        let turns = self.routes.iter().filter(|it| it.failing.is_none());
+        let last_turn = turns.map(|it| it.due).max().unwrap_or(now).max(now);
+        let route = &mut self.routes[index];
+        match result {
+            Ok(()) => {
+                route.failing = None;
+                route.due = last_turn + ping * PINGS_BETWEEN;
+            }
+            Err(error) => {
+                let since = route.failing.as_ref().map_or(now, |it| it.since);
+                let failed_for = now - since;
+                route.due = now + failed_for.clamp(ping * PINGS_BEFORE_RETRY, ping * PINGS_BETWEEN);
+                self.is_login_refused = is_login(&error);
+                route.failing = Some(Failing {
+                    since,
+                    is_broken: is_refusal(&error) || failed_for >= ping * PINGS_UNTIL_BROKEN,
+                    error,
+                });
+            }
+        }
+    }
+}
+
+/// Runs until the node drains.
+pub(super) async fn keep_probing(driver: Rc<Driver>, probes: Rc<RefCell<Probes>>) {
+    let reloaded = Rc::clone(&driver.uplink.borrow().routes_reloaded);
+    let settings = driver.uplink.borrow().settings.clone();
+    let restart = || (probes.borrow_mut()).restart(settings.addresses.len(), Instant::now());
+    restart();
+    while driver.drain_phase() == DrainPhase::Running {
+        let is_online = holds(&driver) && driver.read(Core::is_last_uplink_up);
+        let (next, now) = (probes.borrow().next().filter(|_| is_online), Instant::now());
+        let Some((index, _)) = next.filter(|it| it.1 <= now) else {
+            let until = next.map_or(now + OFFLINE_PAUSE, |it| it.1);
+            if timeout_at(until, reloaded.notified()).await.is_ok() {
+                restart();
+            }
+            continue;
+        };
+
+        let result = probe(&driver, index).await;
+        if let Err(error) = &result {
+            let hub = &settings.addresses[index];
+            tracing::info!(hub, error, "a new uplink to this address would fail");
+        }
+        (probes.borrow_mut()).note(index, result, settings.ping_every(), Instant::now());
+        report(&driver, &probes.borrow());
+    }
+}
+
+/// Makes the broken addresses known to operators.
+pub(super) fn report(driver: &Driver, probes: &Probes) {
+    let uplink = &mut *driver.uplink.borrow_mut();
+    let errors = summarize(&uplink.settings.addresses, probes.broken().collect());
+    uplink.broken_routes = Some(errors).filter(|it| !it.is_empty());
+}
+
+/// Succeeds if any host of the address accepts the edge.
+async fn probe(driver: &Driver, index: usize) -> Result<(), String> {
+    let settings = driver.uplink.borrow().settings.clone();
+    let first_hops = first_hops(&settings);
+    let routes = Arc::new(Routes::new(settings, driver.limits.handshake_timeout));
+    let start = Start {
+        target: Target {
+            index,
+            socket: None,
+        },
+        is_last: false,
+        shift: 0,
+    };
+    let mut round = Round::new(&first_hops, index..index + 1, start);
+    let mut error = String::new();
+    while let Some((_, outcome)) = round
+        .next(|target, _| open(target, Arc::clone(&routes)))
+        .await
+    {
+        error = match outcome {
+            Outcome::Tried(Ok(_)) => return Ok(()),
+            Outcome::Tried(Err(error)) if is_login(&error) => return Err(error),
+            Outcome::Tried(Err(error)) => error,
+            Outcome::Unknown(why) => routes.unknown(&why),
+        };
+    }
+    Err(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PING: Duration = Duration::from_millis(4500);
+
+    /// Probes three addresses for a day. Returns the minute and the address of each probe, and
+    /// whether any address counts as broken after it.
+    fn day(result_of: impl Fn(usize) -> Result<(), String>) -> Vec<(u64, usize, bool)> {
+        let (mut probes, start) = (Probes::default(), Instant::now());
+        probes.restart(3, start);
+        let all = std::iter::from_fn(|| {
+            let (index, due) = probes.next()?;
+            probes.note(index, result_of(index), PING, due);
+            Some((
+                (due - start).as_secs() / 60,
+                index,
+                probes.broken().count() > 0,
+            ))
+        });
+        all.take_while(|it| it.0 < 24 * 60).collect()
+    }
+
+    #[test]
+    fn all_addresses_are_tried_at_the_start_and_then_one_each_hour() {
+        let probes = Vec::from_iter(day(|_| Ok(())).iter().map(|it| (it.0, it.1)));
+        let first = [
+            (0, 0),
+            (0, 1),
+            (0, 2),
+            (60, 0),
+            (120, 1),
+            (180, 2),
+            (240, 0),
+        ];
+        assert_eq!((&probes[..7], probes.len()), (&first[..], 3 + 23));
+    }
+
+    #[test]
+    fn an_address_is_broken_after_three_failures_but_a_certificate_at_once() {
+        let broken_at = |error: &str| {
+            let probes = day(|index| {
+                if index == 1 {
+                    Err(error.into())
+                } else {
+                    Ok(())
+                }
+            });
+            assert!(probes.len() < 60, "{probes:?}");
+            probes.iter().find(|it| it.2).map(|it| it.0)
+        };
+        assert_eq!(broken_at("connection refused"), Some(10));
+        assert_eq!(broken_at(wss::CERTIFICATE), Some(0));
+    }
+
+    #[test]
+    fn reloads_during_one_restart_of_the_hub_break_no_address() {
+        let (mut probes, start) = (Probes::default(), Instant::now());
+        for second in 0..10 {
+            let now = start + Duration::from_secs(second);
+            probes.restart(1, now);
+            probes.note(0, Err("connection refused".into()), PING, now);
+        }
+        assert_eq!(probes.broken().count(), 0);
+    }
+
+    #[test]
+    fn no_probe_follows_a_refused_login() {
+        assert_eq!(day(|_| Err(proxy::LOGIN_REMEDY.into())), [(0, 0, true)]);
+    }
+}

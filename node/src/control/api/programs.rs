@@ -1,0 +1,47 @@
+//! Names the programs that cause findings. The owner of a queue knows a worker only by its node and
+//! its id, so that node is asked.
+
+use axum::http::Method;
+use tokio::task::JoinSet;
+use zmesh_core::mesh::ClientId;
+
+use super::connections::find_connection;
+use super::elsewhere::ask_all;
+use crate::control::Shared;
+use crate::findings::Finding;
+use crate::report::current::{Connection, Connections};
+
+/// Each costs a request, so only the worst findings get a name.
+const MOST_NAMED: usize = 10;
+
+/// Adds the program, or else the address, of the client that causes a finding to its text.
+pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
+    let mut asked = JoinSet::new();
+    let all = findings.iter().enumerate();
+    let caused = all.filter_map(|(index, it)| Some((index, it.client.clone()?)));
+    for (index, (node, id)) in caused.take(MOST_NAMED) {
+        if node == shared.name {
+            let (data, id) = (shared.data.clone(), ClientId(id as u32));
+            let found = async move { data.ask(move |it| find_connection(it, id)).await? };
+            asked.spawn(async move { (index, found.await) });
+        } else {
+            let mut member = shared.living_others();
+            member.retain(|it| it.name == node);
+            let answers = ask_all(member, Method::GET, format!("/api/v1/connections?id={id}"));
+            asked.spawn(async move { (index, among(answers.await, id)) });
+        }
+    }
+
+    for (index, connection) in asked.join_all().await {
+        if let Some(Connection { program, peer, .. }) = connection {
+            let name = program.map_or(peer, |it| it.to_string());
+            findings[index].text += &format!("; that worker is {name}");
+        }
+    }
+}
+
+/// An older node lists all its clients.
+fn among(mut answers: Vec<(String, Result<Connections, String>)>, id: u64) -> Option<Connection> {
+    let all = answers.pop()?.1.ok()?.connections;
+    all.into_iter().find(|it| it.id == id)
+}

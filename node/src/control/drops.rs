@@ -1,0 +1,65 @@
+//! Watches a node's counters of drops, so that findings can say when they have risen.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use zmesh_core::core::Core;
+use zmesh_core::pubsub::DropReason;
+use zmesh_core::text;
+
+use super::Shared;
+use crate::findings::drops::{Cause, Counter, RecentDrop};
+use crate::settings::QueuePolicy;
+
+/// Without this, a drop would be dated by the next question, which may come days later.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+/// Runs until the data thread ends.
+pub(crate) async fn watch_drops(shared: Arc<Shared>) {
+    while let Some(counters) = shared.data.ask(|driver| driver.read(counters)).await {
+        shared.note_drops(counters);
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+pub(super) fn counters(core: &Core) -> Vec<Counter> {
+    let counter = |cause, total| Counter {
+        cause,
+        total,
+        example: String::new(),
+    };
+    let stats = core.router().stats();
+    let disconnected = stats.became_slow[QueuePolicy::Disconnect as usize];
+    // A subscriber that disconnects wants no more messages.
+    let reasons = DropReason::ALL.map(|it| it.1).into_iter();
+    let reasons = reasons.filter(|it| *it != DropReason::SubscriberGone);
+    let mut all =
+        Vec::from_iter(reasons.map(|it| counter(Cause::Message(it), stats.dropped[it as usize])));
+    all.extend([
+        counter(Cause::Disconnected, disconnected),
+        counter(Cause::Evicted, core.values().stats().evicted),
+        counter(Cause::Refused, core.refused_values()),
+        counter(Cause::FollowerGap, core.services().follower_gaps()),
+    ]);
+    let router = core.router();
+    for (cause, unreceived) in [
+        (Cause::Forbidden, router.forbidden()),
+        (Cause::Unwanted, router.unwanted()),
+    ] {
+        all.extend(unreceived.map(|it| Counter {
+            example: text::of(&it.topic),
+            ..counter(cause, it.messages)
+        }));
+    }
+    all
+}
+
+impl Shared {
+    /// Notes the current counters, and returns the drops of the last minutes.
+    pub(super) fn note_drops(&self, counters: Vec<Counter>) -> Vec<RecentDrop> {
+        let mut history = self.drops.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.uptime();
+        history.note(counters, now);
+        history.recent(now)
+    }
+}
