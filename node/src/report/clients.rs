@@ -124,6 +124,7 @@ pub struct Connection {
 
 /// The self-description of a client. Nothing in it is verified.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Program {
     /// The name of the client, or else of its executable.
     pub name: String,

@@ -102,6 +102,7 @@ pub struct Queue {
 
 /// A task in flight.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct LongestJob {
     /// Its id.
     pub id: String,
@@ -115,6 +116,7 @@ pub struct LongestJob {
 
 /// A failing message of a sticky group, for which the later ones of its topic wait.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct BlockedTopic {
     /// The id of the failing message.
     pub id: String,
