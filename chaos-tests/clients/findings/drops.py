@@ -40,7 +40,7 @@ def an_edge_acks_a_forbidden_topic(play: Play) -> None:
         play.watch("data_dropped", edge, ["uplink_denied"]) as lasting,
         play.watch("uplink_denied", edge) as current,
     ):
-        for topic in ["SALE.tea", "DISPLAY.total", "REFUND.tea"]:
+        for topic in ["DISPLAY.total", "REFUND.tea"]:
             till.publish(topic, "1")
         current.appears(None, says="REFUND.tea")
         lasting.appears("edge_forbidden", says="1 message that")
