@@ -147,6 +147,9 @@ impl Core {
             Input::Joined => {
                 patterns.values.handle_joined(now);
                 router.handle_joined(now);
+                if self.base.absences.is_newcomer() {
+                    router.handle_joined_as_newcomer();
+                }
             }
             Input::Rules(rules) => self.base.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),

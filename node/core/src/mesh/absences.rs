@@ -77,6 +77,8 @@ pub struct Absences {
     /// Whether this node has processed the list of members that its disk remembers from its last
     /// run.
     has_recalled: bool,
+    /// Whether that list has another member than this node.
+    remembers_members: bool,
     /// The earlier process of this node that drained completely, according to the disk.
     drained_predecessor: Option<u64>,
     is_superseded: bool,
@@ -163,9 +165,18 @@ impl Absences {
             .filter(|it| !mesh.is_cut_off_from(**it))
             .count();
         let far = mesh.current().count() - near + self.unmet.len();
-        let has_silent_seeds = self.seeds.as_ref().is_some_and(|it| !it.0.is_empty());
-        let is_alone = near == 0 && (far > 0 || has_silent_seeds || mesh.needs_replica());
+        let is_alone = near == 0 && (far > 0 || self.has_silent_seeds() || mesh.needs_replica());
         is_alone || far > near + 1 || mesh.is_unreachable()
+    }
+
+    /// Whether this node has seeds or peers, but its disk knows nothing of a mesh.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        let expects_mesh = self.has_silent_seeds() || self.live().next().is_some();
+        expects_mesh && !self.remembers_members
+    }
+
+    fn has_silent_seeds(&self) -> bool {
+        self.seeds.as_ref().is_some_and(|it| !it.0.is_empty())
     }
 
     /// Whether this node and all live peers have joined, and have caught up with each other.

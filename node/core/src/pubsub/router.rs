@@ -25,6 +25,7 @@ use super::limits::Limits;
 use super::named::NamedClients;
 use super::publish::origin::Origin;
 use super::publish::owner::Owner;
+use super::remote::joining::Joining;
 use super::remote::members::Members;
 use super::remote::slow_links;
 use super::subscribers::budget::enforce_budget;
@@ -167,6 +168,10 @@ impl Router {
         }
         receiver.expire(sessions, context);
         named.handle_tick(context.me, was_paused, now);
+        origin.release_held(context, Joining::has_met_mesh(context));
+        if origin.newcomer.is_new() {
+            Joining::greet_starting(context);
+        }
         self.propagate();
     }
 
@@ -245,6 +250,13 @@ impl Router {
         self.origin.in_flight.handle_joined(context);
         self.subscriptions.check_ready(context);
         self.propagate();
+    }
+
+    /// The node has joined a mesh of which its disk knows nothing.
+    pub(crate) fn handle_joined_as_newcomer(&mut self) {
+        if !Joining::has_met_mesh(&self.context) {
+            self.origin.newcomer.begin();
+        }
     }
 
     /// A client has connected.

@@ -129,6 +129,7 @@ impl Absences {
     /// the node begins to merge the disk's data into the mesh.
     pub(crate) fn note_remembered(&mut self, names: &[String], now: Time) {
         self.has_recalled = true;
+        self.remembers_members = names.iter().any(|it| *it != self.own.statement().name);
         // Add the names to the mesh's list of known members, so that nodes that start later do not
         // wait for them again. Skip this if this node drained in its last run. It may then cancel
         // its own wait for these members, so the other nodes must still wait themselves.

@@ -124,6 +124,14 @@ impl AckedPublishing {
         self.answer_if_over(context, receipt);
     }
 
+    /// Makes a message wait for further groups, which this node did not know at first.
+    pub(crate) fn add_groups(&mut self, receipt: Receipt, groups: u32) {
+        if let Some(awaited) = self.awaited.get_mut(&receipt) {
+            awaited.groups += groups;
+            awaited.left += groups;
+        }
+    }
+
     /// Notes that all interested nodes have a message. `receivers` is the number of these nodes.
     pub(crate) fn handle_published(
         &mut self,
@@ -168,6 +176,10 @@ impl AckedPublishing {
         self.awaited.retain(|_, it| it.client != client);
     }
 
+    pub(crate) fn is_awaited(&self, receipt: Receipt) -> bool {
+        self.awaited.contains_key(&receipt)
+    }
+
     pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
         self.awaited.get(&receipt).is_some_and(|it| it.is_patient)
     }
@@ -195,6 +207,12 @@ impl Awaited {
 
     pub(crate) fn add_outbox(&mut self) {
         (self.is_stored, self.left) = (true, self.left + 1);
+    }
+
+    /// Delays the answer until the message's groups are known. This wait counts as one group in
+    /// [`AckedPublishing::handle_group_has`].
+    pub(crate) fn await_groups(&mut self) {
+        self.left += 1;
     }
 
     /// The answer to the publisher: how many nodes and groups got the message, or why it failed.

@@ -5,6 +5,7 @@ mod accumulating;
 mod acked;
 mod backlog;
 mod guarded;
+mod newcomer;
 mod pacing;
 mod storing;
 mod topic_counts;
@@ -19,6 +20,7 @@ use zmesh_zmtp::frames::Span;
 pub(crate) use self::acked::Acked;
 pub(crate) use self::backlog::{Backlog, Waiting};
 pub(crate) use self::guarded::Guarded;
+use self::newcomer::Newcomer;
 pub(crate) use self::storing::Storing;
 pub use self::storing::Unreceived;
 pub(crate) use self::unheard::Unheard;
@@ -71,6 +73,7 @@ pub(crate) struct Origin {
     pub(crate) in_flight: InFlight,
     pub(crate) storing: Storing,
     pub(crate) unheard: Unheard,
+    pub(crate) newcomer: Newcomer,
     /// Whether last values that ask for an ack are refused. Set when the whole mesh stops, because
     /// no node is left to own them.
     pub(crate) refuses_values: bool,

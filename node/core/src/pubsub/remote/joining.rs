@@ -58,6 +58,25 @@ impl Joining {
             })
     }
 
+    /// Whether this node knows the groups of the mesh, including those on its members' disks. That
+    /// is so if it reaches a member, and all that it reaches have answered after they had joined.
+    pub(crate) fn has_met_mesh(context: &Context) -> bool {
+        let answers = || context.peers.awaited().map(|peer| &peer.traffic.answers);
+        answers().any(|it| it.has_joined) && answers().all(|it| it.has_joined || it.is_missing)
+    }
+
+    /// Greets the members again that were still starting when they answered. They may since have
+    /// restored groups from their disks, and only a new answer says that they have joined.
+    pub(crate) fn greet_starting(context: &mut Context) {
+        for peer in context.peers.members_mut() {
+            let answers = &peer.traffic.answers;
+            if answers.answered.is_some() && !answers.has_joined {
+                peer.traffic.due.queue_greeting();
+                context.outputs.push_back(Output::Link(peer.instance()));
+            }
+        }
+    }
+
     /// Records that this node has joined. Notes the members whose subscriptions it still lacks, and
     /// warns about the living ones.
     pub(crate) fn handle_joined(&mut self, context: &mut Context) {

@@ -2,7 +2,7 @@
 
 use zmesh_core::core::{ClientKind, Input, START_WAIT};
 use zmesh_core::disk::Rows;
-use zmesh_core::mesh::Instance;
+use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::pubsub::DropReason::InterestUnknown;
 
 use super::{CLIENT, Stored, Table, write};
@@ -199,4 +199,103 @@ fn a_group_that_begins_behind_a_cut_is_reported_if_either_side_restarts() {
         let count = |it| stored.mesh.nodes[it].router().stats().dropped[InterestUnknown as usize];
         assert_eq!(nodes.iter().map(count).sum::<u64>(), missed, "{restarted}");
     }
+}
+
+/// A node with `min-copies = 2` has joined while its seed was silent.
+fn without_seed(stored: &mut Stored, table: Table) -> u64 {
+    let node = stored.boot(table);
+    stored.forget_predecessor(node);
+    stored.mesh.input(node, Input::MinCopies(2));
+    stored.mesh.at(node, |it, now| {
+        it.handle_silent_seeds(&["b:5556".into()], now)
+    });
+    stored.pass(START_WAIT.as_secs() + 2);
+    stored.mesh.input(node, Input::Joined);
+    stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    node
+}
+
+#[test]
+fn a_node_with_a_new_disk_acks_nothing_until_it_knows_the_groups() {
+    let mut stored = Stored::with_groups(1);
+    let seed = stored.kill(1);
+    let node = without_seed(&mut stored, Table::new());
+    for id in ["1", "2"] {
+        assert_eq!(stored.send(node, &["$zmesh.publish", id, "a", id]), [""; 0]);
+    }
+    let seed = stored.start(seed);
+    let acks = ["$zmesh.published 1 1", "$zmesh.published 2 1"];
+    assert_eq!(stored.read(node), acks);
+    let all = stored.send(seed, &["$zmesh.subscribe", "a", "billing", "9"]);
+    let messages = all[1..].iter().filter_map(|it| it.rsplit_once(" a "));
+    assert_eq!(
+        Vec::from_iter(messages.map(|it| it.1)),
+        ["1", "2"],
+        "{all:?}"
+    );
+}
+
+#[test]
+fn the_subscribers_of_a_node_with_a_new_disk_do_not_wait_for_its_seeds() {
+    let mut stored = Stored::new(0);
+    let (node, subscriber) = (without_seed(&mut stored, Table::new()), ClientId(2));
+    stored.mesh.open(node, subscriber, ClientKind::Subscriber);
+    stored.mesh.subscribe(node, subscriber, b"a");
+    assert_eq!(
+        stored.send(node, &["$zmesh.publish", "1", "a", "x"]),
+        [""; 0]
+    );
+    assert_eq!(stored.mesh.read(node, subscriber).len(), 1);
+    stored.mesh.input(node, Input::MinCopies(1));
+    assert_eq!(stored.read(node), ["$zmesh.published 1 1"]);
+}
+
+#[test]
+fn the_wait_for_the_groups_ends_with_a_timeout_or_a_drain() {
+    for drains in [false, true] {
+        let mut stored = Stored::new(0);
+        let node = without_seed(&mut stored, Table::new());
+        stored.send(node, &["$zmesh.publish", "1", "a", "x"]);
+        let undone = |it: &Stored| it.mesh.nodes[&node].router().stats().undone_bytes;
+        assert!(undone(&stored) > 0);
+        match drains {
+            true => stored.mesh.input(node, Input::Leaving),
+            false => stored.pass(30),
+        }
+        let answers = stored.read(node);
+        assert!(
+            answers[0].starts_with("$zmesh.error timeout"),
+            "{answers:?}"
+        );
+        assert_eq!(undone(&stored), 0);
+    }
+}
+
+#[test]
+fn a_node_whose_disk_remembers_the_mesh_acks_ordinary_messages_alone() {
+    let mut stored = Stored::with_groups(1);
+    let mut table = stored.kill(1);
+    write(&mut table, &Rows::of_members(["b".into()]));
+    let node = without_seed(&mut stored, table);
+    let acks = stored.send(node, &["$zmesh.publish", "1", "news", "x"]);
+    assert_eq!(acks, ["$zmesh.published 1 0"]);
+}
+
+#[test]
+fn a_node_with_a_new_disk_waits_for_the_groups_of_a_member_that_is_still_starting() {
+    let mut stored = Stored::with_groups(1);
+    let mut table = stored.kill(1);
+    write(&mut table, &Rows::of_members(["absent".into()]));
+    let (seed, node) = (stored.boot(table), stored.boot(Table::new()));
+    stored.mesh.input(node, Input::MinCopies(2));
+    stored.pass(3);
+    stored.mesh.input(node, Input::Joined);
+    stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    assert_eq!(
+        stored.send(node, &["$zmesh.publish", "1", "a", "x"]),
+        [""; 0]
+    );
+    stored.pass(START_WAIT.as_secs());
+    stored.mesh.input(seed, Input::Joined);
+    assert_eq!(stored.read(node), ["$zmesh.published 1 1"]);
 }

@@ -61,24 +61,22 @@ impl Origin {
         context.clients.matcher.trim();
         let mut groups = self.groups.queues_of(&context.nodes, &topic);
         let is_value = Self::stream_of(context, &topic).is_values();
-        let is_stored = match self.refusal(context, &topic, rest.len()) {
-            Some(why) => Err(why),
-            None => {
-                let value_of = if is_value { &groups[..] } else { &[] };
-                self.storing
-                    .takes(client, &topic, topic.len() + rest.len(), value_of)
-            }
-        };
-        let is_stored = match is_stored {
+        let value_of = if is_value { &groups[..] } else { &[] };
+        let is_stored = match self.admit(context, client, &topic, rest.len(), value_of) {
             Ok(is_stored) => is_stored,
             Err(why) => {
                 let refusal = Output::Inner(Inner::Unpublished { client, id, why });
                 return context.outputs.push_back(refusal);
             }
         };
-        self.unheard.note(&topic, topic.len() + rest.len());
-        if !is_value && !is_stored && groups.is_empty() && !client.is_internal() {
-            self.check_receivers(context, &topic);
+        let is_held = self.newcomer.holds(context);
+        if is_held {
+            groups.clear();
+        } else {
+            self.unheard.note(&topic, topic.len() + rest.len());
+            if !is_value && !is_stored && groups.is_empty() && !client.is_internal() {
+                self.check_receivers(context, &topic);
+            }
         }
         let Segment { bytes, .. } = match is_stored {
             true => system::stored(key, &topic, &rest),
@@ -88,6 +86,9 @@ impl Origin {
         if is_stored {
             groups.push(Bytes::from_static(MESSAGES_OUTBOX));
             awaited.add_outbox();
+        }
+        if is_held {
+            awaited.await_groups();
         }
         // Let an internal client's message wait for room in group queues without a time limit,
         // unless it is a last value. A hub publishes an edge's outbox through such a client, and a
@@ -103,6 +104,27 @@ impl Origin {
         let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
         self.end_buffer(context, owner, receiver, &bytes);
         send_to_groups(context, groups, &bytes, receipt);
+        if is_held {
+            self.newcomer.hold(context, client, receipt, &topic, bytes);
+        }
+    }
+
+    /// Refuses a message with `bytes` after its topic, or tells whether an edge's outbox takes it.
+    /// For a last value, `value_of` lists the groups that match its topic.
+    fn admit(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        topic: &[u8],
+        bytes: usize,
+        value_of: &[Bytes],
+    ) -> Result<bool, PublishError> {
+        match self.refusal(context, topic, bytes) {
+            Some(why) => Err(why),
+            None => self
+                .storing
+                .takes(client, topic, topic.len() + bytes, value_of),
+        }
     }
 
     /// Notes an acked message if it has no subscriber.
@@ -199,7 +221,12 @@ impl Origin {
     }
 }
 
-fn send_to_groups(context: &mut Context, queues: Vec<Bytes>, body: &Bytes, receipt: Receipt) {
+pub(super) fn send_to_groups(
+    context: &mut Context,
+    queues: Vec<Bytes>,
+    body: &Bytes,
+    receipt: Receipt,
+) {
     if queues.is_empty() {
         return;
     }

@@ -1,0 +1,106 @@
+//! Holds back the acks of a node that knows nothing of its mesh, as after the loss of its disk
+//! while its seeds are down or starting.
+//!
+//! Such a node cannot tell whether a group wants a message. With `min-copies = 2`, it therefore
+//! acks none until the members have told it their groups. Its own subscribers do not wait.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::Origin;
+use super::acked::send_to_groups;
+use crate::mesh::ClientId;
+use crate::output::{PublishError, Receipt};
+use crate::pubsub::context::Context;
+
+/// The messages whose groups are not known yet.
+///
+/// Invariant: each held message counts towards the budget of its publisher.
+#[derive(Debug, Default)]
+pub(crate) struct Newcomer {
+    /// Whether this node has joined without any memory of the mesh, and has not met its running
+    /// members yet.
+    is_new: bool,
+    held: VecDeque<Held>,
+}
+
+/// An acked message that has not been offered to any group.
+#[derive(Debug)]
+struct Held {
+    client: ClientId,
+    receipt: Receipt,
+    topic: Bytes,
+    body: Bytes,
+}
+
+impl Newcomer {
+    pub(crate) fn begin(&mut self) {
+        self.is_new = true;
+    }
+
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Whether a new message must be held. It also waits behind earlier ones, to keep the order.
+    pub(super) fn holds(&self, context: &Context) -> bool {
+        self.is_new && context.mesh.needs_replica() || !self.held.is_empty()
+    }
+
+    pub(super) fn hold(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        receipt: Receipt,
+        topic: &[u8],
+        body: Bytes,
+    ) {
+        let message = Held {
+            client,
+            receipt,
+            // A slice would keep the whole read buffer alive.
+            topic: Bytes::copy_from_slice(topic),
+            body,
+        };
+        context.publishers.charge(client, message.cost());
+        self.held.push_back(message);
+    }
+}
+
+impl Held {
+    fn cost(&self) -> usize {
+        self.topic.len() + self.body.len()
+    }
+}
+
+impl Origin {
+    /// Sends the held messages to their groups, once this node `has_met_mesh` or may ack alone.
+    /// Until then, forgets those whose publishers no longer wait. A drain waits for none.
+    pub(crate) fn release_held(&mut self, context: &mut Context, has_met_mesh: bool) {
+        let (newcomer, acked) = (&mut self.newcomer, &mut self.in_flight.acked);
+        newcomer.is_new &= !has_met_mesh;
+        let may_ack = !newcomer.is_new || !context.mesh.needs_replica();
+        let is_leaving = context.mesh.is_draining();
+        let mut resumed = Vec::new();
+        for message in std::mem::take(&mut newcomer.held) {
+            let receipt = message.receipt;
+            if acked.is_awaited(receipt) {
+                if may_ack {
+                    let groups = self.groups.queues_of(&context.nodes, &message.topic);
+                    acked.add_groups(receipt, groups.len() as u32);
+                    acked.handle_group_has(context, receipt, None);
+                    send_to_groups(context, groups, &message.body, receipt);
+                } else if is_leaving {
+                    acked.handle_group_has(context, receipt, Some(PublishError::Late));
+                } else {
+                    newcomer.held.push_back(message);
+                    continue;
+                }
+            }
+            let publishers = &mut context.publishers;
+            publishers.discharge(message.client, message.cost(), &mut resumed);
+        }
+        context.wake(resumed);
+    }
+}
