@@ -62,6 +62,9 @@ pub(crate) struct Progress {
     /// While another node delivers: the queue position of the latest message that the client had
     /// received at the last call of [`Progress::forget_old`].
     passed: u64,
+    /// While another node delivers: the queue position of the latest message that was removed
+    /// because the client had received it before an earlier one.
+    overtaken_until: u64,
     /// The partitions whose last values this node has sent the client since it took over delivery.
     written: PartitionSet,
     terms: Terms,
@@ -266,6 +269,28 @@ impl Progress {
         found.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position)
     }
 
+    /// At a standby: stops tracking the received messages that wait behind one that the client has
+    /// not received, and returns their queue positions in order.
+    ///
+    /// The delivering node may never get that message, if it was published just before that node's
+    /// subscription was known. The received ones must not fill the queue behind it, or the policy
+    /// `block` would stop their publishers. They are searched only if the client has the one in the
+    /// middle, so that a search frees enough to pay for itself.
+    pub(crate) fn take_overtaking(&mut self) -> Vec<u64> {
+        let (received, alone_until) = (&self.received, self.alone_until);
+        let is_done = |(at, stream, position): &(u64, OriginStream, Position)| {
+            *at >= alone_until && received.get(*stream) >= *position
+        };
+        let mut done = Vec::new();
+        let middle = self.waiting.get(self.waiting.len() / 2);
+        if self.is_elsewhere && !self.is_active && middle.is_some_and(is_done) {
+            done.extend(self.waiting.iter().filter(|it| is_done(it)).map(|it| it.0));
+            self.waiting.retain(|it| !is_done(it));
+        }
+        self.overtaken_until = self.overtaken_until.max(done.last().copied().unwrap_or(0));
+        done
+    }
+
     /// Whether the client has acked all that was written from before position `until` of its queue.
     pub(crate) fn has_acked(&self, until: u64) -> bool {
         self.sent.front().is_none_or(|it| it.at >= until)
@@ -315,6 +340,7 @@ impl Progress {
         });
         if self.is_active {
             self.passed = 0;
+            self.overtaken_until = 0;
             return;
         }
         let passed = self.passed;
@@ -323,7 +349,7 @@ impl Progress {
         self.gap_ends = self.gap_ends.split_off(&passed);
         let mut latest = self.waiting.iter().rev();
         let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
-        self.passed = received.map_or(0, |(at, ..)| *at);
+        self.passed = received.map_or(0, |(at, ..)| *at).max(self.overtaken_until);
     }
 
     fn forget_before(&mut self, first: u64) {

@@ -14,7 +14,7 @@ use crate::wire::PartitionId;
 /// The estimated memory overhead of a queued segment, in addition to the bytes of its messages.
 /// Each subscriber's queue that contains the segment adds `REFERENCE_BYTES`.
 const SEGMENT_BYTES: usize = 128;
-const REFERENCE_BYTES: usize = 32;
+pub(super) const REFERENCE_BYTES: usize = 48;
 
 /// A shared counter of the bytes that the messages in all subscribers' queues take.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::held::Held;
+use super::held::{Held, REFERENCE_BYTES};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::pubsub::DropReason;
@@ -67,6 +67,9 @@ struct Entry {
     since: Time,
     what: Waiting,
 }
+
+// Both the memory budget and the limit of a lane must cover an entry.
+const _: () = assert!(size_of::<Entry>() <= REFERENCE_BYTES && REFERENCE_BYTES <= OVERHEAD_BYTES);
 
 /// What waits in one entry of a subscriber's queue: messages, or a report of dropped messages.
 #[derive(Debug)]
@@ -151,6 +154,24 @@ impl Lane {
             self.full_since = None;
         }
         Some(what)
+    }
+
+    /// Takes out the entries at these sorted `positions`, and returns each with its position.
+    pub(crate) fn extract(&mut self, positions: &[u64]) -> Vec<(u64, Waiting)> {
+        let mut taken = Vec::new();
+        for entry in std::mem::take(&mut self.entries) {
+            if positions.binary_search(&entry.at).is_ok() {
+                self.bytes -= entry.what.cost();
+                self.messages -= entry.what.messages();
+                taken.push((entry.at, entry.what));
+            } else {
+                self.entries.push_back(entry);
+            }
+        }
+        if !self.is_full() {
+            self.full_since = None;
+        }
+        taken
     }
 
     /// The position of the lane's oldest entry. Positions number the entries of all lanes of a

@@ -2,7 +2,8 @@
 
 use super::{Client, Taken};
 use crate::mesh::Time;
-use crate::pubsub::subscribers::lane::LaneId;
+use crate::pubsub::subscribers::lane::{Lane, LaneId};
+use crate::pubsub::subscribers::queue::Popped;
 use crate::pubsub::{Stats, system};
 
 impl Client {
@@ -125,9 +126,9 @@ impl Client {
         unread
     }
 
-    /// Removes from the front of a named client's queue the messages that another of its nodes has
-    /// delivered. Returns the lanes that now have enough room to resume the publishers that were
-    /// paused for them.
+    /// Removes from a named client's queue the messages that another of its nodes has delivered.
+    /// Returns the lanes that now have enough room to resume the publishers that were paused for
+    /// them.
     pub(crate) fn release(&mut self, stats: &mut Stats, now: Time) -> Vec<LaneId> {
         let mut freed = Vec::new();
         let Some(progress) = &mut self.progress else {
@@ -139,15 +140,23 @@ impl Client {
         if progress.has_tenure() && !progress.is_active() && self.subscribed.wants_snapshots() {
             return freed;
         }
+        let mut note_delivered = |popped: Popped| {
+            self.read_at = now;
+            let (messages, bytes) = popped.what.size();
+            stats.deliver_elsewhere(messages, bytes);
+            freed.extend(popped.freed.then_some(popped.lane));
+        };
         while let Some(first) = self.queue.first()
             && (progress.is_over() || progress.is_received(first))
             && !progress.is_only_here(Some(first))
             && let Some(popped) = self.queue.pop()
         {
-            self.read_at = now;
-            let (messages, bytes) = popped.what.size();
-            stats.deliver_elsewhere(messages, bytes);
-            freed.extend(popped.freed.then_some(popped.lane));
+            note_delivered(popped);
+        }
+        if self.queue.lanes().iter().any(Lane::is_blocking) {
+            let overtaking = progress.take_overtaking();
+            let popped = self.queue.extract(&overtaking);
+            popped.into_iter().for_each(note_delivered);
         }
         freed
     }

@@ -2,6 +2,7 @@
 
 use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::settings::QueuePolicy;
 
 use crate::mesh::{Mesh, START};
 use crate::support::{plain_rules, wide_limits};
@@ -58,4 +59,42 @@ fn a_standby_reports_its_drops_unless_another_node_has_delivered_them_all() {
 fn a_standby_does_not_repeat_a_report_that_the_subscriber_has() {
     assert_eq!(reported_after(5, 5), [b"$zmesh.dropped 17"]);
     assert!(reported_after(5, 6).is_empty());
+}
+
+#[test]
+fn a_message_that_only_the_standby_has_stops_no_publisher() {
+    let mut mesh = Mesh::of_seed(0, 4, |me| Core::new(me, wide_limits(), START));
+    mesh.accept_links();
+    (1..=4).for_each(|node| mesh.input(node, Input::Joined));
+    for (node, prefix) in [(DELIVERING, "news"), (STANDBY, "n")] {
+        let mut rules = plain_rules(&wide_limits());
+        (rules.queue.bytes, rules.queue.policy) = (5000, QueuePolicy::Block);
+        mesh.input(node, Input::Rules(rules));
+        mesh.open(node, CLIENT, ClientKind::Subscriber);
+        mesh.subscribe(node, CLIENT, b"$zmesh.client.desk");
+        mesh.subscribe(node, CLIENT, prefix.as_bytes());
+        mesh.pass(Time::from_secs(10));
+    }
+    mesh.open(4, CLIENT, ClientKind::Publisher);
+    mesh.send_frames(4, CLIENT, &[b"note", b"only at the standby"]);
+    mesh.pass(Time::from_millis(10));
+
+    mesh.open(PUBLISHING, CLIENT, ClientKind::Publisher);
+    for number in 1..=20 {
+        assert!(mesh.at(PUBLISHING, |it, _| it.may_read(CLIENT)), "{number}");
+        mesh.send_frames(PUBLISHING, CLIENT, &[b"news", &[0; 1000]]);
+        mesh.pass(Time::from_millis(10));
+        assert_eq!(mesh.read(DELIVERING, CLIENT).len(), 1);
+        mesh.input(DELIVERING, Input::ClientAcked(CLIENT, number));
+        mesh.pass(Time::from_millis(10));
+    }
+
+    mesh.end(DELIVERING);
+    mesh.update_views();
+    mesh.pass(Time::from_secs(10));
+    let topics = mesh
+        .read(STANDBY, CLIENT)
+        .into_iter()
+        .map(|it| it[0].clone());
+    assert_eq!(Vec::from_iter(topics), [b"note"]);
 }
