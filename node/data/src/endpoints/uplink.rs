@@ -1,5 +1,6 @@
 //! Keeps an edge connected to one of its hub's addresses, while this node is the one to connect.
 
+mod failure;
 mod http;
 mod open;
 mod probes;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use zmesh_core::core::{Core, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
+use self::failure::Cause;
 use self::open::{Opened, open};
 use self::probes::Probes;
 use self::route::{Routes, first_hops};
@@ -244,14 +246,15 @@ impl Dialer {
                     }
                     return Ok((target, opened));
                 }
-                Outcome::Tried(Err(error)) if error.ends_with(proxy::LOGIN_REMEDY) => {
-                    let error = format!("{}: {error}", routes.settings.addresses.join(", "));
+                Outcome::Tried(Err(failure)) if failure.cause == Cause::WrongLogin => {
+                    let addresses = routes.settings.addresses.join(", ");
+                    let error = format!("{addresses}: {}. {}", failure.text, proxy::PAUSE_NOTICE);
                     self.refused_login = Some((error.clone(), Instant::now()));
                     // The proxy may refuse this user for only one host.
                     (self.start.target, self.start.is_last) = (target, true);
                     return Err(error);
                 }
-                Outcome::Tried(Err(error)) => error,
+                Outcome::Tried(Err(failure)) => failure.text,
                 Outcome::Unknown(why) => routes.unknown(&why),
             };
             errors.insert(target.index, error);

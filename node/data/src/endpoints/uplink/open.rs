@@ -12,6 +12,7 @@ use tokio_util::io::InspectReader;
 use zmesh_core::core::ClientKind;
 use zmesh_handshake::dial::Target;
 
+use super::failure::Failure;
 use super::route::Routes;
 use crate::clients::{Shaken, UPLINK};
 use crate::keys::KeyPair;
@@ -72,15 +73,15 @@ impl Opened {
 }
 
 /// The connection has no probes of TCP, which would double the idle traffic of its pings.
-pub(super) async fn open(target: Target, routes: Arc<Routes>) -> Result<Opened, String> {
+pub(super) async fn open(target: Target, routes: Arc<Routes>) -> Result<Opened, Failure> {
     let (stream, peer) = routes.connect(target).await?;
     let may_be_filtered = routes.settings.proxy.is_some() && !stream.is_websocket();
     let has_answered = AtomicBool::new(false);
     let opened = shake_hands(stream, peer, target, &routes, &has_answered).await;
     opened.map_err(
         |error| match may_be_filtered && !has_answered.into_inner() {
-            true => format!("{error}. {ONLY_TLS}"),
-            false => error,
+            true => format!("{error}. {ONLY_TLS}").into(),
+            false => error.into(),
         },
     )
 }

@@ -12,9 +12,10 @@ use tokio::time::{Instant, timeout_at};
 use zmesh_core::core::Core;
 use zmesh_handshake::dial::{Outcome, Round, Start, Target};
 
+use super::failure::{Cause, Failure};
 use super::open::open;
 use super::route::{Routes, first_hops};
-use super::{holds, proxy, summarize, wss};
+use super::{holds, summarize};
 use crate::driver::{DrainPhase, Driver};
 
 /// One probe follows the other after this many pings, an hour by default. With a proxy and TLS, a
@@ -28,9 +29,6 @@ const PINGS_BEFORE_RETRY: u32 = 67;
 /// A node of the hub may be restarting, so an address counts as broken only if it has failed for
 /// this many pings, unless a certificate or a login was refused. That takes three probes.
 const PINGS_UNTIL_BROKEN: u32 = 2 * PINGS_BEFORE_RETRY;
-
-/// Unlike an edge that is offline, the probes do not try a refused login again by themselves.
-const LOGIN_REMEDY: &str = "check uplink-proxy and uplink-proxy-password-file, and reload";
 
 /// How often a node that has no uplink checks whether it has one now.
 const OFFLINE_PAUSE: Duration = Duration::from_secs(1);
@@ -54,18 +52,18 @@ struct Route {
 #[derive(Clone, Debug)]
 struct Failing {
     since: Instant,
-    /// The error of the last one.
-    error: String,
+    last: Failure,
     is_broken: bool,
 }
 
-/// Whether the error will not end by itself.
-fn is_refusal(error: &str) -> bool {
-    error.starts_with(wss::CERTIFICATE) || is_login(error) || error.contains(proxy::NO_LOGIN)
-}
-
-fn is_login(error: &str) -> bool {
-    error.ends_with(proxy::LOGIN_REMEDY)
+impl Failing {
+    fn error(&self) -> String {
+        match self.last.cause {
+            // Unlike an edge that is offline, the probes do not try that login again by themselves.
+            Cause::WrongLogin => format!("{}, and reload", self.last.text),
+            _ => self.last.text.clone(),
+        }
+    }
 }
 
 impl Probes {
@@ -85,7 +83,7 @@ impl Probes {
         let all = self.routes.iter().enumerate();
         let failing = all.filter_map(|(index, it)| Some((index, it.failing.as_ref()?)));
         let broken = failing.filter(|(_, it)| it.is_broken);
-        broken.map(|(index, it)| (index, it.error.replace(proxy::LOGIN_REMEDY, LOGIN_REMEDY)))
+        broken.map(|(index, it)| (index, it.error()))
     }
 
     /// Notes that a real uplink has reached this address.
@@ -102,7 +100,7 @@ impl Probes {
         all.min_by_key(|it| it.1).filter(|_| !self.is_login_refused)
     }
 
-    fn note(&mut self, index: usize, result: Result<(), String>, ping: Duration, now: Instant) {
+    fn note(&mut self, index: usize, result: Result<(), Failure>, ping: Duration, now: Instant) {
         let turns = self.routes.iter().filter(|it| it.failing.is_none());
         let last_turn = turns.map(|it| it.due).max().unwrap_or(now).max(now);
         let route = &mut self.routes[index];
@@ -111,15 +109,16 @@ impl Probes {
                 route.failing = None;
                 route.due = last_turn + ping * PINGS_BETWEEN;
             }
-            Err(error) => {
+            Err(last) => {
                 let since = route.failing.as_ref().map_or(now, |it| it.since);
                 let failed_for = now - since;
                 route.due = now + failed_for.clamp(ping * PINGS_BEFORE_RETRY, ping * PINGS_BETWEEN);
-                self.is_login_refused = is_login(&error);
+                self.is_login_refused = last.cause == Cause::WrongLogin;
                 route.failing = Some(Failing {
                     since,
-                    is_broken: is_refusal(&error) || failed_for >= ping * PINGS_UNTIL_BROKEN,
-                    error,
+                    is_broken: last.cause != Cause::Other
+                        || failed_for >= ping * PINGS_UNTIL_BROKEN,
+                    last,
                 });
             }
         }
@@ -144,7 +143,7 @@ pub(super) async fn keep_probing(driver: Rc<Driver>, probes: Rc<RefCell<Probes>>
         };
 
         let result = probe(&driver, index).await;
-        if let Err(error) = &result {
+        if let Err(Failure { text: error, .. }) = &result {
             let hub = &settings.addresses[index];
             tracing::info!(hub, error, "a new uplink to this address would fail");
         }
@@ -161,7 +160,7 @@ pub(super) fn report(driver: &Driver, probes: &Probes) {
 }
 
 /// Succeeds if any host of the address accepts the edge.
-async fn probe(driver: &Driver, index: usize) -> Result<(), String> {
+async fn probe(driver: &Driver, index: usize) -> Result<(), Failure> {
     let settings = driver.uplink.borrow().settings.clone();
     let first_hops = first_hops(&settings);
     let routes = Arc::new(Routes::new(settings, driver.limits.handshake_timeout));
@@ -174,19 +173,21 @@ async fn probe(driver: &Driver, index: usize) -> Result<(), String> {
         shift: 0,
     };
     let mut round = Round::new(&first_hops, index..index + 1, start);
-    let mut error = String::new();
+    let mut last = Failure::from(String::new());
     while let Some((_, outcome)) = round
         .next(|target, _| open(target, Arc::clone(&routes)))
         .await
     {
-        error = match outcome {
+        last = match outcome {
             Outcome::Tried(Ok(_)) => return Ok(()),
-            Outcome::Tried(Err(error)) if is_login(&error) => return Err(error),
-            Outcome::Tried(Err(error)) => error,
-            Outcome::Unknown(why) => routes.unknown(&why),
+            Outcome::Tried(Err(failure)) if failure.cause == Cause::WrongLogin => {
+                return Err(failure);
+            }
+            Outcome::Tried(Err(failure)) => failure,
+            Outcome::Unknown(why) => routes.unknown(&why).into(),
         };
     }
-    Err(error)
+    Err(last)
 }
 
 #[cfg(test)]
@@ -195,14 +196,18 @@ mod tests {
 
     const PING: Duration = Duration::from_millis(4500);
 
+    fn failure(cause: Cause) -> Failure {
+        cause.with("it fails".into())
+    }
+
     /// Probes three addresses for a day. Returns the minute and the address of each probe, and
     /// whether any address counts as broken after it.
-    fn day(result_of: impl Fn(usize) -> Result<(), String>) -> Vec<(u64, usize, bool)> {
+    fn day(result_of: impl Fn(usize) -> Result<(), Cause>) -> Vec<(u64, usize, bool)> {
         let (mut probes, start) = (Probes::default(), Instant::now());
         probes.restart(3, start);
         let all = std::iter::from_fn(|| {
             let (index, due) = probes.next()?;
-            probes.note(index, result_of(index), PING, due);
+            probes.note(index, result_of(index).map_err(failure), PING, due);
             Some((
                 (due - start).as_secs() / 60,
                 index,
@@ -229,19 +234,14 @@ mod tests {
 
     #[test]
     fn an_address_is_broken_after_three_failures_but_a_certificate_at_once() {
-        let broken_at = |error: &str| {
-            let probes = day(|index| {
-                if index == 1 {
-                    Err(error.into())
-                } else {
-                    Ok(())
-                }
-            });
+        let broken_at = |cause: Cause| {
+            let probes = day(|index| if index == 1 { Err(cause) } else { Ok(()) });
             assert!(probes.len() < 60, "{probes:?}");
             probes.iter().find(|it| it.2).map(|it| it.0)
         };
-        assert_eq!(broken_at("connection refused"), Some(10));
-        assert_eq!(broken_at(wss::CERTIFICATE), Some(0));
+        assert_eq!(broken_at(Cause::Other), Some(10));
+        assert_eq!(broken_at(Cause::Certificate), Some(0));
+        assert_eq!(broken_at(Cause::NoLogin), Some(0));
     }
 
     #[test]
@@ -250,13 +250,13 @@ mod tests {
         for second in 0..10 {
             let now = start + Duration::from_secs(second);
             probes.restart(1, now);
-            probes.note(0, Err("connection refused".into()), PING, now);
+            probes.note(0, Err(failure(Cause::Other)), PING, now);
         }
         assert_eq!(probes.broken().count(), 0);
     }
 
     #[test]
     fn no_probe_follows_a_refused_login() {
-        assert_eq!(day(|_| Err(proxy::LOGIN_REMEDY.into())), [(0, 0, true)]);
+        assert_eq!(day(|_| Err(Cause::WrongLogin)), [(0, 0, true)]);
     }
 }

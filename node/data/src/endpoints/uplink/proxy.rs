@@ -7,18 +7,16 @@ use base64::prelude::BASE64_STANDARD;
 use tokio::net::TcpStream;
 
 use super::USER_AGENT;
+use super::failure::{Cause, Failure};
 use super::http::{Answer, AskError, ask};
 use crate::settings::{Password, ProxyUrl};
 
 /// The time without attempts after a refused login, because many refusals lock an account.
 pub(super) const LOGIN_PAUSE: Duration = Duration::from_secs(5 * 60);
 
-/// The end of the error for a refused login, and of no other error.
-pub(super) const LOGIN_REMEDY: &str = "check uplink-proxy and uplink-proxy-password-file. To avoid \
-    locking the account, the edge tries again only after 5 minutes or a reload";
-
-/// A part of each error in which the proxy demands a login.
-pub(super) const NO_LOGIN: &str = "(407 ";
+/// Tells operators of [`LOGIN_PAUSE`].
+pub(super) const PAUSE_NOTICE: &str =
+    "To avoid locking the account, the edge tries again only after 5 minutes or a reload";
 
 /// After this, the stream leads to `hub`, which is `HOST:PORT`. The proxy resolves that name.
 pub(super) async fn connect(
@@ -27,49 +25,58 @@ pub(super) async fn connect(
     password: Option<&Password>,
     hub: &str,
     patience: Duration,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let mut request = format!("CONNECT {hub} HTTP/1.1\r\nHost: {hub}\r\n{USER_AGENT}\r\n");
     if let Some((user, password)) = proxy.user.as_deref().zip(password) {
         let login = BASE64_STANDARD.encode([user, b":", password.reveal().as_bytes()].concat());
         request += &format!("Proxy-Authorization: Basic {login}\r\n");
     }
-    let problem = match ask(stream, &(request + "\r\n"), patience).await {
+    let Failure { cause, text } = match ask(stream, &(request + "\r\n"), patience).await {
         Ok(answer) if answer.status.is_success() => return Ok(()),
         Ok(answer) => explain(&answer, proxy.user.is_some()),
         Err(error @ AskError::Timeout) => {
-            format!("{error}: check the proxy, and its route to the hub")
+            format!("{error}: check the proxy, and its route to the hub").into()
         }
-        Err(error) => format!("{error}: check the proxy, and the port in uplink-proxy"),
+        Err(error) => format!("{error}: check the proxy, and the port in uplink-proxy").into(),
     };
-    Err(format!("the proxy {} {problem}", proxy.server.address))
+    Err(cause.with(format!("the proxy {} {text}", proxy.server.address)))
 }
 
 /// Repeats no text of the answer, because error pages can quote the request with its password.
-fn explain(answer: &Answer, has_user: bool) -> String {
+fn explain(answer: &Answer, has_user: bool) -> Failure {
     let schemes = String::from_iter(answer.values("proxy-authenticate")).to_lowercase();
-    let (problem, remedy) = match answer.status.as_u16() {
+    let (cause, problem, remedy) = match answer.status.as_u16() {
         407 if !schemes.is_empty() && !schemes.contains("basic") => (
+            Cause::NoLogin,
             "offers no Basic authentication",
             "have it exempt this host, or use a local relay for NTLM and Kerberos",
         ),
         // Tinyproxy answers a wrong password with 401.
-        401 | 407 if has_user => ("refuses the user or password", LOGIN_REMEDY),
+        401 | 407 if has_user => (
+            Cause::WrongLogin,
+            "refuses the user or password",
+            "check uplink-proxy and uplink-proxy-password-file",
+        ),
         407 => (
+            Cause::NoLogin,
             "wants a password",
             "set uplink-proxy to http://USER@HOST:PORT, and set uplink-proxy-password-file",
         ),
         403 => (
+            Cause::Other,
             "forbids this connection",
             "have it allow CONNECT to the hub's host and port, or use a wss:// URL on port 443",
         ),
         500 | 502.. => (
+            Cause::Other,
             "cannot reach the hub",
             "check the hub, and the name and port in uplink",
         ),
         _ => (
+            Cause::Other,
             "does not accept CONNECT",
             "check that uplink-proxy names an HTTP proxy and its port",
         ),
     };
-    format!("{problem} ({}): {remedy}", answer.status)
+    cause.with(format!("{problem} ({}): {remedy}", answer.status))
 }

@@ -8,6 +8,7 @@ use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use zmesh_handshake::dial::{Address, Target};
 
+use super::failure::Failure;
 use super::open::CONNECT_TIMEOUT;
 use super::{proxy, wss};
 use crate::settings::{Certificates, HubUrl, Trust, Uplink};
@@ -45,7 +46,7 @@ impl Routes {
     }
 
     /// Returns a connection that is ready for ZMTP, and the address of its first hop.
-    pub(super) async fn connect(&self, target: Target) -> Result<(Transport, SocketAddr), String> {
+    pub(super) async fn connect(&self, target: Target) -> Result<(Transport, SocketAddr), Failure> {
         let stream = self.connect_tcp(target).await?;
         let peer = stream.peer_addr().map_err(|it| self.unreachable(&it))?;
         let Ok(url) = self.settings.addresses[target.index].parse() else {
@@ -57,7 +58,7 @@ impl Routes {
     }
 
     /// Connects to the host and port of the hub's address.
-    pub(super) async fn connect_tcp(&self, target: Target) -> Result<TcpStream, String> {
+    pub(super) async fn connect_tcp(&self, target: Target) -> Result<TcpStream, Failure> {
         let stream = target.connect(CONNECT_TIMEOUT).await;
         let mut stream = stream.map_err(|it| self.unreachable(&it))?;
         if let Some(url) = &self.settings.proxy {

@@ -12,6 +12,7 @@ use tungstenite::http::StatusCode;
 use tungstenite::protocol::Role;
 
 use super::USER_AGENT;
+use super::failure::{Cause, Failure};
 use super::http::{Answer, ask};
 use crate::settings::{HubUrl, Trust};
 use crate::zmtp::websocket::bridge::{Bridge, REFUSAL_HEADER, SUBPROTOCOL};
@@ -29,7 +30,7 @@ pub(super) async fn connect(
     trust: &Trust,
     has_ca: bool,
     patience: Duration,
-) -> Result<Bridge, String> {
+) -> Result<Bridge, Failure> {
     let secured = trust.connector().connect(url.server.name.clone(), stream);
     let secured = timeout(patience, secured).await;
     let secured = secured.unwrap_or_else(|late| Err(late.into()));
@@ -50,14 +51,11 @@ pub(super) async fn connect(
         && has("sec-websocket-protocol", SUBPROTOCOL);
     match is_upgraded {
         true => Ok(Bridge::spawn(Box::new(stream), Role::Client)),
-        false => Err(explain(&answer)),
+        false => Err(explain(&answer).into()),
     }
 }
 
-/// The beginning of the error for a refused certificate, and of no other error.
-pub(super) const CERTIFICATE: &str = "the server's certificate";
-
-fn explain_tls(error: &io::Error, has_ca: bool) -> String {
+fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
     use CertificateError::{
         BadSignature, Expired, ExpiredContext, NotValidForNameContext, NotValidYetContext,
         UnknownIssuer,
@@ -68,9 +66,10 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> String {
             return format!(
                 "the ingress refuses TLS ({alert:?}): it must know the URL's host, offer TLS 1.2 \
                  or 1.3, and demand no client certificate"
-            );
+            )
+            .into();
         }
-        _ => return format!("no TLS server answers ({error}): {NO_TLS}"),
+        _ => return format!("no TLS server answers ({error}): {NO_TLS}").into(),
     };
     let problem = match invalid {
         UnknownIssuer | BadSignature if has_ca => {
@@ -94,7 +93,7 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> String {
         }
         other => &format!("is invalid ({other}): replace it"),
     };
-    format!("{CERTIFICATE} {problem}")
+    Cause::Certificate.with(format!("the server's certificate {problem}"))
 }
 
 fn explain(answer: &Answer) -> String {
