@@ -22,14 +22,18 @@ pub fn random_bytes<const LENGTH: usize>() -> [u8; LENGTH] {
     bytes
 }
 
-/// The words of a peer, without characters that could control a terminal or forge a line of a log.
+/// The words of a peer, without characters that could control a terminal, forge a line of a log, or
+/// reverse the text that follows.
 pub fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            match c.is_control() {
-                true => text += &format!("\\x{:02x}", u32::from(c)),
-                false => text.push(c),
+            match c {
+                _ if c.is_control() => text += &format!("\\x{:02x}", u32::from(c)),
+                '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                    text.extend(c.escape_unicode())
+                }
+                _ => text.push(c),
             }
         }
         text.extend(chunk.invalid().escape_ascii().map(char::from));

@@ -81,8 +81,8 @@ mod tests {
         assert_eq!(sent(&plain), Some(plain));
         assert_eq!(Program::of(&metadata("DEALER", None)), None);
 
-        let odd = sent(&Program::own(Some("a\n\u{1b}b"), &"x".repeat(5000))).unwrap();
-        assert_eq!(odd.name, "a\\x0a\\x1bb");
+        let odd = sent(&Program::own(Some("a\n\u{1b}b\u{202e}"), &"x".repeat(5000))).unwrap();
+        assert_eq!(odd.name, "a\\x0a\\x1bb\\u{202e}");
         assert_eq!(odd.library.len(), MAX_TEXT_BYTES);
     }
 }
