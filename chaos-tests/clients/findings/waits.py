@@ -101,12 +101,12 @@ def a_plain_server_hangs_in_its_only_request(play: Play) -> None:
     front, back = (f"tcp://{play.lab.new_host()}:{lab.PORT}" for _ in range(2))
     sides = [{"bind": front, "socket": "REQ"}, {"bind": back, "socket": "REP"}]
     a = play.single(endpoint=[{**it, "service": "billing"} for it in sides])
-    requester, server = play.socket(zmq.REQ), play.socket(zmq.REP)
+    requester, server = play.socket(zmq.REQ, metadata=b"X-Program:shop"), play.socket(zmq.REP)
     server.connect(back)
     requester.connect(front)
     with play.watch("request_stuck", a) as finding:
         requester.send(b"42")
-        finding.appears("billing", after=60)
+        finding.appears("billing", says="the caller is shop", after=60)
         assert oldest(a, "request") > 60
         requester.close()
 

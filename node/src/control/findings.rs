@@ -9,7 +9,7 @@ use zmesh_core::life::RUNNING_JOBS;
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::pubsub::PeerStats;
 use zmesh_core::queues::{DropReason, QueueStats, Queues};
-use zmesh_core::services::{Failing, Services};
+use zmesh_core::services::{Failing, Services, WaitingRequest};
 use zmesh_core::text;
 
 use super::Shared;
@@ -40,7 +40,7 @@ pub(super) struct Sources {
     drops: Vec<(String, DropReason, u64)>,
     counters: Vec<Counter>,
     waiting_pushes: Vec<(String, Time)>,
-    waiting_requests: Vec<(String, Time)>,
+    waiting_requests: Vec<WaitingRequest>,
     refused_queues: Vec<String>,
     expired_groups: Vec<String>,
     early_ends: Vec<(String, u64)>,
@@ -194,11 +194,10 @@ fn waiting_pushes(queues: &Queues, now: Time) -> Vec<(String, Time)> {
         .collect()
 }
 
-fn waiting_requests(services: &Services, now: Time) -> Vec<(String, Time)> {
+fn waiting_requests(services: &Services, now: Time) -> Vec<WaitingRequest> {
     let all = services.waiting_requests(now);
-    let late = all.filter(|(name, age)| *age >= LATE_AFTER.max(services.deadline_of(name)));
-    let late = late.take(SUBJECTS);
-    late.map(|(name, age)| (text::of(name), age)).collect()
+    let late = all.filter(|it| it.age >= LATE_AFTER.max(services.deadline_of(&it.service)));
+    late.take(SUBJECTS).collect()
 }
 
 /// `GET /api/v1/findings`: the catalogue.

@@ -422,7 +422,7 @@ fn oldest_items(driver: &Driver) -> [(&'static str, Time); 5] {
     let now = driver.now();
     driver.read(|core| {
         let pushes = core.queues().waiting_pushes(now).map(|it| it.1);
-        let requests = core.services().waiting_requests(now).map(|it| it.1);
+        let requests = core.services().waiting_requests(now).map(|it| it.age);
         [
             ("job", core.queues().longest_job()),
             ("push", pushes.max().unwrap_or_default()),

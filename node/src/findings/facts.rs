@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zmesh_core::mesh::Time;
 use zmesh_core::queues::DropReason;
-use zmesh_core::services::Failing;
+use zmesh_core::services::{Failing, WaitingRequest};
 use zmesh_data::refusals::Refusal;
 
 use super::drops::RecentDrop;
@@ -62,8 +62,8 @@ pub(crate) struct Local {
     pub(crate) recent_drops: Vec<RecentDrop>,
     /// The queues that have long committed none of its tasks, and for how long.
     pub(crate) waiting_pushes: Vec<(String, Duration)>,
-    /// The services for which a request without a deadline has long waited, and for how long.
-    pub(crate) waiting_requests: Vec<(String, Duration)>,
+    /// The requests without a deadline that have long waited, at most one for each service.
+    pub(crate) waiting_requests: Vec<WaitingRequest>,
     /// Some of the queues that it refuses, because it has too many.
     pub(crate) refused_queues: Vec<String>,
     /// The prefixes that have lost their `keep` rule, and the time until their values are erased.

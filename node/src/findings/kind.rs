@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use super::words::printable;
 use super::{Finding, Level};
-use crate::report::current::Worker;
 
 /// One entry of the catalogue.
 #[derive(Clone, Copy, Debug)]
@@ -193,9 +192,9 @@ impl Kind {
 }
 
 impl Finding {
-    /// Notes the client that causes it, so that an answer about the mesh can name its program.
-    pub(super) fn caused_by(self, worker: &Worker) -> Self {
-        let client = Some((worker.node.clone(), worker.id));
+    /// Notes the client that it concerns, so that an answer about the mesh can name its program.
+    pub(super) fn concerning(self, node: &str, client: u64) -> Self {
+        let client = Some((node.into(), client));
         Self { client, ..self }
     }
 

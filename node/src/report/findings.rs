@@ -29,7 +29,7 @@ pub struct Finding {
     /// Whether the setting `mute` names it. Its level is then minor, and it raises no alert.
     #[serde(default)]
     pub muted: bool,
-    /// The client that causes it: the name of its node, and its id there.
+    /// The client that it concerns: the name of its node, and its id there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<(String, u64)>,
 }

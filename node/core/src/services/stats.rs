@@ -77,6 +77,17 @@ pub enum Step {
 /// for workers, for retries, for held requests, and two for those without a deadline.
 const REQUEST_BUFFERS: usize = 5;
 
+/// A request without a deadline that has no reply yet.
+#[derive(Clone, Debug)]
+pub struct WaitingRequest {
+    /// The name of its service.
+    pub service: Bytes,
+    /// The client that waits for the reply.
+    pub caller: ClientId,
+    /// For how long it has waited.
+    pub age: Time,
+}
+
 impl Services {
     /// The memory of requests and replies. `unread` is that of the clients' reply queues.
     pub(crate) fn tables(&self, unread: usize) -> [Usage; 3] {
@@ -133,10 +144,14 @@ impl Services {
         self.asks.by_service.failing(has_rule, &pending, now)
     }
 
-    /// For each service, the age of the oldest request without a deadline whose client waits.
-    pub fn waiting_requests(&self, now: Time) -> impl Iterator<Item = (&Bytes, Time)> {
+    /// For each service, the oldest request without a deadline whose client waits.
+    pub fn waiting_requests(&self, now: Time) -> impl Iterator<Item = WaitingRequest> {
         let oldest = self.asks.awaited_since(&self.context).into_iter();
-        oldest.map(move |(service, since)| (service, now.saturating_sub(since)))
+        oldest.map(move |(service, (since, caller))| WaitingRequest {
+            service: service.clone(),
+            caller,
+            age: now.saturating_sub(since),
+        })
     }
 
     /// The time after which other requests to this service fail.

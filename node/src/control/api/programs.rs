@@ -1,5 +1,5 @@
-//! Names the programs that cause findings. The owner of a queue knows a worker only by its node and
-//! its id, so that node is asked.
+//! Names the programs that findings concern. The owner of a queue knows a worker only by its node
+//! and its id, so that node is asked.
 
 use axum::http::Method;
 use tokio::task::JoinSet;
@@ -9,12 +9,13 @@ use super::connections::find_connection;
 use super::elsewhere::ask_all;
 use crate::control::Shared;
 use crate::findings::Finding;
+use crate::findings::catalogue::REQUEST_STUCK;
 use crate::report::current::{Connection, Connections};
 
 /// Each costs a request, so only the worst findings get a name.
 const MOST_NAMED: usize = 10;
 
-/// Adds the program, or else the address, of the client that causes a finding to its text.
+/// Adds the program, or else the address, of the client that a finding concerns to its text.
 pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
     let mut asked = JoinSet::new();
     let all = findings.iter().enumerate();
@@ -35,7 +36,11 @@ pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
     for (index, connection) in asked.join_all().await {
         if let Some(Connection { program, peer, .. }) = connection {
             let name = program.map_or(peer, |it| it.to_string());
-            findings[index].text += &format!("; that worker is {name}");
+            let finding = &mut findings[index];
+            finding.text += &match finding.name == REQUEST_STUCK.name {
+                true => format!("; the caller is {name}"),
+                false => format!("; that worker is {name}"),
+            };
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The findings about the clients of a node, their requests, and its endpoints.
 
-use zmesh_core::services::{Failing, Trouble};
+use zmesh_core::services::{Failing, Trouble, WaitingRequest};
 use zmesh_core::text;
 use zmesh_core::wire::services::Code;
 
@@ -25,14 +25,18 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found.extend(local.recent_drops.iter().map(|it| dropped(name, it)));
     found.extend(duplicate(name, &local.refusals));
     found.extend(local.failing.iter().map(failing));
-    for (service, waited) in &local.waiting_requests {
-        let time = duration(waited.as_secs_f64());
-        let text = format!("a request from {name} to {service} has had no reply for {time}");
-        found.push(REQUEST_STUCK.found(service, text));
-    }
+    found.extend(local.waiting_requests.iter().map(|it| unanswered(name, it)));
     let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
     found.extend(endpoints.map(|it| down(name, it)));
     found
+}
+
+fn unanswered(node: &str, request: &WaitingRequest) -> Finding {
+    let service = text::of(&request.service);
+    let time = duration(request.age.as_secs_f64());
+    let text = format!("a request from {node} to {service} has had no reply for {time}");
+    let caller = request.caller.0.into();
+    REQUEST_STUCK.found(&service, text).concerning(node, caller)
 }
 
 fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {

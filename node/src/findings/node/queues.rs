@@ -129,7 +129,7 @@ fn stuck(queue: &Queue) -> Option<Finding> {
             TASK_STUCK
                 .found(name, text)
                 .advise(remedy)
-                .caused_by(&job.worker),
+                .concerning(node, *id),
         );
     }
 
@@ -184,7 +184,7 @@ fn broken_workers(queue: &Queue) -> Option<Finding> {
     };
     let finding = WORKER_BROKEN.found(name, text);
     Some(match &broken[..] {
-        [only] => finding.caused_by(only),
+        [only] => finding.concerning(&only.node, only.id),
         _ => finding,
     })
 }

@@ -96,15 +96,20 @@ impl Asks {
         lines.collect()
     }
 
-    /// For each service, when the oldest of its requests without a deadline was made. One that a
-    /// worker has counts only if its client has no other: some programs expect no replies.
-    pub(in crate::services) fn awaited_since(&self, context: &Context) -> BTreeMap<&Bytes, Time> {
+    /// For each service, when the oldest of its requests without a deadline was made, and by whom.
+    /// One that a worker has counts only if its client has no other: some programs expect no
+    /// replies.
+    pub(in crate::services) fn awaited_since(
+        &self,
+        context: &Context,
+    ) -> BTreeMap<&Bytes, (Time, ClientId)> {
         let asks = self.open.values().filter(|it| it.patient.is_some());
         let awaited = asks.filter(|it| it.owner.is_none() || is_blocked(context, it.client));
         let mut oldest = BTreeMap::new();
         for ask in awaited.filter(|it| !it.client.is_internal()) {
-            let since = oldest.entry(&ask.service).or_insert(ask.since);
-            *since = ask.since.min(*since);
+            let made = (ask.since, ask.client);
+            let first = oldest.entry(&ask.service).or_insert(made);
+            *first = made.min(*first);
         }
         oldest
     }
