@@ -7,6 +7,7 @@ use std::time::Duration;
 use foldhash::fast::FixedState;
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::pubsub::DropReason::SubscriberGone;
 use zmesh_gossip::Config;
 
 use super::Time;
@@ -352,7 +353,13 @@ impl World {
         self.take_reconnecting(&mut process);
         self.watch.trace(|| format!("{id:?} has ended: {how:?}"));
         if let Some(data) = process.data.as_ref().filter(|_| how == Ended::Departed) {
-            self.watch.check_counters(id, &data.core.router().stats());
+            let mut stats = data.core.router().stats();
+            if self.plan.slow_subscribers > 0.0 {
+                // A drain may give up on a slow subscriber. Its report then counts the queue, too.
+                stats.dropped[SubscriberGone as usize] +=
+                    std::mem::take(&mut stats.queued_messages);
+            }
+            self.watch.check_counters(id, &stats);
         }
         self.record_end(process, how);
     }
