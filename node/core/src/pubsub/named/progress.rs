@@ -15,7 +15,7 @@ use crate::mesh::{Instance, Time};
 use crate::names::CLIENT;
 use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::queue::Segment;
-use crate::pubsub::timers::RECHECK_TENURE_AFTER;
+use crate::pubsub::timers::{RECHECK_TENURE_AFTER, TICK};
 use crate::wire::pubsub::{OriginStream, Position};
 use crate::wire::{MessageSeq, PartitionId, PartitionSet, StreamId};
 
@@ -65,6 +65,8 @@ pub(crate) struct Progress {
     /// While another node delivers: the queue position of the latest message that was removed
     /// because the client had received it before an earlier one.
     overtaken_until: u64,
+    /// When the client's queue was last searched for such messages.
+    searched_at: Time,
     /// The partitions whose last values this node has sent the client since it took over delivery.
     written: PartitionSet,
     terms: Terms,
@@ -274,16 +276,21 @@ impl Progress {
     ///
     /// The delivering node may never get that message, if it was published just before that node's
     /// subscription was known. The received ones must not fill the queue behind it, or the policy
-    /// `block` would stop their publishers. They are searched only if the client has the one in the
-    /// middle, so that a search frees enough to pay for itself.
-    pub(crate) fn take_overtaking(&mut self) -> Vec<u64> {
+    /// `block` would stop their publishers. A search is costly, so it runs once a tick, or if the
+    /// client has the middle one of those that have arrived behind the last find.
+    pub(crate) fn take_overtaking(&mut self, now: Time) -> Vec<u64> {
         let (received, alone_until) = (&self.received, self.alone_until);
         let is_done = |(at, stream, position): &(u64, OriginStream, Position)| {
             *at >= alone_until && received.get(*stream) >= *position
         };
         let mut done = Vec::new();
-        let middle = self.waiting.get(self.waiting.len() / 2);
-        if self.is_elsewhere && !self.is_active && middle.is_some_and(is_done) {
+        let overtaken = self
+            .waiting
+            .partition_point(|it| it.0 < self.overtaken_until);
+        let middle = self.waiting.get(overtaken.midpoint(self.waiting.len()));
+        let is_due = middle.is_some_and(is_done) || now >= self.searched_at + TICK;
+        if self.is_elsewhere && !self.is_active && is_due {
+            self.searched_at = now;
             done.extend(self.waiting.iter().filter(|it| is_done(it)).map(|it| it.0));
             self.waiting.retain(|it| !is_done(it));
         }

@@ -87,6 +87,21 @@ impl Router {
             .inherit_groups(self.context.at(now), groups.collect());
     }
 
+    /// Reports a loss if no running node knows one of the `stored` groups whose clients ack. Those
+    /// nodes may have acked messages for it.
+    pub(crate) fn note_hidden_groups(&mut self, stored: &[Vec<u8>]) {
+        let all = BTreeSet::from_iter(stored);
+        let is_hidden = |name: &Vec<u8>| {
+            parts(name).is_some()
+                && !is_nameless(name)
+                && !all.contains(&no_credit_mark(name))
+                && self.context.nodes.ids_of(name).is_empty()
+        };
+        if stored.iter().any(is_hidden) {
+            self.origin.unheard.note_hidden_group();
+        }
+    }
+
     /// Restores the groups that one part of a backup lists in `stored`, so that they collect
     /// messages again. A backup of 0.2.1 or earlier has no such list, so groups are also
     /// derived from the names of the backup's `queues`.

@@ -3,7 +3,7 @@
 use zmesh_core::core::{ClientKind, Input, START_WAIT};
 use zmesh_core::disk::Rows;
 use zmesh_core::mesh::{ClientId, Instance};
-use zmesh_core::pubsub::DropReason::InterestUnknown;
+use zmesh_core::pubsub::DropReason::{self, InterestUnknown};
 
 use super::{CLIENT, Stored, Table, write};
 use crate::support::topology;
@@ -298,4 +298,40 @@ fn a_node_with_a_new_disk_waits_for_the_groups_of_a_member_that_is_still_startin
     stored.pass(START_WAIT.as_secs());
     stored.mesh.input(seed, Input::Joined);
     assert_eq!(stored.read(node), ["$zmesh.published 1 1"]);
+}
+
+fn dropped(stored: &Stored, reason: DropReason) -> u64 {
+    let all = stored.mesh.nodes.values().map(|it| it.router().stats());
+    all.map(|it| it.dropped[reason as usize]).sum()
+}
+
+#[test]
+fn a_held_message_that_a_reload_releases_counts_as_missed() {
+    let mut stored = Stored::with_groups(1);
+    let seed = stored.kill(1);
+    let node = without_seed(&mut stored, Table::new());
+    stored.send(node, &["$zmesh.publish", "1", "a", "x"]);
+    stored.mesh.input(node, Input::MinCopies(1));
+    assert_eq!(stored.read(node), ["$zmesh.published 1 0"]);
+    let table = stored.kill(node);
+    stored.boot(table);
+    stored.boot(seed);
+    stored.pass(START_WAIT.as_secs() + 5);
+    assert_eq!(dropped(&stored, InterestUnknown), 1);
+}
+
+#[test]
+fn a_disk_reports_that_several_nodes_have_run_without_its_groups() {
+    for (newcomers, losses) in [(1, 0), (2, 1)] {
+        let mut stored = Stored::with_groups(1);
+        let seed = stored.kill(1);
+        let first = stored.start(Table::new());
+        stored.forget_predecessor(first);
+        if newcomers == 2 {
+            let second = stored.start(Table::new());
+            stored.forget_predecessor(second);
+        }
+        stored.start(seed);
+        assert_eq!(dropped(&stored, InterestUnknown), losses, "{newcomers}");
+    }
 }

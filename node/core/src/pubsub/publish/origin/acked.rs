@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::Origin;
+use super::newcomer::Held;
 use crate::mesh::{ClientId, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::output::{Grouped, Inner, Output, PublishError, Receipt};
@@ -70,11 +71,12 @@ impl Origin {
             }
         };
         let is_held = self.newcomer.holds(context);
+        let needs_receiver = !is_value && !is_stored && !client.is_internal();
         if is_held {
             groups.clear();
         } else {
             self.unheard.note(&topic, topic.len() + rest.len());
-            if !is_value && !is_stored && groups.is_empty() && !client.is_internal() {
+            if needs_receiver && groups.is_empty() {
                 self.check_receivers(context, &topic);
             }
         }
@@ -105,7 +107,8 @@ impl Origin {
         self.end_buffer(context, owner, receiver, &bytes);
         send_to_groups(context, groups, &bytes, receipt);
         if is_held {
-            self.newcomer.hold(context, client, receipt, &topic, bytes);
+            let held = Held::new(client, receipt, &topic, bytes, needs_receiver);
+            self.newcomer.hold(context, held);
         }
     }
 
@@ -128,7 +131,7 @@ impl Origin {
     }
 
     /// Notes an acked message if it has no subscriber.
-    fn check_receivers(&mut self, context: &mut Context, topic: &[u8]) {
+    pub(super) fn check_receivers(&mut self, context: &mut Context, topic: &[u8]) {
         let nodes = context.nodes.find(topic);
         if context.nodes.ids(nodes).is_empty() {
             self.storing.note_unreceived(topic, context.now);

@@ -27,11 +27,13 @@ pub(crate) struct Newcomer {
 
 /// An acked message that has not been offered to any group.
 #[derive(Debug)]
-struct Held {
+pub(super) struct Held {
     client: ClientId,
     receipt: Receipt,
     topic: Bytes,
     body: Bytes,
+    /// Whether the message is gone if no subscriber or group gets it.
+    needs_receiver: bool,
 }
 
 impl Newcomer {
@@ -48,27 +50,30 @@ impl Newcomer {
         self.is_new && context.mesh.needs_replica() || !self.held.is_empty()
     }
 
-    pub(super) fn hold(
-        &mut self,
-        context: &mut Context,
-        client: ClientId,
-        receipt: Receipt,
-        topic: &[u8],
-        body: Bytes,
-    ) {
-        let message = Held {
-            client,
-            receipt,
-            // A slice would keep the whole read buffer alive.
-            topic: Bytes::copy_from_slice(topic),
-            body,
-        };
-        context.publishers.charge(client, message.cost());
+    pub(super) fn hold(&mut self, context: &mut Context, message: Held) {
+        context.publishers.charge(message.client, message.cost());
         self.held.push_back(message);
     }
 }
 
 impl Held {
+    pub(super) fn new(
+        client: ClientId,
+        receipt: Receipt,
+        topic: &[u8],
+        body: Bytes,
+        needs_receiver: bool,
+    ) -> Self {
+        Self {
+            client,
+            receipt,
+            // A slice would keep the whole read buffer alive.
+            topic: Bytes::copy_from_slice(topic),
+            body,
+            needs_receiver,
+        }
+    }
+
     fn cost(&self) -> usize {
         self.topic.len() + self.body.len()
     }
@@ -78,23 +83,18 @@ impl Origin {
     /// Sends the held messages to their groups, once this node `has_met_mesh` or may ack alone.
     /// Until then, forgets those whose publishers no longer wait. A drain waits for none.
     pub(crate) fn release_held(&mut self, context: &mut Context, has_met_mesh: bool) {
-        let (newcomer, acked) = (&mut self.newcomer, &mut self.in_flight.acked);
-        newcomer.is_new &= !has_met_mesh;
-        let may_ack = !newcomer.is_new || !context.mesh.needs_replica();
-        let is_leaving = context.mesh.is_draining();
+        self.newcomer.is_new &= !has_met_mesh;
+        let may_ack = !self.newcomer.is_new || !context.mesh.needs_replica();
         let mut resumed = Vec::new();
-        for message in std::mem::take(&mut newcomer.held) {
-            let receipt = message.receipt;
-            if acked.is_awaited(receipt) {
+        for message in std::mem::take(&mut self.newcomer.held) {
+            let acked = &mut self.in_flight.acked;
+            if acked.is_awaited(message.receipt) {
                 if may_ack {
-                    let groups = self.groups.queues_of(&context.nodes, &message.topic);
-                    acked.add_groups(receipt, groups.len() as u32);
-                    acked.handle_group_has(context, receipt, None);
-                    send_to_groups(context, groups, &message.body, receipt);
-                } else if is_leaving {
-                    acked.handle_group_has(context, receipt, Some(PublishError::Late));
+                    self.release(context, &message);
+                } else if context.mesh.is_draining() {
+                    acked.handle_group_has(context, message.receipt, Some(PublishError::Late));
                 } else {
-                    newcomer.held.push_back(message);
+                    self.newcomer.held.push_back(message);
                     continue;
                 }
             }
@@ -102,5 +102,20 @@ impl Origin {
             publishers.discharge(message.client, message.cost(), &mut resumed);
         }
         context.wake(resumed);
+    }
+
+    fn release(&mut self, context: &mut Context, message: &Held) {
+        let groups = self.groups.queues_of(&context.nodes, &message.topic);
+        if self.newcomer.is_new {
+            self.unheard.note(&message.topic, message.body.len());
+        }
+        if message.needs_receiver && groups.is_empty() {
+            self.check_receivers(context, &message.topic);
+        }
+
+        let acked = &mut self.in_flight.acked;
+        acked.add_groups(message.receipt, groups.len() as u32);
+        acked.handle_group_has(context, message.receipt, None);
+        send_to_groups(context, groups, &message.body, message.receipt);
     }
 }

@@ -44,8 +44,8 @@ pub(crate) struct Unheard {
     /// The peers that were cut off from this node when a new group began here, and so do not know
     /// that group. Only groups whose workers have set a credit count.
     unaware_peers: BTreeSet<Instance>,
-    /// Whether this node, before its restart, had a new group that the peers behind a cut had not
-    /// heard of. That group may have missed their messages.
+    /// Whether this node, before its restart, had a group that running peers had not heard of. That
+    /// group may have missed their messages.
     had_hidden_group: bool,
 }
 
@@ -112,6 +112,10 @@ impl Unheard {
         self.stored
             .get_or_insert_with(|| self.acked.to_stored())
             .clone()
+    }
+
+    pub(crate) fn note_hidden_group(&mut self) {
+        self.had_hidden_group = true;
     }
 
     /// Whether a group has begun at this node that the peers behind a cut have not heard of.

@@ -154,7 +154,7 @@ impl Client {
             note_delivered(popped);
         }
         if self.queue.lanes().iter().any(Lane::is_blocking) {
-            let overtaking = progress.take_overtaking();
+            let overtaking = progress.take_overtaking(now);
             let popped = self.queue.extract(&overtaking);
             popped.into_iter().for_each(note_delivered);
         }

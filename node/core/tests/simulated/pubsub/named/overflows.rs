@@ -62,7 +62,11 @@ fn a_standby_does_not_repeat_a_report_that_the_subscriber_has() {
 }
 
 #[test]
-fn a_message_that_only_the_standby_has_stops_no_publisher() {
+fn messages_that_only_the_standby_has_stop_no_publisher() {
+    [1, 20].into_iter().for_each(publish_behind_notes);
+}
+
+fn publish_behind_notes(notes: usize) {
     let mut mesh = Mesh::of_seed(0, 4, |me| Core::new(me, wide_limits(), START));
     mesh.accept_links();
     (1..=4).for_each(|node| mesh.input(node, Input::Joined));
@@ -76,8 +80,10 @@ fn a_message_that_only_the_standby_has_stops_no_publisher() {
         mesh.pass(Time::from_secs(10));
     }
     mesh.open(4, CLIENT, ClientKind::Publisher);
-    mesh.send_frames(4, CLIENT, &[b"note", b"only at the standby"]);
-    mesh.pass(Time::from_millis(10));
+    for _ in 0..notes {
+        mesh.send_frames(4, CLIENT, &[b"note", b"only at the standby"]);
+        mesh.pass(Time::from_millis(10));
+    }
 
     mesh.open(PUBLISHING, CLIENT, ClientKind::Publisher);
     for number in 1..=20 {
@@ -86,7 +92,7 @@ fn a_message_that_only_the_standby_has_stops_no_publisher() {
         mesh.pass(Time::from_millis(10));
         assert_eq!(mesh.read(DELIVERING, CLIENT).len(), 1);
         mesh.input(DELIVERING, Input::ClientAcked(CLIENT, number));
-        mesh.pass(Time::from_millis(10));
+        mesh.pass(Time::from_millis(600));
     }
 
     mesh.end(DELIVERING);
@@ -96,5 +102,5 @@ fn a_message_that_only_the_standby_has_stops_no_publisher() {
         .read(STANDBY, CLIENT)
         .into_iter()
         .map(|it| it[0].clone());
-    assert_eq!(Vec::from_iter(topics), [b"note"]);
+    assert_eq!(Vec::from_iter(topics), vec![b"note"; notes]);
 }
