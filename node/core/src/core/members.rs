@@ -15,6 +15,8 @@ impl Core {
         );
         let has_met_all = self.base.absences.has_met_all(self.mesh());
         let Patterns { router, queues, .. } = &mut self.base.patterns;
+        let meets_new_mesh = || self.base.absences.meets_new_mesh(&self.base.context.mesh);
+        router.unheard().review_reboot(meets_new_mesh);
         router.count_unheard(&self.base.context.mesh, is_cut_off, has_met_all);
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));

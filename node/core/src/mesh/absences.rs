@@ -115,6 +115,11 @@ struct Process {
     is_stranger: bool,
     /// The gossip record of the process says that it has joined.
     is_member: bool,
+    /// Gossip has listed the process.
+    is_listed: bool,
+    /// The process had already joined when this node first heard of it, so it has run without this
+    /// node.
+    was_running: bool,
     /// This node has had a statement from the process itself, and not only from its peers.
     is_heard: bool,
     /// This node is in contact with the process, so it knows the process's latest statement of who
@@ -175,6 +180,16 @@ impl Absences {
         expects_mesh && !self.remembers_members
     }
 
+    /// Whether several live peers have run without this node and without stored data, and have
+    /// never heard of it. They have taken themselves for a new mesh.
+    pub(crate) fn meets_new_mesh(&self, mesh: &Mesh) -> bool {
+        let is_new = |it: &&Process| {
+            let has_no_data = matches!(it.record.statement.stored, Stored::NoDisk | Stored::New);
+            it.was_running && it.is_heard && has_no_data
+        };
+        self.live().filter(is_new).count() > 1 && !self.knows_predecessor(mesh)
+    }
+
     fn has_silent_seeds(&self) -> bool {
         self.seeds.as_ref().is_some_and(|it| !it.0.is_empty())
     }
@@ -198,15 +213,23 @@ impl Absences {
         mesh.handle_topology(topology, now);
         self.own.set_name(name_in(&topology.record, mesh.me));
         for peer in &topology.peers {
+            let member = Member::decode(&peer.record).ok();
+            let is_member = member.as_ref().is_none_or(has_joined);
+            let is_first_sight = self
+                .processes
+                .get(&peer.instance)
+                .is_none_or(|it| !it.is_listed);
             let process = self.processes.entry(peer.instance).or_insert(Process {
                 is_stranger,
                 ..Process::of(peer.instance)
             });
-            let (member, record) = (Member::decode(&peer.record).ok(), &mut process.record);
+            process.was_running |= is_first_sight && is_member;
+            process.is_listed = true;
+            let record = &mut process.record;
             record.statement.name = name_in(&peer.record, peer.instance);
             self.unmet.remove(record.name());
             self.evidence.is_last &= self.evidence.is_retired(peer.instance);
-            process.is_member |= member.as_ref().is_none_or(has_joined);
+            process.is_member |= is_member;
             if process.is_member && !process.is_stranger {
                 self.roster.note(record.name(), Some(peer.instance), now);
             }
@@ -434,6 +457,8 @@ impl Process {
             was_live: false,
             is_stranger: false,
             is_member: false,
+            is_listed: false,
+            was_running: false,
             is_heard: false,
             is_current: false,
             is_returning: false,

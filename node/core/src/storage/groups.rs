@@ -59,11 +59,9 @@ impl Groups {
 
     /// Gives the consumer groups from the disk to the pub/sub router, and makes the stored edges
     /// available to `take_unread_edges`. Call it after the whole mesh has restarted, when only the
-    /// disks know these groups and edges. `comes_late` says that other nodes have run without it.
-    pub(super) fn restore(&mut self, router: &mut Router, comes_late: bool, now: Time) {
-        if comes_late {
-            router.note_hidden_groups(&self.names);
-        }
+    /// disks know these groups and edges.
+    pub(super) fn restore(&mut self, router: &mut Router, now: Time) {
+        router.note_rebooted_groups(&self.names);
         router.keep_groups(self.names.clone(), now);
         self.has_unread_edges = true;
     }

@@ -59,9 +59,6 @@ pub(super) struct Start {
 pub(super) struct Meeting {
     /// The whole mesh has restarted since this node was in it.
     pub(super) is_reboot: bool,
-    /// Several peers are running already. If they have no memory of this mesh, they have taken
-    /// themselves for a new one.
-    pub(super) comes_late: bool,
     /// The names of the members that this node's disk lists, but that have not returned after a
     /// restart of the whole mesh. Members that an already running peer knows about are left out.
     pub(super) missing: Vec<String>,
@@ -149,11 +146,7 @@ impl Start {
             return None;
         }
         self.waits_until = None;
-        Some(Meeting {
-            is_reboot,
-            comes_late: self.running(mesh).count() > 1,
-            missing,
-        })
+        Some(Meeting { is_reboot, missing })
     }
 
     /// The rows read from the disk that are not yet merged into the queues and last values in

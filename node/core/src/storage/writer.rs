@@ -416,16 +416,12 @@ impl Storage {
         absences.retain_vouched(|_| self.stale.is_none());
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
-        let Meeting {
-            is_reboot,
-            comes_late,
-            missing,
-        } = meeting;
+        let Meeting { is_reboot, missing } = meeting;
         absences.note_remembered(&rows.members(), now);
         self.groups.restore_unheard(&mut patterns.router);
         if is_reboot {
             absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
-            self.groups.restore(&mut patterns.router, comes_late, now);
+            self.groups.restore(&mut patterns.router, now);
         }
         // Let consumer groups keep their stored messages although their clients have not
         // reconnected yet. Do so even if a peer is already running, because that peer may have

@@ -87,9 +87,9 @@ impl Router {
             .inherit_groups(self.context.at(now), groups.collect());
     }
 
-    /// Reports a loss if no running node knows one of the `stored` groups whose clients ack. Those
-    /// nodes may have acked messages for it.
-    pub(crate) fn note_hidden_groups(&mut self, stored: &[Vec<u8>]) {
+    /// After a restart of the whole mesh, notes whether no running node knows one of the `stored`
+    /// groups whose clients ack.
+    pub(crate) fn note_rebooted_groups(&mut self, stored: &[Vec<u8>]) {
         let all = BTreeSet::from_iter(stored);
         let is_hidden = |name: &Vec<u8>| {
             parts(name).is_some()
@@ -98,7 +98,7 @@ impl Router {
                 && self.context.nodes.ids_of(name).is_empty()
         };
         if stored.iter().any(is_hidden) {
-            self.origin.unheard.note_hidden_group();
+            self.origin.unheard.note_rebooted_group();
         }
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct Unheard {
     /// Whether this node, before its restart, had a group that running peers had not heard of. That
     /// group may have missed their messages.
     had_hidden_group: bool,
+    /// Whether this node's disk has brought back a group after a restart of the whole mesh.
+    has_rebooted_group: bool,
 }
 
 impl Unheard {
@@ -102,6 +104,7 @@ impl Unheard {
             self.unaware_peers.retain(|it| mesh.is_cut_off_from(*it));
             *self = Self {
                 unaware_peers: std::mem::take(&mut self.unaware_peers),
+                has_rebooted_group: self.has_rebooted_group,
                 ..Self::default()
             };
         }
@@ -114,8 +117,17 @@ impl Unheard {
             .clone()
     }
 
-    pub(crate) fn note_hidden_group(&mut self) {
-        self.had_hidden_group = true;
+    pub(crate) fn note_rebooted_group(&mut self) {
+        self.has_rebooted_group = true;
+    }
+
+    /// Counts one loss, once, if this node has restored a group and then `meets_new_mesh`. The
+    /// nodes of that mesh have acked messages without knowing the group.
+    pub(crate) fn review_reboot(&mut self, meets_new_mesh: impl FnOnce() -> bool) {
+        if self.has_rebooted_group && meets_new_mesh() {
+            self.has_rebooted_group = false;
+            self.had_hidden_group = true;
+        }
     }
 
     /// Whether a group has begun at this node that the peers behind a cut have not heard of.
