@@ -625,6 +625,14 @@ groups:
           summary: '{{ $labels.node }}: Subscribers with one name disconnect each other{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: give each program a name of its own, and connect its socket to each node once.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshsubscriberduplicate'
+      - alert: ZmeshSubscriberWildcard
+        expr: zmesh_finding{finding="subscriber_wildcard"} > 0
+        for: 5m
+        labels: { severity: ticket, finding: subscriber_wildcard }
+        annotations:
+          summary: '{{ $labels.node }}: A subscriber uses a wildcard, which zmesh does not have{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: subscribe to the prefix without the wildcard.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshsubscriberwildcard'
       - alert: ZmeshSlowConsumer
         expr: zmesh_finding{finding="subscriber_slow"} > 0
         for: 15s
@@ -735,6 +743,14 @@ groups:
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A job hangs, or a failing message holds up its topic{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: `zmesh check` names the worker or the message, and the remedy.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkstuck'
+      - alert: ZmeshWorkStuck
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="task_failing"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1h
+        labels: { severity: ticket, finding: task_failing, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A task keeps failing, while others are done{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: repair the workers, or let them reject the task, or cancel it.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkstuck'
       - alert: ZmeshWorkStuck
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="pushes_wait"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster) zmesh_finding{finding=~"stray_queues|tasks_over_budget|acks_wait|disk_failing|link_down"} > 0 unless on (job, cluster, subject) (zmesh_finding{finding="queue_full"} > 0 or zmesh_finding_muted{finding="queue_full"} > 0)

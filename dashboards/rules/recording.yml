@@ -289,6 +289,9 @@ groups:
         labels: { finding: subscriber_duplicate, runbook: zmeshsubscriberduplicate, title: 'Subscribers with one name disconnect each other', remedy: 'give each program a name of its own, and connect its socket to each node once' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: subscriber_wildcard, runbook: zmeshsubscriberwildcard, title: 'A subscriber uses a wildcard, which zmesh does not have', remedy: 'subscribe to the prefix without the wildcard' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: subscriber_slow, runbook: zmeshslowconsumer, title: 'Subscribers do not keep up', remedy: 'check whether the program is stuck; `zmesh connections` lists its buffer' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -335,6 +338,9 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: task_stuck, runbook: zmeshworkstuck, title: 'A job hangs, or a failing message holds up its topic', remedy: '`zmesh check` names the worker or the message, and the remedy' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: task_failing, runbook: zmeshworkstuck, title: 'A task keeps failing, while others are done', remedy: 'repair the workers, or let them reject the task, or cancel it' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: pushes_wait, runbook: zmeshworkstuck, title: 'A work queue commits none of the tasks that a node has for it', remedy: 'check the logs, disks and links of its owner and replica: `zmesh queue` names them' }

@@ -35,6 +35,8 @@ MINOR = {
     "seeds_gone",
     "service_unknown",
     "single_copy",
+    "subscriber_wildcard",
+    "task_failing",
     "tasks_too_old",
     "tombstones_dropped",
     "values_nearly_full",

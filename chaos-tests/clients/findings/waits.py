@@ -61,6 +61,36 @@ def a_failing_message_holds_up_its_topic(play: Play) -> None:
         member.send("$zmesh.done", task)
 
 
+@scene("task_failing", seconds=15)
+def a_bad_task_keeps_failing_among_good_ones(play: Play) -> None:
+    rule = {"name": "jobs", "attempts": 100, "retry-delay": "100ms", "warn-after": "2s"}
+    a = play.single(work_queue=[{**rule, "max-retry-delay": "500ms"}])
+    pusher = play.peer(a)
+    play.start(a, "pull", "jobs", "--command=grep -v bad")
+    lab.until("the worker", lambda: a.find("queues", "jobs").get("workers"))
+    with play.watch("task_failing", a, beside=["queue_failing", "queue_behind"]) as finding:
+        pusher.push("jobs", "bad")
+        with play.repeating(lambda: pusher.push("jobs", "good")):
+            found = finding.appears("jobs", says="has kept failing")
+            assert oldest(a, "retry") > 2
+        task = a.find("queues", "jobs")["failing_task"]["id"]
+        assert task in found["remedy"], found
+        with play.repeating(lambda: play.start(a, "queue", "cancel", "jobs", task).wait()):
+            lab.until("its end", lambda: not a.find("queues", "jobs")["failing_task"])
+
+
+@scene("subscriber_wildcard", seconds=10)
+def a_subscriber_uses_a_wildcard(play: Play) -> None:
+    a = play.single()
+    subscriber = play.socket(zmq.SUB, metadata=b"X-Program:board")
+    subscriber.connect(f"tcp://{a.address}")
+    with play.watch("subscriber_wildcard", a) as finding:
+        subscriber.subscribe("PRICE.*")
+        assert 'The prefix "PRICE."' in finding.appears(a, says="board")["text"]
+        subscriber.unsubscribe("PRICE.*")
+        subscriber.subscribe("PRICE.")
+
+
 @scene("pushes_wait", seconds=90)
 def a_node_commits_nothing_for_a_muted_reason(play: Play) -> None:
     """The muted finding stands for a cause that has none."""
@@ -96,11 +126,16 @@ def a_full_queue_explains_its_waiting_pushes(play: Play) -> None:
     assert listed(play, a) == {"queue_full"}
 
 
-@scene("request_stuck", seconds=90)
-def a_plain_server_hangs_in_its_only_request(play: Play) -> None:
+def plain_service(play: Play) -> tuple[Node, str, str]:
+    """A node, and its endpoints for the callers and the servers of `billing`."""
     front, back = (f"tcp://{play.lab.new_host()}:{lab.PORT}" for _ in range(2))
     sides = [{"bind": front, "socket": "REQ"}, {"bind": back, "socket": "REP"}]
-    a = play.single(endpoint=[{**it, "service": "billing"} for it in sides])
+    return play.single(endpoint=[{**it, "service": "billing"} for it in sides]), front, back
+
+
+@scene("request_stuck", seconds=90)
+def a_plain_server_hangs_in_its_only_request(play: Play) -> None:
+    a, front, back = plain_service(play)
     requester, server = play.socket(zmq.REQ, metadata=b"X-Program:shop"), play.socket(zmq.REP)
     server.connect(back)
     requester.connect(front)
@@ -109,6 +144,39 @@ def a_plain_server_hangs_in_its_only_request(play: Play) -> None:
         finding.appears("billing", says="the caller is shop", after=60)
         assert oldest(a, "request") > 60
         requester.close()
+
+
+@scene("request_stuck", seconds=90)
+def a_plain_server_crashes_and_its_caller_keeps_waiting(play: Play) -> None:
+    a, front, back = plain_service(play)
+    requester, server = play.socket(zmq.REQ), play.socket(zmq.REP)
+    server.connect(back)
+    requester.connect(front)
+    with play.watch("request_stuck", a) as finding:
+        requester.send(b"42")
+        server.recv()
+        server.close()
+        finding.appears("billing", says="the caller is", after=60)
+        requester.close()
+
+
+@scene("request_stuck", seconds=90)
+def callers_with_their_own_timeout_keep_giving_up(play: Play) -> None:
+    a, front, back = plain_service(play)
+
+    def call() -> bool:
+        with play.socket(zmq.REQ) as requester:
+            requester.connect(front)
+            requester.send(b"42")
+            return bool(requester.poll(2000))
+
+    with play.watch("request_stuck", a, beside=["service_unknown", "service_down"]) as finding:
+        with play.repeating(call):
+            finding.appears("billing", says="have given up", after=60)
+        server = play.socket(zmq.REP)
+        server.connect(back)
+        with play.repeating(lambda: server.poll(100) and server.send(server.recv())):
+            lab.until("a reply", call)
 
 
 @scene("subscriber_slow", seconds=90)

@@ -60,7 +60,7 @@ pub use self::limits::Limits;
 pub use self::operations::{Operated, Operation, Retried, RunningTask, WaitingTask};
 pub(crate) use self::owner::Cursor;
 use self::owner::QueueOwner;
-pub use self::owner::{BlockedTopic, LongestJob};
+pub use self::owner::{BlockedTopic, FailingTask, LongestJob};
 use self::pusher::Pushes;
 pub(crate) use self::pusher::{AckedPush, LastTasks};
 use self::replica::Replicas;

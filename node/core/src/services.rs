@@ -393,7 +393,7 @@ impl Services {
         if let Some(state) = self.context.clients.remove(&client) {
             self.majordomo.forget(client, state.majordomo);
         }
-        self.asks.forget(client);
+        self.asks.forget(client, now);
         self.gets.forget(client);
         self.reads.forget(client);
         self.workers.lose(&mut self.context, client);

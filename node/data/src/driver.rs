@@ -67,7 +67,7 @@ pub use self::http::{
 pub(crate) use self::incomplete::{Hold, Incomplete};
 pub use self::permits::HttpPermit;
 pub use self::settings::frame_limits;
-pub use self::signals::Losses;
+pub use self::signals::{Losses, Wildcard};
 use self::steps::Step;
 pub(crate) use self::turn::{ReadTurn, Taken, after_woken_tasks};
 use crate::auth::Guards;

@@ -16,7 +16,7 @@ use super::Shared;
 use super::api::list_members;
 use super::api::queues::describe;
 use super::api::services::name_in;
-use crate::driver::{Driver, Losses};
+use crate::driver::{Driver, Losses, Wildcard};
 use crate::findings::catalogue::KINDS;
 use crate::findings::drops::Counter;
 use crate::findings::{
@@ -41,6 +41,7 @@ pub(super) struct Sources {
     counters: Vec<Counter>,
     waiting_pushes: Vec<(String, Time)>,
     waiting_requests: Vec<WaitingRequest>,
+    wildcard: Option<Wildcard>,
     refused_queues: Vec<String>,
     expired_groups: Vec<String>,
     early_ends: Vec<(String, u64)>,
@@ -69,13 +70,15 @@ impl Sources {
     pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
         let (now, edges) = (driver.now(), driver.edges_report(0));
         let (denials, losses) = (driver.lasting_denials(), driver.losses());
+        let wildcard = driver.wildcard();
+        let requests = driver.waiting_requests();
         let early_ends = driver.early_ends.borrow();
         driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             drops: drops(core.queues(), now),
             counters: super::drops::counters(core),
             waiting_pushes: waiting_pushes(core.queues(), now),
-            waiting_requests: waiting_requests(core.services(), now),
+            waiting_requests: late_requests(core.services(), requests),
             refused_queues: Vec::from_iter(
                 core.queues()
                     .refused()
@@ -86,6 +89,7 @@ impl Sources {
             early_ends: Vec::from_iter(early_ends.repeated(now).map(|it| (text::of(it.0), it.1))),
             failing: core.services().failing(now),
             denials,
+            wildcard,
             losses,
             has_peer_with_disk: peers.iter().any(|it| core.mesh().has_disk(it.instance)),
             emptied: core.absences().emptied().iter().cloned().collect(),
@@ -146,6 +150,7 @@ impl Sources {
             recent_drops: shared.note_drops(self.counters),
             waiting_pushes: self.waiting_pushes,
             waiting_requests: self.waiting_requests,
+            wildcard: self.wildcard,
             refused_queues: self.refused_queues,
             expired_groups: self.expired_groups,
             early_ends: self.early_ends,
@@ -194,10 +199,13 @@ fn waiting_pushes(queues: &Queues, now: Time) -> Vec<(String, Time)> {
         .collect()
 }
 
-fn waiting_requests(services: &Services, now: Time) -> Vec<WaitingRequest> {
-    let all = services.waiting_requests(now);
-    let late = all.filter(|it| it.age >= LATE_AFTER.max(services.deadline_of(&it.service)));
-    late.take(SUBJECTS).collect()
+/// The oldest request of each service, if it is late.
+fn late_requests(services: &Services, mut all: Vec<WaitingRequest>) -> Vec<WaitingRequest> {
+    all.retain(|it| it.age >= LATE_AFTER.max(services.deadline_of(&it.service)));
+    all.sort_by(|one, other| (&one.service, other.age).cmp(&(&other.service, one.age)));
+    all.dedup_by(|next, first| next.service == first.service);
+    all.truncate(SUBJECTS);
+    all
 }
 
 /// `GET /api/v1/findings`: the catalogue.

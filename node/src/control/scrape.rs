@@ -50,7 +50,7 @@ struct Snapshot {
     tasks: Vec<queues::QueueStats>,
     usage: Vec<(bytes::Bytes, f64)>,
     ages: Vec<(bytes::Bytes, Time)>,
-    waits: [(&'static str, Time); 5],
+    waits: [(&'static str, Time); 6],
     follower_gaps: u64,
     forbidden: u64,
     unwanted: u64,
@@ -417,16 +417,17 @@ fn copy_topics(metrics: &Metrics, snapshot: &Snapshot) {
 }
 
 /// The age of the oldest item at each place that has no metric of its own.
-fn oldest_items(driver: &Driver) -> [(&'static str, Time); 5] {
+fn oldest_items(driver: &Driver) -> [(&'static str, Time); 6] {
     let subscriber = super::api::connections::longest_lag(driver);
+    let requests = driver.waiting_requests().into_iter().map(|it| it.age);
     let now = driver.now();
     driver.read(|core| {
         let pushes = core.queues().waiting_pushes(now).map(|it| it.1);
-        let requests = core.services().waiting_requests(now).map(|it| it.age);
         [
             ("job", core.queues().longest_job()),
             ("push", pushes.max().unwrap_or_default()),
             ("request", requests.max().unwrap_or_default()),
+            ("retry", core.queues().longest_failure()),
             ("sticky_topic", core.queues().longest_block()),
             ("subscriber", subscriber),
         ]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use zmesh_core::mesh::Time;
 use zmesh_core::queues::DropReason;
 use zmesh_core::services::{Failing, WaitingRequest};
+use zmesh_data::driver::Wildcard;
 use zmesh_data::refusals::Refusal;
 
 use super::drops::RecentDrop;
@@ -64,6 +65,8 @@ pub(crate) struct Local {
     pub(crate) waiting_pushes: Vec<(String, Duration)>,
     /// The requests without a deadline that have long waited, at most one for each service.
     pub(crate) waiting_requests: Vec<WaitingRequest>,
+    /// One of its clients that subscribe with a wildcard.
+    pub(crate) wildcard: Option<Wildcard>,
     /// Some of the queues that it refuses, because it has too many.
     pub(crate) refused_queues: Vec<String>,
     /// The prefixes that have lost their `keep` rule, and the time until their values are erased.

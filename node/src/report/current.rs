@@ -11,8 +11,8 @@ pub use zmesh_core::core::Move;
 pub use super::clients::{Connection, Connections, Program};
 pub use super::findings::{Finding, Level};
 pub use super::jobs::{
-    BlockedTopic, DeadTask, DeadTaskPart, DeadTasks, LongestJob, Paused, Queue, Queues,
-    RunningTask, RunningTasks,
+    BlockedTopic, DeadTask, DeadTaskPart, DeadTasks, FailingTask, LongestJob, Paused, Queue,
+    Queues, RunningTask, RunningTasks,
 };
 pub use super::*;
 

@@ -95,6 +95,9 @@ pub struct Queue {
     /// In a sticky group, the topic that has waited longest behind a failing message.
     #[serde(default)]
     pub blocked_topic: Option<BlockedTopic>,
+    /// The task that has been failing for the longest time.
+    #[serde(default)]
+    pub failing_task: Option<FailingTask>,
     /// Whether `owner` hands it off. Its workers are at the next owner then.
     #[serde(default)]
     pub moving_away: bool,
@@ -110,7 +113,21 @@ pub struct LongestJob {
     pub worker: Worker,
     /// For how long it has been the oldest task of that worker.
     pub seconds: f64,
-    /// Whether that exceeds the queue's `time`, and its `time-limit` plus `warn-after`.
+    /// Whether that exceeds what the queue's `time`, `time-limit` and `warn-after` permit.
+    pub overdue: bool,
+}
+
+/// A task that has failed several times, and is still to be done.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FailingTask {
+    /// Its id.
+    pub id: String,
+    /// The reason of its last failure, if the owner knows it.
+    pub reason: String,
+    /// The time since its first failure at this owner.
+    pub seconds: f64,
+    /// Whether that exceeds the queue's `warn-after`.
     pub overdue: bool,
 }
 

@@ -35,7 +35,7 @@ pub(super) use self::inquiries::Asker;
 use self::inquiries::Unconfirmed;
 use self::moves::Moves;
 use self::presence::Presence;
-pub use self::queue::{BlockedTopic, LongestJob};
+pub use self::queue::{BlockedTopic, FailingTask, LongestJob};
 use self::queue::{OwnedQueue, Source};
 use self::registry::Registry;
 use super::Limits;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::copy::QueueCopy;
-use super::{BlockedTopic, DropReason, LongestJob, Queues};
+use super::{BlockedTopic, DropReason, FailingTask, LongestJob, Queues};
 use crate::copies::Moving;
 use crate::memory::{RANGE_BYTES, Usage};
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
@@ -128,6 +128,8 @@ pub struct QueueStats {
     pub longest_job: Option<LongestJob>,
     /// In a sticky group, the topic that has waited longest behind a failing message.
     pub blocked: Option<BlockedTopic>,
+    /// The task that has been failing for the longest time.
+    pub failing_task: Option<FailingTask>,
     /// Whether the queue has another owner by now, to which its workers have gone.
     pub is_moving_away: bool,
     /// For each worker: its node, its client id, its credit, and how many tasks it has in flight.
@@ -194,6 +196,11 @@ impl Queues {
     /// The longest time for which a topic of a sticky group has waited behind a failing message.
     pub fn longest_block(&self) -> Time {
         self.owner.longest_block(&self.context)
+    }
+
+    /// The longest time for which a task has kept failing.
+    pub fn longest_failure(&self) -> Time {
+        self.owner.longest_failure(&self.context)
     }
 
     /// Each queue for which this node has uncommitted tasks, and for how long they have waited

@@ -305,3 +305,7 @@ pub(super) const PAUSE_CHECK_EVERY: Time = Time::from_secs(600);
 
 /// The subscriptions that a program makes at once reach their group's owner within this time.
 pub(super) const SUBSCRIPTIONS_ARRIVE_WITHIN: Time = Time::from_millis(100);
+
+/// A worker gets this long to end a job that has exceeded its `time-limit`. After that, operators
+/// are told that it hangs.
+pub(super) const ABORT_TIME: Time = Time::from_secs(60);

@@ -4,6 +4,7 @@ mod all;
 mod asked;
 mod breaker;
 mod failing;
+mod given_up;
 mod lost;
 mod patient;
 mod retries;
@@ -24,6 +25,7 @@ use self::asked::Asked;
 pub use self::asked::AskedStats;
 use self::breaker::{Breakers, Verdict};
 pub use self::failing::{Failing, Trouble};
+use self::given_up::GivenUp;
 use self::patient::{Patient, Pending};
 use self::retries::Retries;
 use self::routes::Routes;
@@ -100,6 +102,7 @@ pub(super) struct Asks {
     retry_bytes: usize,
     shares: Shares,
     pending: Pending,
+    given_up: GivenUp,
     routes: Routes,
     searches: Searches,
     surveys: Surveys,
@@ -377,10 +380,14 @@ impl Asks {
             Ok(body) => {
                 self.times.observe(context.now.saturating_sub(ask.since), 1);
                 self.breakers.succeeded(&ask.service);
+                self.given_up.note_reply(&ask.service);
                 context.write(ask.client, &ask.reply.head(true), &body);
                 self.send_pending(context, &ask.service, 1);
             }
             Err((code, text)) => {
+                if let Some(client) = context.clients.get_mut(&ask.client) {
+                    client.note_failure(ask.since);
+                }
                 let id = ask.id.to_string();
                 context.write_error(ask.client, &ask.reply, code, &text, &id);
                 context.outputs.push_back(Output::Failed {
@@ -457,15 +464,6 @@ impl Asks {
             _ if is_last => self.end(context, number, Ok(body)),
             _ => self.write_partial(context, number, &body),
         }
-    }
-
-    /// A client has disconnected, so its requests are dropped.
-    pub(super) fn forget(&mut self, client: ClientId) {
-        let gone = self.open.extract_if(|_, ask| ask.client == client);
-        for (_, ask) in gone.collect::<Vec<_>>() {
-            self.release(&ask);
-        }
-        self.drop_old_deadlines();
     }
 
     /// Removes a finished request from the routing state, the byte counts and its client's quota.

@@ -11,6 +11,7 @@ use super::endpoints::Target;
 use super::majordomo::ReadyWorker;
 use super::verbs::Sender;
 use super::workers::{Offer, Socket};
+use crate::mesh::Time;
 use crate::settings::{ClientRule, Scope};
 use crate::workers::{ReplyQueue, Siblings};
 
@@ -19,6 +20,8 @@ use crate::workers::{ReplyQueue, Siblings};
 pub(super) struct Client {
     /// Number of the client's requests without a reply.
     pub(super) in_flight: usize,
+    /// When a requester that gets no errors made its last request, if that has failed.
+    pub(super) unanswered_since: Option<Time>,
     /// If the client is a proxy: the number of open requests of each socket behind it.
     behind: HashMap<Address, usize>,
     /// The client's type of socket.
@@ -53,10 +56,16 @@ impl Client {
         }
     }
 
+    /// Notes that the request which the client made at `since` has failed.
+    pub(super) fn note_failure(&mut self, since: Time) {
+        self.unanswered_since = self.is_patient().then_some(since);
+    }
+
     /// Counts a new open request. If the client is a proxy, `address` names the requesting socket
     /// behind it. An empty address means the client itself. Returns how many open requests that
     /// requester now has.
     pub(super) fn begin(&mut self, address: &Address) -> usize {
+        self.unanswered_since = None;
         let in_flight = match address.is_empty() {
             true => &mut self.in_flight,
             false => self.behind.entry(address.clone()).or_default(),

@@ -22,7 +22,7 @@ const MAX_ADDRESS_BYTES: usize = 255;
 /// errors.
 #[derive(Debug)]
 pub(super) struct Target {
-    service: Bytes,
+    pub(super) service: Bytes,
     errors: bool,
 }
 

@@ -82,8 +82,8 @@ const REQUEST_BUFFERS: usize = 5;
 pub struct WaitingRequest {
     /// The name of its service.
     pub service: Bytes,
-    /// The client that waits for the reply.
-    pub caller: ClientId,
+    /// The client that waits for the reply. `None` if callers keep giving up and disconnecting.
+    pub caller: Option<ClientId>,
     /// For how long it has waited.
     pub age: Time,
 }
@@ -144,13 +144,32 @@ impl Services {
         self.asks.by_service.failing(has_rule, &pending, now)
     }
 
-    /// For each service, the oldest request without a deadline whose client waits.
+    /// For each service, the oldest request without a deadline whose client waits, and for how long
+    /// callers have given up on it.
     pub fn waiting_requests(&self, now: Time) -> impl Iterator<Item = WaitingRequest> {
         let oldest = self.asks.awaited_since(&self.context).into_iter();
-        oldest.map(move |(service, (since, caller))| WaitingRequest {
+        let open = oldest.map(move |(service, (since, caller))| WaitingRequest {
             service: service.clone(),
-            caller,
+            caller: Some(caller),
             age: now.saturating_sub(since),
+        });
+        let given_up = self.asks.given_up(now);
+        open.chain(given_up.map(|(service, age)| WaitingRequest {
+            service: service.clone(),
+            caller: None,
+            age,
+        }))
+    }
+
+    /// The failed requests whose clients get no error, and have made no further request.
+    pub fn lost_requests(&self, now: Time) -> impl Iterator<Item = WaitingRequest> {
+        self.context.clients.iter().filter_map(move |(id, client)| {
+            let age = now.saturating_sub(client.unanswered_since?);
+            Some(WaitingRequest {
+                service: client.target.as_ref()?.service.clone(),
+                caller: Some(*id),
+                age,
+            })
         })
     }
 

@@ -163,3 +163,10 @@ pub(super) const MAX_SAMPLE_PERIOD: Time = Time::from_secs(3600);
 /// A draining node expects a worker for a waiting request without a deadline if the request is
 /// younger than this, and its service has answered before, or a node has gone within this time.
 pub(super) const WORKER_EXPECTED_FOR: Time = Time::from_secs(120);
+
+/// A caller at an endpoint that disconnects at least this long after its request has waited for the
+/// reply, and has given up.
+pub(super) const GIVEN_UP_AFTER: Time = Time::from_millis(500);
+
+/// Operators are no longer told that callers give up on a service, if none has for this long.
+pub(super) const GIVING_UP_ENDS_AFTER: Time = Time::from_secs(120);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use zmesh_core::mesh::Instance;
+use zmesh_core::services::WaitingRequest;
 use zmesh_core::settings::Right;
 
 use super::Driver;
@@ -17,6 +18,15 @@ pub struct Losses {
     pub is_congested: bool,
 }
 
+/// A subscription that probably matches nothing, because it ends with a wildcard.
+#[derive(Clone, Debug)]
+pub struct Wildcard {
+    /// The client's program, if it has named that, and its address.
+    pub client: String,
+    /// What the subscription matches, and which prefix was probably meant.
+    pub hint: String,
+}
+
 impl Driver {
     /// The losses of both connections to each peer, in sum.
     pub fn losses(&self) -> HashMap<Instance, Losses> {
@@ -27,6 +37,32 @@ impl Driver {
             sum.is_congested |= own.is_congested;
         }
         all
+    }
+
+    /// The requests at endpoints whose callers wait for a reply. After a failure, that is certain
+    /// only for a REQ socket.
+    pub fn waiting_requests(&self) -> Vec<WaitingRequest> {
+        let (clients, now) = (self.clients.borrow(), self.now());
+        let is_req = |request: &WaitingRequest| {
+            let caller = request.caller.and_then(|it| clients.get(&it));
+            caller.is_some_and(|it| it.socket_type == "REQ")
+        };
+        self.read(|core| {
+            let lost = core.services().lost_requests(now).filter(is_req);
+            core.services().waiting_requests(now).chain(lost).collect()
+        })
+    }
+
+    /// One of the subscriptions that end with a wildcard.
+    pub fn wildcard(&self) -> Option<Wildcard> {
+        self.clients.borrow().values().find_map(|client| {
+            let hint = zmesh_core::text::wildcard_hint(client.wildcard.as_ref()?)?;
+            let client = match &client.program {
+                Some(program) => format!("{} at {}", program.name, client.peer),
+                None => client.peer.to_string(),
+            };
+            Some(Wildcard { client, hint })
+        })
     }
 
     /// For each permission, a client that waits in vain, because it may not subscribe or work.

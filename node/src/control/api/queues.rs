@@ -13,7 +13,7 @@ use axum::extract::{Query, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
 use zmesh_core::mesh::{ClientId, Time};
-use zmesh_core::queues::{BlockedTopic, LongestJob, QueueStats};
+use zmesh_core::queues::{BlockedTopic, FailingTask, LongestJob, QueueStats};
 use zmesh_core::settings::WARN_AFTER;
 use zmesh_core::text;
 
@@ -154,6 +154,7 @@ pub(in crate::control) fn describe(
             .longest_job
             .map(|it| describe_job(it, &queue, &workers, names)),
         blocked_topic: queue.blocked.as_ref().map(describe_blocked),
+        failing_task: queue.failing_task.as_ref().map(describe_failing),
         moving_away: queue.is_moving_away,
         staff: staff(&workers),
         workers,
@@ -181,6 +182,15 @@ fn describe_job(
         worker: worker.map_or_else(stopping, |it| it.1.clone()),
         seconds: job.age.as_secs_f64(),
         overdue: job.is_overdue,
+    }
+}
+
+fn describe_failing(task: &FailingTask) -> report::FailingTask {
+    report::FailingTask {
+        id: task.id.shown(0),
+        reason: String::from_utf8_lossy(&task.reason).into(),
+        seconds: task.age.as_secs_f64(),
+        overdue: task.is_overdue,
     }
 }
 

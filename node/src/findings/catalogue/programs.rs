@@ -46,6 +46,12 @@ pub const SUBSCRIBER_DUPLICATE: Kind = Kind::new("subscriber_duplicate", Warning
         "give each program a name of its own, and connect its socket to each node once",
     )
     .ticket("ZmeshSubscriberDuplicate", 60);
+pub const SUBSCRIBER_WILDCARD: Kind = Kind::new("subscriber_wildcard", Minor, "node")
+    .says(
+        "A subscriber uses a wildcard, which zmesh does not have",
+        "subscribe to the prefix without the wildcard",
+    )
+    .ticket("ZmeshSubscriberWildcard", 300);
 pub const SUBSCRIBER_SLOW: Kind = Kind::new("subscriber_slow", Warning, "slow")
     .says(
         "Subscribers do not keep up",

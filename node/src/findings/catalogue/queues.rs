@@ -47,6 +47,13 @@ pub const TASK_STUCK: Kind = Kind::new("task_stuck", Warning, "workers")
         "`zmesh check` names the worker or the message, and the remedy",
     )
     .ticket("ZmeshWorkStuck", 60);
+pub const TASK_FAILING: Kind = Kind::new("task_failing", Minor, "workers")
+    .about(About::Queue)
+    .says(
+        "A task keeps failing, while others are done",
+        "repair the workers, or let them reject the task, or cancel it",
+    )
+    .ticket("ZmeshWorkStuck", 3600);
 pub const PUSHES_WAIT: Kind = Kind::new("pushes_wait", Warning, "workers")
     .about(About::Queue)
     .says(

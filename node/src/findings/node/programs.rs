@@ -24,6 +24,13 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found.extend(slow(overview));
     found.extend(local.recent_drops.iter().map(|it| dropped(name, it)));
     found.extend(duplicate(name, &local.refusals));
+    found.extend(local.wildcard.iter().map(|it| {
+        let text = format!(
+            "{} subscribes to a pattern at {name}: {}",
+            it.client, it.hint
+        );
+        SUBSCRIBER_WILDCARD.found(name, text)
+    }));
     found.extend(local.failing.iter().map(failing));
     found.extend(local.waiting_requests.iter().map(|it| unanswered(name, it)));
     let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
@@ -34,9 +41,16 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
 fn unanswered(node: &str, request: &WaitingRequest) -> Finding {
     let service = text::of(&request.service);
     let time = duration(request.age.as_secs_f64());
+    let Some(caller) = request.caller else {
+        let text =
+            format!("callers at {node} have given up on {service} for {time}, without a reply");
+        let remedy = "start its workers, or restart those that hang; `zmesh services` lists them";
+        return REQUEST_STUCK.found(&service, text).advise(remedy);
+    };
     let text = format!("a request from {node} to {service} has had no reply for {time}");
-    let caller = request.caller.0.into();
-    REQUEST_STUCK.found(&service, text).concerning(node, caller)
+    REQUEST_STUCK
+        .found(&service, text)
+        .concerning(node, caller.0.into())
 }
 
 fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
@@ -158,8 +172,8 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
                 "has acked {messages} without a receiver, such as on {}",
                 counter.example
             ),
-            "correct the topic, or start its subscriber; if that is normal, mute \
-             data_dropped:no_receiver",
+            "correct the topic, start its subscriber, or add a [[topic]] rule with `keep` if it is \
+             a last value; if that is normal, mute data_dropped:no_receiver",
         ),
         Cause::Forbidden => (
             format!(

@@ -28,7 +28,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.extend(workers(queue, is_outbox(facts, queue)));
         found.extend(failing(queue).filter(|_| !is_outbox(facts, queue)));
         found.extend(broken_workers(queue));
-        found.extend(stuck(queue).filter(|_| !is_outbox(facts, queue)));
+        let stuck = stuck(queue).or_else(|| failing_task(queue));
+        found.extend(stuck.filter(|_| !is_outbox(facts, queue)));
         found.extend(of_content(facts, queue));
     }
     for (queue, waited) in &facts.local.waiting_pushes {
@@ -123,8 +124,12 @@ fn stuck(queue: &Queue) -> Option<Finding> {
             "worker {id} at {node} has had task {} of {name} for {time}",
             job.id
         );
-        let remedy = "kill the worker if its job hangs: SIGTERM waits for the job. Set \
-                      `time-limit` in the queue's rule, which ends hung jobs and permits long ones";
+        let remedy = format!(
+            "kill the worker if its job hangs: SIGTERM waits for the job. If this task always \
+             hangs, first run `zmesh queue cancel '{name}' {}`. To permit long jobs, set \
+             `time-limit` in the queue's rule",
+            job.id
+        );
         return Some(
             TASK_STUCK
                 .found(name, text)
@@ -143,6 +148,24 @@ fn stuck(queue: &Queue) -> Option<Finding> {
         text += &format!(", which has failed ({})", blocked.reason);
     }
     Some(TASK_STUCK.found(name, text).advise(unblock(name, blocked)))
+}
+
+fn failing_task(queue: &Queue) -> Option<Finding> {
+    // These states have findings of their own.
+    let is_explained =
+        queue.paused || queue.outage_for_seconds.is_some() || queue.failing_for_seconds.is_some();
+    let task = queue.failing_task.as_ref();
+    let task = task.filter(|it| it.overdue && !is_explained)?;
+    let (name, id, time) = (&queue.name, &task.id, duration(task.seconds));
+    let mut text = format!("task {id} of {name} has kept failing for {time}");
+    if !task.reason.is_empty() {
+        text += &format!(" ({})", task.reason);
+    }
+    let remedy = format!(
+        "repair the workers, or let them reject the task, or remove it with \
+         `zmesh queue cancel '{name}' {id}`"
+    );
+    Some(TASK_FAILING.found(name, text).advise(remedy))
 }
 
 fn unblock(queue: &str, blocked: &BlockedTopic) -> String {

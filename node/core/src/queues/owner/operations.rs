@@ -238,6 +238,12 @@ impl QueueOwner {
         topics.map(|it| it.age).max().unwrap_or_default()
     }
 
+    pub(in crate::queues) fn longest_failure(&self, context: &Context) -> Time {
+        let queues = self.queues.active();
+        let tasks = queues.filter_map(|it| it.failing_task(context));
+        tasks.map(|it| it.age).max().unwrap_or_default()
+    }
+
     /// The queues that this node refuses, because it has too many queues.
     pub(in crate::queues) fn refused_queues(&self) -> impl Iterator<Item = &Bytes> {
         let refused = self.admission.refused_queues();

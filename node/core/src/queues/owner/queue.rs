@@ -55,7 +55,7 @@ use self::renewal::Renewal;
 use self::replicated::ReplicatedCopy;
 pub(super) use self::replicated::Source;
 use self::stuck::OldestJobs;
-pub use self::stuck::{BlockedTopic, LongestJob};
+pub use self::stuck::{BlockedTopic, FailingTask, LongestJob};
 use self::worker_pool::WorkerPool;
 use super::capacity::{Capacity, Intake, NextTask};
 use super::releases::Releases;

@@ -42,6 +42,17 @@ fn a_job_with_progress_reports_is_overdue_unless_it_has_a_time_limit() {
 }
 
 #[test]
+fn a_worker_that_ignores_the_time_limit_is_overdue_although_it_reports() {
+    let mut jobs = with_time_limit(Some(Time::from_secs(10)));
+    jobs.push(QUEUE, &["hangs"]);
+    let worker = jobs.worker(jobs.third, "1");
+    let id = jobs.ids(worker).remove(0);
+    report_progress(&mut jobs, worker, &id, 80);
+    let job = jobs.stats().unwrap().longest_job.unwrap();
+    assert!(job.is_overdue && job.worker.1.0 == worker.1, "{job:?}");
+}
+
+#[test]
 fn tasks_that_wait_in_line_at_a_slow_worker_are_not_overdue() {
     let mut jobs = with_time_limit(None);
     jobs.push(QUEUE, &["slow"; 10]);

@@ -186,6 +186,7 @@ impl Session<'_> {
                 None => self.subscribe(&prefix)?,
             },
             Request::Cancel(prefix) => {
+                self.note_wildcard(&prefix, false);
                 let parts = self.export.as_mut().map(|it| it.unsubscribe(&prefix));
                 for prefix in parts.unwrap_or_else(|| vec![prefix.to_vec()]) {
                     self.driver.handle(Input::Unsubscribe(self.id, &prefix));
@@ -206,6 +207,23 @@ impl Session<'_> {
         }
         self.driver
             .input(|core, now| core.subscribe(self.id, prefix, now))?;
+        self.note_wildcard(prefix, true);
         Ok(())
+    }
+
+    /// Remembers for a finding whether the client subscribes to a pattern. A separator must precede
+    /// the wildcard, because a binary prefix can end with any byte.
+    fn note_wildcard(&self, prefix: &[u8], is_subscribed: bool) {
+        let is_pattern = matches!(
+            prefix,
+            [b'*' | b'>' | b'#'] | [.., b'.' | b'/', b'*' | b'>' | b'#']
+        );
+        if is_pattern && let Some(client) = self.driver.clients.borrow_mut().get_mut(&self.id) {
+            if is_subscribed {
+                client.wildcard = Some(prefix.into());
+            } else {
+                client.wildcard.take_if(|it| **it == *prefix);
+            }
+        }
     }
 }

@@ -99,6 +99,7 @@ impl OwnedQueue {
             outage_since: self.outage_since(),
             longest_job: self.longest_job(context),
             blocked: self.blocked_topic(context),
+            failing_task: self.failing_task(context),
             is_moving_away: !context.owns(self.name()),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),

@@ -1,5 +1,5 @@
-//! Finds the tasks that neither wait for a free worker nor come to an end: jobs that hang, and
-//! failing messages that hold up their topic in a sticky group.
+//! Finds the tasks that neither wait for a free worker nor come to an end: jobs that hang, tasks
+//! that keep failing, and failing messages that hold up their topic in a sticky group.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,18 @@ use bytes::Bytes;
 
 use super::OwnedQueue;
 use super::consumers::Consumers;
+use super::worker_pool::Worker;
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::queues::context::Context;
-use crate::queues::copy::{State, topic_of};
+use crate::queues::copy::{State, Task, topic_of};
+use crate::queues::timers::ABORT_TIME;
 use crate::wire::queues::TaskId;
 
 /// So many of the tasks in flight, and of those that await a retry, are searched.
 const MAX_SEARCHED: usize = 1000;
+
+/// Fewer failures of a task can be chance.
+const MIN_FAILURES: u8 = 3;
 
 /// The task that has been the oldest of its worker for the longest time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +48,19 @@ pub struct BlockedTopic {
     pub is_overdue: bool,
 }
 
+/// A task that has failed several times, and is still to be done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailingTask {
+    /// Its id.
+    pub id: TaskId,
+    /// The reason of its last failure, if this owner knows it.
+    pub reason: Bytes,
+    /// The time since its first failure at this owner.
+    pub age: Time,
+    /// Whether that exceeds the queue's `warn-after`.
+    pub is_overdue: bool,
+}
+
 /// For each busy worker, its oldest task, and since when that has been the oldest. A task that
 /// only waits in line at a worker with a high credit thus has no age.
 #[derive(Debug, Default)]
@@ -64,10 +82,18 @@ impl OldestJobs {
 
 impl OwnedQueue {
     pub(in crate::queues::owner) fn longest_job(&self, context: &Context) -> Option<LongestJob> {
-        // A task that has timed out counts only while its worker shows no sign of life.
+        // A task that has timed out counts only while its worker shows no sign of life, or can get
+        // no other task because of it.
+        let is_stuck = |id: WorkerId, worker: &Worker| {
+            let is_occupied = !worker.has_credit() || worker.is_for_suspects();
+            worker.is_late() || is_occupied && worker.is_hung(id, self.store())
+        };
         let is_running = |worker: &WorkerId, id| match self.store().state(id) {
             Some(State::Given(Some(by), _)) if by == *worker => true,
-            _ => self.workers().get(worker).is_some_and(|it| it.is_late()),
+            _ => self
+                .workers()
+                .get(worker)
+                .is_some_and(|it| is_stuck(*worker, it)),
         };
         let jobs = self.oldest_jobs.0.iter();
         let jobs = jobs.filter(|(worker, (id, _))| is_running(worker, *id));
@@ -77,12 +103,39 @@ impl OwnedQueue {
             context.rule(self.name()),
             context.awake_time().since(*since),
         );
-        let permitted = rule.jobs.time_limit.unwrap_or_default() + rule.warn_after();
+        let permitted = match rule.jobs.time_limit {
+            // The limit counts from the first report, which is due within `time`.
+            Some(limit) => limit + rule.warn_after().min(rule.time.min(limit) + ABORT_TIME),
+            None => rule.warn_after(),
+        };
         Some(LongestJob {
             id: *id,
             worker: *worker,
             age,
             is_overdue: age > permitted.max(rule.time),
+        })
+    }
+
+    fn tasks_that_may_fail(&self) -> impl Iterator<Item = (TaskId, &Task)> {
+        let store = self.store();
+        let in_flight = store.in_flight().take(MAX_SEARCHED);
+        let in_flight = in_flight.filter_map(|id| Some((id, store.get(id)?)));
+        store.postponed().take(MAX_SEARCHED).chain(in_flight)
+    }
+
+    /// The task that has been failing for the longest time.
+    pub(in crate::queues::owner) fn failing_task(&self, context: &Context) -> Option<FailingTask> {
+        let failing = self.tasks_that_may_fail().filter_map(|(id, task)| {
+            let is_failing = task.attempt.failures() >= MIN_FAILURES;
+            Some((first_failure(task).filter(|_| is_failing)?, id, task))
+        });
+        let (since, id, task) = failing.min_by_key(|it| it.0)?;
+        let age = context.now.saturating_sub(since);
+        Some(FailingTask {
+            id,
+            reason: task.reason(),
+            age,
+            is_overdue: age > context.rule(self.name()).warn_after(),
         })
     }
 
@@ -93,13 +146,8 @@ impl OwnedQueue {
     ) -> Option<BlockedTopic> {
         let store = self.store();
         let topics = store.topics()?;
-        let in_flight = store.in_flight().take(MAX_SEARCHED);
-        let in_flight = in_flight.filter_map(|id| Some((id, store.get(id)?)));
-        let candidates = store.postponed().take(MAX_SEARCHED).chain(in_flight);
-        let waits = candidates.filter_map(|(id, task)| {
-            // Only a former owner knows since when a task without workers in its history fails.
-            let tried = task.tried.as_ref().filter(|_| !task.tried_by().is_empty());
-            let failed_for = context.now.saturating_sub(tried?.since);
+        let waits = self.tasks_that_may_fail().filter_map(|(id, task)| {
+            let failed_for = context.now.saturating_sub(first_failure(task)?);
             let next = store.task_at(topics.next_behind(task)?)?;
             let waited = next.waited(context.now);
             Some((failed_for.min(waited), id, task))
@@ -113,4 +161,10 @@ impl OwnedQueue {
             is_overdue: age > context.rule(self.name()).warn_after(),
         })
     }
+}
+
+/// Only a former owner knows since when a task without workers in its history fails.
+fn first_failure(task: &Task) -> Option<Time> {
+    let tried = task.tried.as_ref().filter(|_| !task.tried_by().is_empty());
+    tried.map(|it| it.since)
 }
