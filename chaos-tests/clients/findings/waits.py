@@ -161,6 +161,30 @@ def a_plain_server_crashes_and_its_caller_keeps_waiting(play: Play) -> None:
 
 
 @scene("request_stuck", seconds=90)
+def a_relaxed_caller_keeps_asking_a_server_that_hangs(play: Play) -> None:
+    a, front, back = plain_service(play)
+    requester = play.socket(zmq.REQ, req_relaxed=1, req_correlate=1)
+    play.socket(zmq.REP).connect(back)
+    requester.connect(front)
+    with play.watch("request_stuck", a) as finding:
+        with play.repeating(lambda: requester.send(b"42")):
+            finding.appears("billing", says="the caller is", after=60)
+        requester.close()
+        server = play.socket(zmq.REP)
+        server.connect(back)
+        caller = play.socket(zmq.REQ)
+        caller.connect(front)
+        caller.send(b"43")
+        with play.repeating(lambda: answer_all(server)):
+            lab.until("a reply", lambda: caller.poll(0))
+
+
+def answer_all(server: "zmq.Socket[bytes]") -> None:
+    while server.poll(50):
+        server.send(server.recv())
+
+
+@scene("request_stuck", seconds=90)
 def callers_with_their_own_timeout_keep_giving_up(play: Play) -> None:
     a, front, back = plain_service(play)
 
@@ -175,7 +199,7 @@ def callers_with_their_own_timeout_keep_giving_up(play: Play) -> None:
             finding.appears("billing", says="have given up", after=60)
         server = play.socket(zmq.REP)
         server.connect(back)
-        with play.repeating(lambda: server.poll(100) and server.send(server.recv())):
+        with play.repeating(lambda: answer_all(server)):
             lab.until("a reply", call)
 
 

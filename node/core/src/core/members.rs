@@ -17,7 +17,9 @@ impl Core {
         let Patterns { router, queues, .. } = &mut self.base.patterns;
         let meets_new_mesh = || self.base.absences.meets_new_mesh(&self.base.context.mesh);
         router.unheard().review_reboot(meets_new_mesh);
-        router.count_unheard(&self.base.context.mesh, is_cut_off, has_met_all);
+        // An absent disk may also be the only one that knows a group.
+        let may_lack_groups = is_cut_off || !self.base.absences.disks().is_empty();
+        router.count_unheard(&self.base.context.mesh, may_lack_groups, has_met_all);
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
         queues.note_presence(router.presence(), now);

@@ -161,10 +161,13 @@ impl Services {
         }))
     }
 
-    /// The failed requests whose clients get no error, and have made no further request.
-    pub fn lost_requests(&self, now: Time) -> impl Iterator<Item = WaitingRequest> {
+    /// For each client that gets no errors: its oldest open request, or else its last request if
+    /// that has failed. Such a client may not expect a reply.
+    pub fn unanswered_requests(&self, now: Time) -> impl Iterator<Item = WaitingRequest> {
+        let open = self.asks.oldest_by_client();
         self.context.clients.iter().filter_map(move |(id, client)| {
-            let age = now.saturating_sub(client.unanswered_since?);
+            let since = open.get(id).copied().or(client.unanswered_since)?;
+            let age = now.saturating_sub(since);
             Some(WaitingRequest {
                 service: client.target.as_ref()?.service.clone(),
                 caller: Some(*id),

@@ -39,8 +39,8 @@ impl Driver {
         all
     }
 
-    /// The requests at endpoints whose callers wait for a reply. After a failure, that is certain
-    /// only for a REQ socket.
+    /// The requests at endpoints whose callers wait for a reply. A REQ socket expects one even
+    /// after a failure, or if it has sent further requests.
     pub fn waiting_requests(&self) -> Vec<WaitingRequest> {
         let (clients, now) = (self.clients.borrow(), self.now());
         let is_req = |request: &WaitingRequest| {
@@ -48,8 +48,11 @@ impl Driver {
             caller.is_some_and(|it| it.socket_type == "REQ")
         };
         self.read(|core| {
-            let lost = core.services().lost_requests(now).filter(is_req);
-            core.services().waiting_requests(now).chain(lost).collect()
+            let of_req = core.services().unanswered_requests(now).filter(is_req);
+            core.services()
+                .waiting_requests(now)
+                .chain(of_req)
+                .collect()
         })
     }
 

@@ -126,8 +126,8 @@ fn stuck(queue: &Queue) -> Option<Finding> {
         );
         let remedy = format!(
             "kill the worker if its job hangs: SIGTERM waits for the job. If this task always \
-             hangs, first run `zmesh queue cancel '{name}' {}`. To permit long jobs, set \
-             `time-limit` in the queue's rule",
+             hangs, pause the queue first, and resume it once `zmesh queue cancel '{name}' {}` \
+             has removed the task. To permit long jobs, set `time-limit` in the queue's rule",
             job.id
         );
         return Some(

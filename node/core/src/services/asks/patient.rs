@@ -114,6 +114,16 @@ impl Asks {
         oldest
     }
 
+    /// For each client with requests without a deadline, when the oldest of them was made.
+    pub(in crate::services) fn oldest_by_client(&self) -> BTreeMap<ClientId, Time> {
+        let mut oldest = BTreeMap::new();
+        for ask in self.open.values().filter(|it| it.patient.is_some()) {
+            let since = oldest.entry(ask.client).or_insert(ask.since);
+            *since = ask.since.min(*since);
+        }
+        oldest
+    }
+
     /// The service and time of each request that waits here for a worker, if it was made by `time`
     /// or is the only one of its client.
     pub(in crate::services) fn waiting_for_workers(

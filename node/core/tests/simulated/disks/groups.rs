@@ -335,3 +335,28 @@ fn a_disk_reports_that_several_nodes_have_run_without_its_groups() {
         assert_eq!(dropped(&stored, InterestUnknown), losses, "{newcomers}");
     }
 }
+
+#[test]
+fn two_nodes_count_the_messages_for_a_group_that_only_an_absent_disk_knows() {
+    let mut stored = Stored::new(3);
+    let outdated = stored.kill(3);
+    stored.pass(3);
+    stored.send(1, &["$zmesh.subscribe", "a", "billing", "9"]);
+    stored.send(1, &["$zmesh.publish", "1", "a", "x"]);
+    let current = stored.kill(2);
+    stored.kill(1);
+    let nodes = [outdated, Table::new()].map(|it| stored.boot(it));
+    stored.pass(START_WAIT.as_secs() + 2);
+    for node in nodes {
+        stored.mesh.input(node, Input::Joined);
+        stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    }
+    stored.pass(3);
+    let acks = stored.send(nodes[0], &["$zmesh.publish", "2", "a", "x"]);
+    assert_eq!(acks, ["$zmesh.published 2 0"]);
+    let [outdated, _] = nodes.map(|it| stored.kill(it));
+    stored.boot(outdated);
+    stored.boot(current);
+    stored.pass(START_WAIT.as_secs() + 5);
+    assert_eq!(dropped(&stored, InterestUnknown), 1);
+}
