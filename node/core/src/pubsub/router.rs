@@ -254,7 +254,7 @@ impl Router {
 
     /// The node has joined a mesh of which its disk knows nothing.
     pub(crate) fn handle_joined_as_newcomer(&mut self) {
-        if !Joining::has_met_mesh(&self.context) {
+        if self.context.mesh.needs_replica() && !Joining::has_met_mesh(&self.context) {
             self.origin.newcomer.begin();
         }
     }
