@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use zmesh_core::core::{ClientKind, Core};
+use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::ClientId;
 use zmesh_core::output::Output;
 use zmesh_core::wire::services::Code;
@@ -58,6 +58,24 @@ fn requests_wait_for_a_worker_while_owners_die_and_each_is_answered_once() {
             sent.into_iter().map(String::into_bytes).collect::<Vec<_>>()
         );
     });
+}
+
+#[test]
+fn callers_count_as_giving_up_only_if_they_have_waited_and_keep_doing_so() {
+    for (waited, is_reported) in [(seconds(1) / 4, false), (seconds(1), true)] {
+        let mut mesh = with_requester(0, false);
+        let is_given_up = |mesh: &Mesh<Core>| {
+            let mut waiting = mesh.nodes[&1].services().waiting_requests(mesh.now);
+            waiting.any(|it| it.caller.is_none())
+        };
+        mesh.send_frames(1, REQUESTER, &[b"x"]);
+        mesh.pass(waited);
+        mesh.input(1, Input::ClientClosed(REQUESTER));
+        mesh.pass(seconds(100));
+        assert_eq!(is_given_up(&mesh), is_reported);
+        mesh.pass(seconds(30));
+        assert!(!is_given_up(&mesh));
+    }
 }
 
 #[test]
