@@ -110,7 +110,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
         key: remote.key,
         server_key: remote.server_key,
         denied: BTreeMap::new(),
-        wildcard: None,
+        wildcards: Vec::new(),
     };
     let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(driver, &info.kind));
     let pipe = pipe.within(&driver.sealed);

@@ -40,8 +40,8 @@ pub struct ClientInfo {
     pub rule: Option<Arc<ClientRule>>,
     /// Requests that were refused for lack of a permission.
     pub denied: BTreeMap<Right, Denied>,
-    /// Its last subscription that looks like a pattern of NATS or MQTT.
-    pub wildcard: Option<Box<[u8]>>,
+    /// A few of its subscriptions that look like patterns of NATS or MQTT.
+    pub wildcards: Vec<Box<[u8]>>,
 }
 
 /// Refused requests of a client that lack the same permission.

@@ -59,7 +59,7 @@ impl Driver {
     /// One of the subscriptions that end with a wildcard.
     pub fn wildcard(&self) -> Option<Wildcard> {
         self.clients.borrow().values().find_map(|client| {
-            let hint = zmesh_core::text::wildcard_hint(client.wildcard.as_ref()?)?;
+            let hint = zmesh_core::text::wildcard_hint(client.wildcards.first()?)?;
             let client = match &client.program {
                 Some(program) => format!("{} at {}", program.name, client.peer),
                 None => client.peer.to_string(),

@@ -24,6 +24,10 @@ const MANY_RECORDS: u64 = 64;
 /// The size of such a read. The origin needs some milliseconds for it.
 const BACKLOG_BYTES: usize = 2 << 20;
 
+/// A finding names one pattern, so a few short ones for each connection are enough.
+const MAX_WILDCARDS: usize = 8;
+const MAX_WILDCARD_BYTES: usize = 128;
+
 impl Session<'_> {
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
         self.answer_upload();
@@ -218,11 +222,13 @@ impl Session<'_> {
             prefix,
             [b'*' | b'>' | b'#'] | [.., b'.' | b'/', b'*' | b'>' | b'#']
         );
-        if is_pattern && let Some(client) = self.driver.clients.borrow_mut().get_mut(&self.id) {
-            if is_subscribed {
-                client.wildcard = Some(prefix.into());
-            } else {
-                client.wildcard.take_if(|it| **it == *prefix);
+        if is_pattern
+            && prefix.len() <= MAX_WILDCARD_BYTES
+            && let Some(client) = self.driver.clients.borrow_mut().get_mut(&self.id)
+        {
+            client.wildcards.retain(|it| **it != *prefix);
+            if is_subscribed && client.wildcards.len() < MAX_WILDCARDS {
+                client.wildcards.push(prefix.into());
             }
         }
     }
