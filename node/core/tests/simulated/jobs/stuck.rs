@@ -53,6 +53,23 @@ fn a_worker_that_ignores_the_time_limit_is_overdue_although_it_reports() {
 }
 
 #[test]
+fn a_long_warn_after_does_not_hide_a_worker_that_ignores_the_time_limit() {
+    let mut jobs = Jobs::with_rule(JobRule {
+        warn_after: Some(Time::from_secs(3600)),
+        time_limit: Some(Time::from_secs(10)),
+        ..JobRule::default()
+    });
+    jobs.push(QUEUE, &["hangs"]);
+    let worker = jobs.worker(jobs.third, "1");
+    let id = jobs.ids(worker).remove(0);
+    for (seconds, is_overdue) in [(70, false), (20, true)] {
+        report_progress(&mut jobs, worker, &id, seconds);
+        let job = jobs.stats().unwrap().longest_job.unwrap();
+        assert_eq!(job.is_overdue, is_overdue, "{job:?}");
+    }
+}
+
+#[test]
 fn tasks_that_wait_in_line_at_a_slow_worker_are_not_overdue() {
     let mut jobs = with_time_limit(None);
     jobs.push(QUEUE, &["slow"; 10]);
