@@ -373,6 +373,11 @@ impl Gossip {
         self.join.gone_seeds(&self.context)
     }
 
+    /// Whether each seed is a live member, or this node.
+    pub fn has_all_seeds(&self) -> bool {
+        self.join.has_all_seeds(&self.context)
+    }
+
     /// The hash of the view as it was last published, 0 before the first.
     pub fn view_hash(&self) -> u64 {
         self.context.view.hash()

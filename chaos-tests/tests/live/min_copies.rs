@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chaos_tests::live::mesh::settle;
 use chaos_tests::live::socket::{connect, receive, receive_data, subscriber};
+use chaos_tests::live::stored::StoredMesh;
 use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::web::Call;
 use chaos_tests::live::{Mesh, Node};
@@ -71,6 +73,41 @@ fn writes_are_acked_only_when_a_second_node_has_joined() {
     ];
     assert_eq!(Vec::from_iter(acks), expected);
     assert_eq!(next(&member)[1..], ["ORDER.1", "paid"]);
+}
+
+#[test]
+fn a_group_gets_what_two_new_disks_have_acked_before_its_own_disk_returned() {
+    let mut stored = StoredMesh::start(3, &FLAGS[..1]);
+    let subscribe = ["$zmesh.subscribe", "ORDER.", "billing", "10"];
+    let member = client(&stored.mesh.nodes[0], &[&subscribe]);
+    assert_eq!(next(&member)[0], "$zmesh.subscribed");
+    drop(member);
+    // These acks wait for the disks, which then have the group, too.
+    crate::disks::fill(&stored.mesh.nodes[0]);
+    stored.kill_all();
+
+    let seeds = Vec::from_iter(stored.mesh.nodes.iter().map(|it| it.gossip.clone()));
+    for index in [1, 2] {
+        std::fs::remove_dir_all(stored.folder(index)).unwrap();
+        let node = &mut stored.mesh.nodes[index];
+        node.options.seeds.clone_from(&seeds);
+        node.spawn_again();
+    }
+    stored.mesh.nodes[1..].iter_mut().for_each(Node::wait_ready);
+    settle(&[&stored.mesh.nodes[1], &stored.mesh.nodes[2]]);
+    let writers = [1, 2].map(|it| client(&stored.mesh.nodes[it], &[]));
+    let bodies = BTreeSet::from_iter((0..4).map(|it| it.to_string()));
+    for (body, writer) in bodies.iter().zip(writers.iter().cycle()) {
+        let publish = ["$zmesh.publish", body, "ORDER.1", body];
+        writer.send_multipart(publish, 0).unwrap();
+        assert_eq!(next(writer), ["$zmesh.published", body, "0"]);
+    }
+
+    stored.start_all([0]);
+    let member = client(&stored.mesh.nodes[0], &[&subscribe]);
+    let messages = std::iter::repeat_with(|| next(&member)).filter(|it| !it[0].starts_with('$'));
+    let delivered = messages.take(4).map(|it| it[2].clone());
+    assert_eq!(BTreeSet::from_iter(delivered), bodies);
 }
 
 #[test]

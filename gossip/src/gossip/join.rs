@@ -265,6 +265,12 @@ impl Join {
         gone.map(|seed| seed.address.clone()).collect()
     }
 
+    /// Whether a live member is behind each of the given seeds.
+    pub(super) fn has_all_seeds(&self, context: &Context) -> bool {
+        let mut given = self.seeds[..self.given].iter();
+        given.all(|seed| seed.has_me || seed.is_member(context))
+    }
+
     /// Another node has contacted this one. Until a seed has answered, it is asked like a seed,
     /// because the seeds may be down.
     pub(super) fn contacted(&mut self, context: &Context, address: &str) {

@@ -19,6 +19,12 @@ impl Core {
         self.base.absences.note_silent_seeds(seeds, now);
     }
 
+    /// Notes whether some seed has not been a member since this node's start. Call it after each
+    /// `Input::Topology`.
+    pub fn handle_lacking_seed(&mut self, lacks_seed: bool) {
+        self.base.absences.note_lacking_seed(lacks_seed);
+    }
+
     /// Stops waiting for the absent members whose data may be missing, and returns their names. If
     /// such a member returns later, its copies are still merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {

@@ -20,6 +20,11 @@ impl Core {
         // An absent disk may also be the only one that knows a group.
         let may_lack_groups = is_cut_off || !self.base.absences.disks().is_empty();
         router.count_unheard(&self.base.context.mesh, may_lack_groups, has_met_all);
+        let absences = &self.base.absences;
+        let knows_groups = has_met_all && !may_lack_groups && !absences.may_miss_mesh();
+        router.review_replay(knows_groups, |it| {
+            has_met_all || absences.brings_nothing(it)
+        });
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
         queues.note_presence(router.presence(), now);

@@ -26,6 +26,9 @@ const MOST_PREFIX_BYTES: usize = 64 << 20;
 /// The most bytes of messages that a node holds back for subscriptions that are moving to it.
 const MOST_MOVING_BYTES: usize = 256 << 20;
 
+/// The most bytes of acked messages that a starting node keeps for groups that it does not know yet.
+const MOST_REPLAY_BYTES: usize = 32 << 20;
+
 /// The fraction of the memory limit for each table.
 const KEYS_FRACTION: usize = 4;
 const RANGES_FRACTION: usize = 32;
@@ -35,6 +38,7 @@ const REPLIES_FRACTION: usize = 8;
 const PARTITIONS_FRACTION: usize = 8;
 const PREFIXES_FRACTION: usize = 8;
 const MOVING_FRACTION: usize = 8;
+const REPLAY_FRACTION: usize = 64;
 
 /// The budgets of a node with a certain memory limit.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,6 +125,12 @@ impl Budgets {
 
     pub(crate) fn moving_bytes(self) -> usize {
         MOST_MOVING_BYTES.min(self.part(MOVING_FRACTION))
+    }
+
+    /// This is at most half the budget for messages that their groups have not stored yet, so that all
+    /// copies fit in there at once.
+    pub(crate) fn replay_bytes(self) -> usize {
+        MOST_REPLAY_BYTES.min(self.part(REPLAY_FRACTION))
     }
 
     fn part(self, fraction: usize) -> usize {

@@ -11,6 +11,7 @@ mod emptied;
 mod evidence;
 mod history;
 mod lineage;
+mod newcomers;
 mod record;
 mod replaced;
 mod retiring;
@@ -68,6 +69,8 @@ pub struct Absences {
     /// The seed addresses that have not answered, and until when this node assumes that they have
     /// data that it lacks. The list is emptied when this node meets its first peer.
     seeds: Option<(Vec<String>, Time)>,
+    /// Whether some seed has not been a member since this node's start.
+    lacks_seed: bool,
     /// The members that this node's disk remembers from its last run, and that this node has not
     /// met since it started.
     unmet: BTreeSet<String>,
@@ -174,29 +177,14 @@ impl Absences {
         is_alone || far > near + 1 || mesh.is_unreachable()
     }
 
-    /// Whether this node has seeds or peers, but its disk knows nothing of a mesh.
-    pub(crate) fn is_newcomer(&self) -> bool {
-        let expects_mesh = self.has_silent_seeds() || self.live().next().is_some();
-        expects_mesh && !self.remembers_members
-    }
-
-    /// Whether several live peers have run without this node and without stored data, and have
-    /// never heard of it. They have taken themselves for a new mesh.
-    pub(crate) fn meets_new_mesh(&self, mesh: &Mesh) -> bool {
-        let is_new = |it: &&Process| {
-            let has_no_data = matches!(it.record.statement.stored, Stored::NoDisk | Stored::New);
-            it.was_running && it.is_heard && has_no_data
-        };
-        self.live().filter(is_new).count() > 1 && !self.knows_predecessor(mesh)
-    }
-
     fn has_silent_seeds(&self) -> bool {
         self.seeds.as_ref().is_some_and(|it| !it.0.is_empty())
     }
 
     /// Whether this node and all live peers have joined, and have caught up with each other.
     pub(crate) fn has_met_all(&self, mesh: &Mesh) -> bool {
-        let is_met = |id| mesh.is_linked(id) && mesh.has_agreed(id) || !mesh.is_live(id);
+        let has_caught_up = |id| mesh.has_agreed(id) && !mesh.is_restoring(id);
+        let is_met = |id| mesh.is_linked(id) && has_caught_up(id) || !mesh.is_live(id);
         (mesh.is_in_ring() || mesh.own_standby().is_some())
             && self
                 .live()

@@ -49,6 +49,11 @@ impl Mesh {
         self.review(now);
     }
 
+    /// Whether `peer` has said that it has yet to load its disk.
+    pub(super) fn is_restoring(&self, peer: Instance) -> bool {
+        self.contacts.get(&peer).is_some_and(|it| it.is_restoring)
+    }
+
     pub(super) fn review_news(&mut self, now: Time) {
         let (was_awaiting, is_in_ring) = (self.awaits_news(), self.is_in_ring());
         let is_away = self.was_away() || !is_in_ring;

@@ -201,6 +201,7 @@ impl Router {
         for client in named.take_released() {
             receiver.release(context, client);
         }
+        origin.replay_to_groups(context);
         origin.give_due(context, owner, receiver);
         self.send_accumulated();
         self.resume();

@@ -18,6 +18,7 @@ mod news;
 mod pages;
 mod parking;
 mod repairs;
+mod replay;
 mod replies;
 mod room;
 mod rules;

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use zmesh_gossip::{Member, Role};
+use zmesh_gossip::{Member, NodeId, Role};
+
+use super::view::Membership;
 
 /// How many commands may wait for the gossip thread. Further refused addresses and member records
 /// are dropped, because they will be reported again.
@@ -61,6 +63,8 @@ struct Marks {
     seeds: Mutex<Option<Vec<String>>>,
     leaving: AtomicBool,
     handed_on: AtomicBool,
+    /// The members that gossip knew when all seeds were first among them.
+    with_all_seeds: OnceLock<Vec<NodeId>>,
 }
 
 /// Commands since the last call.
@@ -148,6 +152,19 @@ impl GossipCommands {
     /// The mesh lacks no data of the dead process with this nonce.
     pub(crate) fn mark_replaced(&self, nonce: u64) {
         self.send(Command::Replaced(nonce));
+    }
+
+    /// All seeds are among the members of this snapshot, which is about to be published.
+    pub(super) fn note_all_seeds(&self, membership: &Membership) {
+        let ids = || membership.members.iter().map(|it| it.member.id).collect();
+        self.marks.with_all_seeds.get_or_init(ids);
+    }
+
+    /// Whether some seed had never been a member at the time of this snapshot.
+    pub(crate) fn lacks_seed(&self, membership: &Membership) -> bool {
+        let is_known = |id: &NodeId| membership.members.iter().any(|it| it.member.id == *id);
+        let members = self.marks.with_all_seeds.get();
+        !members.is_some_and(|it| it.iter().all(is_known))
     }
 
     /// An operator removes a member that has gone.

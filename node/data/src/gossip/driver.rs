@@ -389,6 +389,9 @@ impl Driver {
         self.published_at = now;
         self.next_publish = now + PUBLISH;
         let membership = Membership::of(&self.machine, self.view.clone(), self.joined);
+        if self.machine.has_all_seeds() {
+            self.commands.note_all_seeds(&membership);
+        }
         self.publish.send_replace(Arc::new(membership));
     }
 }

@@ -196,12 +196,15 @@ async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) 
     if views.wait_for(|it| it.membership.joined).await.is_err() {
         return;
     }
+    let mut lacks_seed = true;
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         driver.membership.replace(Arc::clone(&view.membership));
         let topology = view.topology(NodeId(driver.me.id));
         driver.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
         driver.handle_topology(topology);
+        lacks_seed = lacks_seed && driver.gossip.lacks_seed(&view.membership);
+        driver.input(|core, _| core.handle_lacking_seed(lacks_seed));
         for name in &view.membership.forgotten {
             driver.input(|core, now| core.forget_member(name, now));
         }

@@ -176,6 +176,11 @@ impl AckedPublishing {
         self.awaited.retain(|_, it| it.client != client);
     }
 
+    /// When the oldest message without an answer was published.
+    pub(crate) fn oldest(&self) -> Option<Time> {
+        self.awaited.values().map(|it| it.since).min()
+    }
+
     pub(crate) fn is_awaited(&self, receipt: Receipt) -> bool {
         self.awaited.contains_key(&receipt)
     }

@@ -7,6 +7,7 @@ mod backlog;
 mod guarded;
 mod newcomer;
 mod pacing;
+mod replay;
 mod storing;
 mod topic_counts;
 mod unheard;
@@ -21,6 +22,7 @@ pub(crate) use self::acked::Acked;
 pub(crate) use self::backlog::{Backlog, Waiting};
 pub(crate) use self::guarded::Guarded;
 use self::newcomer::Newcomer;
+use self::replay::Replay;
 pub(crate) use self::storing::Storing;
 pub use self::storing::Unreceived;
 pub(crate) use self::unheard::Unheard;
@@ -74,6 +76,7 @@ pub(crate) struct Origin {
     pub(crate) storing: Storing,
     pub(crate) unheard: Unheard,
     pub(crate) newcomer: Newcomer,
+    pub(crate) replay: Replay,
     /// Whether last values that ask for an ack are refused. Set when the whole mesh stops, because
     /// no node is left to own them.
     pub(crate) refuses_values: bool,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Router;
-use crate::mesh::{ClientId, Mesh, Time};
+use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
@@ -174,6 +174,18 @@ impl Router {
             missed.messages,
             missed.bytes as usize,
         );
+    }
+
+    /// Stops keeping copies of acked messages once this node `knows_groups`. Until then, `is_met`
+    /// tells whether a peer has announced all groups that it had before it met this node.
+    pub(crate) fn review_replay(&mut self, knows_groups: bool, is_met: impl Fn(Instance) -> bool) {
+        let (replay, mesh) = (&mut self.origin.replay, &self.context.mesh);
+        if knows_groups {
+            replay.end();
+        } else if !replay.is_over() {
+            let live = mesh.live().iter().copied();
+            replay.review_peers(live.filter(|it| !mesh.is_cut_off_from(*it)), is_met);
+        }
     }
 
     pub(crate) fn unheard(&mut self) -> &mut Unheard {

@@ -98,13 +98,20 @@ impl Router {
         context.publishers.undone() + context.clients.memory().bytes()
     }
 
-    pub(crate) fn tables(&self) -> [Usage; 2] {
+    pub(crate) fn tables(&self) -> [Usage; 3] {
         let (budgets, moving) = (self.context.budgets, self.context.gates.held_bytes());
         let prefixes = self.subscriptions.interest().bytes();
         [
             Usage::new("prefixes", prefixes, budgets.prefix_bytes()),
             Usage::new("moving_subscribers", moving, budgets.moving_bytes()),
+            Usage::new("replay", self.origin.replay.bytes(), budgets.replay_bytes()),
         ]
+    }
+
+    /// For how long the oldest acked message has waited for its ack.
+    pub fn longest_ack(&self, now: Time) -> Time {
+        let since = self.origin.in_flight.acked.oldest();
+        now.saturating_sub(since.unwrap_or(now))
     }
 
     /// The busiest topics of this node's publishers, the busiest first; at most 20.

@@ -258,6 +258,10 @@ fn the_wait_for_the_groups_ends_with_a_timeout_or_a_drain() {
         stored.send(node, &["$zmesh.publish", "1", "a", "x"]);
         let undone = |it: &Stored| it.mesh.nodes[&node].router().stats().undone_bytes;
         assert!(undone(&stored) > 0);
+        let age = stored.mesh.nodes[&node]
+            .router()
+            .longest_ack(stored.mesh.now);
+        assert!(!age.is_zero());
         match drains {
             true => stored.mesh.input(node, Input::Leaving),
             false => stored.pass(30),

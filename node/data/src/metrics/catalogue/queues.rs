@@ -130,8 +130,9 @@ pub const MOVE_LEFT: Metric = gauge(
 pub const OLDEST: Metric = gauge(
     "zmesh_oldest_seconds",
     &["place"],
-    "The age of the oldest item at a place, or 0: a task in flight (job), a request at an \
-     endpoint that awaits its reply (request), a task that keeps failing (retry), a message \
-     behind a failing one in a sticky group (sticky_topic), or a message in a subscriber's buffer \
-     (subscriber). For uncommitted tasks (push), it is the time since their queue's last commit.",
+    "The age of the oldest item at a place, or 0: a published message that awaits its ack (ack), \
+     a task in flight (job), a request at an endpoint that awaits its reply (request), a task \
+     that keeps failing (retry), a message behind a failing one in a sticky group (sticky_topic), \
+     or a message in a subscriber's buffer (subscriber). For uncommitted tasks (push), it is the \
+     time since their queue's last commit.",
 );

@@ -72,18 +72,18 @@ impl Origin {
         };
         let is_held = self.newcomer.holds(context);
         let needs_receiver = !is_value && !is_stored && !client.is_internal();
-        if is_held {
-            groups.clear();
-        } else {
-            self.unheard.note(&topic, topic.len() + rest.len());
-            if needs_receiver && groups.is_empty() {
-                self.check_receivers(context, &topic);
-            }
-        }
         let Segment { bytes, .. } = match is_stored {
             true => system::stored(key, &topic, &rest),
             false => system::acked(key, &topic, &rest),
         };
+        if is_held {
+            groups.clear();
+        } else {
+            self.note_acked(context, &topic, &bytes, &groups);
+            if needs_receiver && groups.is_empty() {
+                self.check_receivers(context, &topic);
+            }
+        }
         let mut awaited = Awaited::new(client, id, groups.len() as u32, context.now);
         if is_stored {
             groups.push(Bytes::from_static(MESSAGES_OUTBOX));
@@ -105,7 +105,7 @@ impl Origin {
         };
         let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
         self.end_buffer(context, owner, receiver, &bytes);
-        send_to_groups(context, groups, &bytes, receipt);
+        send_to_groups(context, groups, &bytes, Some(receipt));
         if is_held {
             let held = Held::new(client, receipt, &topic, bytes, needs_receiver);
             self.newcomer.hold(context, held);
@@ -228,7 +228,7 @@ pub(super) fn send_to_groups(
     context: &mut Context,
     queues: Vec<Bytes>,
     body: &Bytes,
-    receipt: Receipt,
+    receipt: Option<Receipt>,
 ) {
     if queues.is_empty() {
         return;
@@ -236,7 +236,7 @@ pub(super) fn send_to_groups(
     let grouped = queues.into_iter().map(|queue| Grouped {
         queue,
         body: body.clone(),
-        receipt: Some(receipt),
+        receipt,
         publisher: None,
     });
     let output = Output::Grouped(grouped.collect());

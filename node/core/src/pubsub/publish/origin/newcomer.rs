@@ -2,7 +2,8 @@
 //! while its seeds are down or starting.
 //!
 //! Such a node cannot tell whether a group wants a message. With `min-copies = 2`, it therefore
-//! acks none until the members have told it their groups. Its own subscribers do not wait.
+//! acks none until the members have told it their groups. Its own subscribers get the messages
+//! until the publisher's budget is used up.
 
 use std::collections::VecDeque;
 
@@ -106,9 +107,7 @@ impl Origin {
 
     fn release(&mut self, context: &mut Context, message: &Held) {
         let groups = self.groups.queues_of(&context.nodes, &message.topic);
-        if self.newcomer.is_new {
-            self.unheard.note(&message.topic, message.body.len());
-        }
+        self.note_acked(context, &message.topic, &message.body, &groups);
         if message.needs_receiver && groups.is_empty() {
             self.check_receivers(context, &message.topic);
         }
@@ -116,6 +115,6 @@ impl Origin {
         let acked = &mut self.in_flight.acked;
         acked.add_groups(message.receipt, groups.len() as u32);
         acked.handle_group_has(context, message.receipt, None);
-        send_to_groups(context, groups, &message.body, message.receipt);
+        send_to_groups(context, groups, &message.body, Some(message.receipt));
     }
 }

@@ -45,6 +45,12 @@ impl TopicCounts {
         self.shorten(self.shortened_by);
     }
 
+    /// Adds a topic without counting a message.
+    pub(super) fn note_topic(&mut self, topic: &[u8]) {
+        self.add(topic, 0, 0);
+        self.shorten(self.shortened_by);
+    }
+
     pub(super) fn absorb(&mut self, other: &Self) {
         for (topic, amount) in &other.topics {
             self.add(topic, amount.messages, amount.bytes as usize);

@@ -59,6 +59,22 @@ impl Unheard {
         }
     }
 
+    /// Notes the topic of a message that later groups still get from a copy. It counts only after a
+    /// restart, which loses the copy.
+    pub(super) fn note_copied(&mut self, topic: &[u8]) {
+        if self.is_cut_off {
+            self.acked.note_topic(topic);
+            self.stored.take_if(|it| !it.covers(topic));
+        }
+    }
+
+    /// Counts a message whose copy has made room for later ones.
+    pub(super) fn note_evicted(&mut self, topic: &[u8], bytes: usize) {
+        if !self.acked.is_empty() {
+            self.acked.note(topic, bytes);
+        }
+    }
+
     /// Returns how many of the messages acked during a cut were missed by groups that this node has
     /// only now heard of. Counting ends when this node `has_met_all` members, and so knows all
     /// groups.
