@@ -61,6 +61,25 @@ def a_failing_message_holds_up_its_topic(play: Play) -> None:
         member.send("$zmesh.done", task)
 
 
+@scene("queue_without_workers")
+def a_queue_has_a_worker_until_the_last_job_ends(play: Play) -> None:
+    a = play.single(work_queue=[{"name": "jobs", "time": "1h"}])
+    worker, pusher = play.peer(a), play.peer(a)
+    with play.watch("queue_without_workers", a) as finding:
+        worker.send("$zmesh.work", "jobs", "1")
+        lab.until("the worker", lambda: a.find("queues", "jobs").get("workers"))
+        for body in ["long", "waiting"]:
+            pusher.push("jobs", body)
+        task, _ = worker.receive()
+        worker.send("$zmesh.unwork", "jobs")
+        lab.until("its stop", lambda: not a.find("queues", "jobs")["workers"])
+        lab.until("its job", lambda: a.find("queues", "jobs")["longest_job"])
+        assert listed(play, a) == set()
+        worker.send("$zmesh.done", task)
+        finding.appears("jobs")
+        play.run(a, "queue", "purge", "jobs")
+
+
 @scene("task_failing", seconds=15)
 def a_bad_task_keeps_failing_among_good_ones(play: Play) -> None:
     rule = {"name": "jobs", "attempts": 100, "retry-delay": "100ms", "warn-after": "2s"}

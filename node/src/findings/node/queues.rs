@@ -77,6 +77,8 @@ fn is_outbox(facts: Facts, queue: &Queue) -> bool {
 
 fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
     let name = &queue.name;
+    // After its node's restart, a busy worker registers again only when its job has ended.
+    let has_workers = queue.staff.workers > 0 || queue.longest_job.is_some();
     Some(if queue.paused {
         QUEUE_PAUSED.found(name, format!("queue {name} is paused"))
     } else if is_outbox || queue.moving_away {
@@ -84,7 +86,7 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
     } else if let Some(seconds) = queue.outage_for_seconds {
         let text = format!("all tasks of {name} have failed for {}", duration(seconds));
         QUEUE_OUTAGE.found(name, text)
-    } else if queue.ready > 0 && queue.staff.workers == 0 {
+    } else if queue.ready > 0 && !has_workers {
         // The operator expects such a wait, as for a worker from cron.
         if queue.warn_after_seconds.is_some() && !queue.behind {
             return None;
