@@ -173,6 +173,8 @@ impl Storage {
         if !matches!(self.phase, Phase::Notified) {
             return None;
         }
+        // An ack must not overtake the groups that existed before it.
+        self.groups.update(&mut patterns.router, self.is_leaving);
         let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
         self.members.note_batch();
         patterns.queues.note_batch();
