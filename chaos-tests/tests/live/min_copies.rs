@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chaos_tests::live::mesh::settle;
+use chaos_tests::live::options::own_host;
 use chaos_tests::live::socket::{connect, receive, receive_data, subscriber};
 use chaos_tests::live::stored::StoredMesh;
 use chaos_tests::live::wait::{self, TIMEOUT};
@@ -108,6 +109,31 @@ fn a_group_gets_what_two_new_disks_have_acked_before_its_own_disk_returned() {
     let messages = std::iter::repeat_with(|| next(&member)).filter(|it| !it[0].starts_with('$'));
     let delivered = messages.take(4).map(|it| it[2].clone());
     assert_eq!(BTreeSet::from_iter(delivered), bodies);
+}
+
+#[test]
+fn a_restart_gives_a_new_group_no_earlier_messages_while_a_seed_is_down() {
+    let stale_seed = format!("--seed={}:1", own_host());
+    let mut stored = StoredMesh::start(2, &[FLAGS[0], &stale_seed]);
+    let writer = client(&stored.mesh.nodes[0], &[]);
+    let publish = |body: &str| {
+        let frames = ["$zmesh.publish", body, "ORDER.1", body];
+        writer.send_multipart(frames, 0).unwrap();
+        assert_eq!(next(&writer)[0], "$zmesh.published");
+    };
+    publish("earlier");
+    let subscribe = ["$zmesh.subscribe", "ORDER.", "billing", "10"];
+    let join = |node: &Node| {
+        let member = client(node, &[&subscribe]);
+        assert_eq!(next(&member)[0], "$zmesh.subscribed");
+        member
+    };
+    drop(join(&stored.mesh.nodes[1]));
+    stored.start_all([1]);
+
+    let member = join(&stored.mesh.nodes[1]);
+    publish("later");
+    assert_eq!(next(&member)[2], "later");
 }
 
 #[test]

@@ -27,7 +27,7 @@ use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
 pub use self::absences::{Absences, Attestation, Copies, Coverage, History, Record, Stored};
-pub(crate) use self::absences::{Evidence, Holdings};
+pub(crate) use self::absences::{Acquaintance, Evidence, Holdings};
 use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance};

@@ -20,14 +20,24 @@ impl Core {
         // An absent disk may also be the only one that knows a group.
         let may_lack_groups = is_cut_off || !self.base.absences.disks().is_empty();
         router.count_unheard(&self.base.context.mesh, may_lack_groups, has_met_all);
-        let absences = &self.base.absences;
-        let knows_groups = has_met_all && !may_lack_groups && !absences.may_miss_mesh();
-        router.review_replay(knows_groups, |it| {
-            has_met_all || absences.brings_nothing(it)
-        });
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
         queues.note_presence(router.presence(), now);
+
+        if has_met_all && !may_lack_groups && !self.base.absences.may_miss_mesh() {
+            router.replay().end();
+        } else if has_met_all && !router.replay().is_over() {
+            self.base.absences.note_all_met();
+        }
+        self.review_acquaintances();
+    }
+
+    /// Tells a starting node's replay which peers can still bring groups that it has missed.
+    pub(super) fn review_acquaintances(&mut self) {
+        let replay = self.base.patterns.router.replay();
+        if !replay.is_over() {
+            replay.set_peers(self.base.absences.acquaintances());
+        }
     }
 
     pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {

@@ -88,6 +88,7 @@ impl Core {
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.review_absences();
         self.review_barriers();
+        self.review_acquaintances();
         for (rules, positions) in gossiped {
             let mut notes = RuleNotes::default();
             notes.positions.push(positions);

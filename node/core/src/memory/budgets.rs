@@ -26,7 +26,7 @@ const MOST_PREFIX_BYTES: usize = 64 << 20;
 /// The most bytes of messages that a node holds back for subscriptions that are moving to it.
 const MOST_MOVING_BYTES: usize = 256 << 20;
 
-/// The most bytes of acked messages that a starting node keeps for groups that it does not know yet.
+/// The most bytes of acked messages that a starting node keeps for groups that it may not know.
 const MOST_REPLAY_BYTES: usize = 32 << 20;
 
 /// The fraction of the memory limit for each table.
@@ -127,10 +127,14 @@ impl Budgets {
         MOST_MOVING_BYTES.min(self.part(MOVING_FRACTION))
     }
 
-    /// This is at most half the budget for messages that their groups have not stored yet, so that all
-    /// copies fit in there at once.
     pub(crate) fn replay_bytes(self) -> usize {
         MOST_REPLAY_BYTES.min(self.part(REPLAY_FRACTION))
+    }
+
+    /// The bytes that a replay passes to all its groups together. They fit into the budget for the
+    /// messages that their groups have not stored yet.
+    pub(crate) fn replayed_bytes(self) -> usize {
+        2 * self.replay_bytes()
     }
 
     fn part(self, fraction: usize) -> usize {

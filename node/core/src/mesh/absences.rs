@@ -29,6 +29,7 @@ use self::emptied::Cut;
 pub use self::evidence::Attestation;
 pub(crate) use self::evidence::Evidence;
 pub use self::history::{History, Stored};
+pub(crate) use self::newcomers::Acquaintance;
 pub use self::record::Record;
 use self::replaced::Replaced;
 use self::roster::Roster;
@@ -71,6 +72,8 @@ pub struct Absences {
     seeds: Option<(Vec<String>, Time)>,
     /// Whether some seed has not been a member since this node's start.
     lacks_seed: bool,
+    /// The members that have told this node their groups, while it might have lacked some.
+    met: BTreeSet<String>,
     /// The members that this node's disk remembers from its last run, and that this node has not
     /// met since it started.
     unmet: BTreeSet<String>,

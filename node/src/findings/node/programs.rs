@@ -1,5 +1,6 @@
 //! The findings about the clients of a node, their requests, and its endpoints.
 
+use zmesh_core::pubsub::DropReason;
 use zmesh_core::services::{Failing, Trouble, WaitingRequest};
 use zmesh_core::text;
 use zmesh_core::wire::services::Code;
@@ -141,6 +142,10 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
     } = recent;
     let messages = counted(*count, "message");
     let (what, remedy) = match counter.cause {
+        Cause::Message(DropReason::InterestUnknown) => (
+            format!("has dropped {messages} (interest_unknown, possibly more)"),
+            "the runbook explains each reason under ZmeshDrops",
+        ),
         Cause::Message(reason) => (
             format!("has dropped {messages} ({})", reason.name()),
             "the runbook explains each reason under ZmeshDrops",

@@ -1,7 +1,18 @@
-//! Recognizes nodes that have started without any memory of the mesh. They cannot know its groups.
+//! Tells whether a starting node may lack groups of its mesh, and which peers can bring them.
 
-use super::{Absences, Process, Stored};
+use std::collections::BTreeMap;
+
+use super::{Absences, MAX_REMEMBERED, Process, Stored};
 use crate::mesh::{Instance, Mesh};
+
+/// Why a peer's groups may be newer than this node's start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Acquaintance {
+    /// Its member has already told this node all its groups, possibly before a restart.
+    Met,
+    /// This node has seen it start, so only its disk can have earlier groups.
+    Starting,
+}
 
 impl Absences {
     /// Whether this node has seeds or peers, but its disk knows nothing of a mesh.
@@ -10,16 +21,27 @@ impl Absences {
         expects_mesh && !self.remembers_members
     }
 
-    /// Whether no running node remembers a mesh, although one may exist at a seed that is down.
+    /// Whether all running nodes have started without data, and a seed that may have some is down.
     pub(crate) fn may_miss_mesh(&self) -> bool {
         self.lacks_seed && !self.remembers_members && self.live().all(Process::is_blank)
     }
 
-    /// Whether `peer` has started beside this node without stored data, so that it brings no groups.
-    pub(crate) fn brings_nothing(&self, peer: Instance) -> bool {
-        self.processes.get(&peer).is_some_and(|it| {
-            it.is_heard && it.is_listed && it.is_blank() && !it.was_running && !it.is_returning
-        })
+    /// Notes that all live peers have told this node their groups.
+    pub(crate) fn note_all_met(&mut self) {
+        let live = self.processes.values().filter(|it| it.away.is_none());
+        let room = MAX_REMEMBERED.saturating_sub(self.met.len());
+        let names = live.map(|it| it.record.name().to_owned());
+        self.met.extend(names.take(room));
+    }
+
+    /// Leaves out the peers that may have run without this node, and that it has not met yet.
+    pub(crate) fn acquaintances(&self) -> BTreeMap<Instance, Acquaintance> {
+        let of = |process: &Process| match self.met.contains(process.record.name()) {
+            true => Some(Acquaintance::Met),
+            false => (process.is_listed && !process.was_running).then_some(Acquaintance::Starting),
+        };
+        let all = self.processes.iter();
+        all.filter_map(|(id, it)| Some((*id, of(it)?))).collect()
     }
 
     /// Whether several live peers have run without this node and without stored data, and have

@@ -22,7 +22,7 @@ pub(crate) use self::acked::Acked;
 pub(crate) use self::backlog::{Backlog, Waiting};
 pub(crate) use self::guarded::Guarded;
 use self::newcomer::Newcomer;
-use self::replay::Replay;
+pub(crate) use self::replay::Replay;
 pub(crate) use self::storing::Storing;
 pub use self::storing::Unreceived;
 pub(crate) use self::unheard::Unheard;
@@ -142,6 +142,7 @@ impl Origin {
         } else if !self.ordered.is_empty() {
             self.send_gathered(context, owner, receiver, client, chunk, spans);
         }
+        self.replay.note_unacked(spans.len());
         let mut grouped = self.groups.share_out(&context.nodes, chunk, spans);
         if !grouped.is_empty() {
             pacing::name_publisher(context, client, &mut grouped);

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Router;
-use crate::mesh::{ClientId, Instance, Mesh, Time};
+use crate::mesh::{ClientId, Mesh, Time};
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
 use crate::pubsub::interest::absent::{Departure, Orphan, has_credit, no_credit_mark};
 use crate::pubsub::interest::expired::{EXPIRED, announcement, name_in};
 use crate::pubsub::interest::groups::departure;
-use crate::pubsub::publish::origin::Unheard;
+use crate::pubsub::publish::origin::{Replay, Unheard};
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
 use crate::wire::edges::MAX_GROUPS;
@@ -176,16 +176,8 @@ impl Router {
         );
     }
 
-    /// Stops keeping copies of acked messages once this node `knows_groups`. Until then, `is_met`
-    /// tells whether a peer has announced all groups that it had before it met this node.
-    pub(crate) fn review_replay(&mut self, knows_groups: bool, is_met: impl Fn(Instance) -> bool) {
-        let (replay, mesh) = (&mut self.origin.replay, &self.context.mesh);
-        if knows_groups {
-            replay.end();
-        } else if !replay.is_over() {
-            let live = mesh.live().iter().copied();
-            replay.review_peers(live.filter(|it| !mesh.is_cut_off_from(*it)), is_met);
-        }
+    pub(crate) fn replay(&mut self) -> &mut Replay {
+        &mut self.origin.replay
     }
 
     pub(crate) fn unheard(&mut self) -> &mut Unheard {

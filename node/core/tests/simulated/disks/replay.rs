@@ -102,14 +102,33 @@ fn a_group_gets_the_messages_from_before_its_consumer_joined_an_outdated_node() 
 }
 
 #[test]
-fn a_new_group_gets_no_earlier_messages() {
+fn a_group_that_begins_at_a_met_peer_gets_no_earlier_messages_but_reports_them() {
     let (mut stored, disks) = Stored::with_outdated_disk();
     let node = stored.start_all(vec![disks.outdated, Table::new()]);
     stored.publish(node, "a", "1");
     let peer = *stored.mesh.ids().last().unwrap();
     assert_eq!(stored.backlog(peer, "a", "audit"), [""; 0]);
     stored.pass(3);
-    assert_eq!((stored.read(peer).len(), stored.missed(node)), (0, 0));
+    // An absent disk may know the group.
+    assert_eq!((stored.read(peer).len(), stored.missed(node)), (0, 1));
+}
+
+#[test]
+fn unacked_messages_count_as_missed_only_if_a_group_was_unknown() {
+    for (is_outdated, missed) in [(true, 2), (false, 0)] {
+        let (mut stored, disks) = Stored::with_outdated_disk();
+        let first = match is_outdated {
+            true => disks.outdated,
+            false => disks.current.clone(),
+        };
+        let (node, publisher) = (stored.start_all(vec![first]), ClientId(2));
+        stored.mesh.open(node, publisher, ClientKind::Publisher);
+        for body in [b"1", b"2"] {
+            stored.mesh.send_frames(node, publisher, &[b"a", body]);
+        }
+        stored.start(disks.current);
+        assert_eq!(stored.missed(node), missed);
+    }
 }
 
 #[test]
@@ -128,15 +147,24 @@ fn the_copies_are_freed_when_the_node_knows_all_groups() {
 
 #[test]
 fn the_messages_beyond_the_budget_count_as_missed() {
-    let (mut stored, disks) = Stored::with_outdated_disk();
-    let node = stored.start_all(vec![disks.outdated]);
-    stored.mesh.input(node, Input::Memory(Some(64 << 20)));
-    let body = "x".repeat(100_000);
-    for id in 0..15 {
-        stored.send(node, &["$zmesh.publish", &id.to_string(), "a", &body]);
-        assert!(stored.copied_bytes(node) <= 1 << 20);
+    for (further_groups, delivered) in [(0, 10), (3, 5)] {
+        let (mut stored, mut disks) = Stored::with_outdated_disk();
+        let current = stored.start_all(vec![disks.current]);
+        for group in 0..further_groups {
+            stored.backlog(current, "a", &format!("group{group}"));
+        }
+        stored.send(current, &["$zmesh.push", "2", "jobs", "x"]);
+        disks.current = stored.kill(current);
+
+        let node = stored.start_all(vec![disks.outdated]);
+        stored.mesh.input(node, Input::Memory(Some(64 << 20)));
+        let body = "x".repeat(100_000);
+        for id in 0..15 {
+            stored.send(node, &["$zmesh.publish", &id.to_string(), "a", &body]);
+            assert!(stored.copied_bytes(node) <= 1 << 20);
+        }
+        let returned = stored.start(disks.current);
+        assert_eq!(stored.backlog(returned, "a", "shipping").len(), delivered);
+        assert_eq!(stored.missed(node), 15 - delivered as u64);
     }
-    let returned = stored.start(disks.current);
-    let delivered = stored.backlog(returned, "a", "shipping").len();
-    assert_eq!((delivered, stored.missed(node)), (10, 5));
 }

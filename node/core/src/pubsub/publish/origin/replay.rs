@@ -4,17 +4,19 @@
 //! A node's disk lacks the groups that began while the node was down. If the other disks are away,
 //! the node must still ack ordinary messages, and cannot tell that a group wants them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
 use super::Origin;
 use super::acked::send_to_groups;
 use crate::memory::compact;
-use crate::mesh::Instance;
+use crate::mesh::{Acquaintance, Instance};
 use crate::names::groups::{GROUP, is_nameless, parts};
+use crate::peers::Slot;
+use crate::pubsub::DropReason;
 use crate::pubsub::context::Context;
-use crate::pubsub::interest::absent::has_credit;
+use crate::pubsub::interest::absent::{Departure, has_credit};
 
 /// The memory of an allocation, in addition to its content.
 const ALLOCATION_BYTES: usize = 32;
@@ -28,11 +30,13 @@ pub(crate) struct Replay {
     is_over: bool,
     messages: VecDeque<Copied>,
     bytes: usize,
-    /// The live peers whose earlier groups this node knows. Any further group of theirs is new, and
-    /// gets no earlier messages.
-    met: BTreeSet<Instance>,
-    /// The queues that have got their copies.
+    /// The peers of which some groups, or all, are known to be new. These get no earlier messages.
+    peers: BTreeMap<Instance, Acquaintance>,
+    /// The queues of all groups at the last search, and those of them that have got their copies.
+    known: BTreeSet<Vec<u8>>,
     served: BTreeSet<Vec<u8>>,
+    /// The messages without an ack, which get no copies: a burst would push out the others.
+    unacked_messages: u64,
     /// The version of the index of all nodes' subscriptions at the last search for groups.
     version: u64,
 }
@@ -43,6 +47,8 @@ struct Copied {
     body: Bytes,
     /// The queues that have got the message.
     queues: Vec<Bytes>,
+    /// Whether `Unheard` would count the message as missed by a further group.
+    is_counted: bool,
 }
 
 impl Copied {
@@ -76,32 +82,65 @@ impl Replay {
         };
     }
 
-    /// Keeps those of the `live` peers that were met before, and adds those that `is_met` accepts.
-    pub(crate) fn review_peers(
-        &mut self,
-        live: impl Iterator<Item = Instance>,
-        is_met: impl Fn(Instance) -> bool,
-    ) {
-        let met = live.filter(|it| self.met.contains(it) || is_met(*it));
-        self.met = met.collect();
+    fn evict(&mut self, context: &Context) {
+        while self.bytes > context.budgets.replay_bytes()
+            && let Some(oldest) = self.messages.pop_front()
+        {
+            self.bytes -= oldest.cost();
+        }
+    }
+
+    pub(super) fn note_unacked(&mut self, messages: usize) {
+        self.unacked_messages += messages as u64;
+    }
+
+    pub(crate) fn set_peers(&mut self, peers: BTreeMap<Instance, Acquaintance>) {
+        self.peers = peers;
+    }
+
+    fn has_met_peers(&self, context: &Context) -> bool {
+        let mut peers = context.peers.iter();
+        peers.all(|it| self.peers.get(&it.instance()) == Some(&Acquaintance::Met))
+    }
+
+    /// Whether the peer in `slot`, which announces the group `name`, has had it before they met.
+    fn has_brought(&self, context: &Context, slot: Slot, name: &[u8]) -> bool {
+        let Some(peer) = context.peers.get(slot) else {
+            return false;
+        };
+        let is_absent = |how: Departure| context.nodes.ids_of(&how.mark(name)).contains(&slot);
+        match self.peers.get(&peer.instance()) {
+            Some(Acquaintance::Met) => false,
+            // A disk restores its groups without their clients.
+            Some(Acquaintance::Starting) => {
+                is_absent(Departure::Disconnected) || is_absent(Departure::Unsubscribed)
+            }
+            None => true,
+        }
     }
 
     /// The queues of the groups that peers have brought with them since the last call. Only groups
-    /// whose clients ack get copies.
-    fn take_brought(&mut self, context: &Context) -> BTreeSet<Vec<u8>> {
+    /// whose clients ack get copies. If one of them was unknown, it may have missed the unacked
+    /// messages, which are then counted.
+    fn take_brought(&mut self, context: &mut Context) -> BTreeSet<Vec<u8>> {
         let nodes = &context.nodes;
-        let is_brought = |name: &[u8]| {
-            let slots = nodes.ids_of(name).iter();
-            let mut peers = slots.filter_map(|it| context.peers.get(*it));
-            peers.any(|it| !self.met.contains(&it.instance()))
-        };
         let all = BTreeSet::from_iter(nodes.beginning_with(GROUP));
         self.served.retain(|it| all.contains(it));
 
+        let is_brought = |name: &[u8]| {
+            let mut slots = nodes.ids_of(name).iter();
+            slots.any(|it| self.has_brought(context, *it, name))
+        };
         let unserved = all.difference(&self.served);
         let brought = unserved.filter(|it| has_credit(nodes, it) && !is_nameless(it));
         let brought = BTreeSet::from_iter(brought.filter(|it| is_brought(it)).cloned());
         self.served.extend(brought.iter().cloned());
+
+        if !brought.is_subset(&self.known) {
+            let missed = std::mem::take(&mut self.unacked_messages);
+            context.stats.drop(DropReason::InterestUnknown, missed, 0);
+        }
+        self.known = all;
         brought
     }
 }
@@ -115,35 +154,26 @@ impl Origin {
         body: &Bytes,
         queues: &[Bytes],
     ) {
+        let is_counted = self.unheard.note(topic, body.len());
         if self.replay.is_over {
-            return self.unheard.note(topic, body.len());
+            return;
         }
-        self.unheard.note_copied(topic);
         let message = Copied {
             topic: topic.into(),
             body: compact(body),
             queues: queues.to_vec(),
+            is_counted,
         };
         self.replay.bytes += message.cost();
         self.replay.messages.push_back(message);
-        self.evict_copies(context);
-    }
-
-    fn evict_copies(&mut self, context: &Context) {
-        let replay = &mut self.replay;
-        while replay.bytes > context.budgets.replay_bytes()
-            && let Some(oldest) = replay.messages.pop_front()
-        {
-            replay.bytes -= oldest.cost();
-            self.unheard.note_evicted(&oldest.topic, oldest.body.len());
-        }
+        self.replay.evict(context);
     }
 
     /// Gives the copies to the groups that peers have brought. Call it after each change of the
     /// peers' subscriptions, so that no later message overtakes them.
     pub(crate) fn replay_to_groups(&mut self, context: &mut Context) {
         let (replay, version) = (&mut self.replay, context.nodes.changes());
-        if replay.messages.is_empty() || replay.version == version {
+        if replay.is_over || replay.version == version || replay.has_met_peers(context) {
             return;
         }
         replay.version = version;
@@ -152,13 +182,30 @@ impl Origin {
             return;
         }
 
-        for message in &mut replay.messages {
+        // Each group gets its own copy. If not all of these fit, the oldest are left out.
+        let mut room = context.budgets.replayed_bytes();
+        let mut replayed = Vec::new();
+        for message in replay.messages.iter_mut().rev() {
             let mut queues = self.groups.queues_of(&context.nodes, &message.topic);
             queues.retain(|it| brought.contains(&it[..]) && !message.has_reached(it));
+            if queues.is_empty() {
+                continue;
+            }
+            let Some(left) = room.checked_sub(queues.len() * message.cost()) else {
+                break;
+            };
+            room = left;
+            if std::mem::take(&mut message.is_counted) {
+                self.unheard
+                    .note_replayed(&message.topic, message.body.len());
+            }
             message.queues.extend_from_slice(&queues);
             replay.bytes += size_of_val(&queues[..]);
-            send_to_groups(context, queues, &message.body, None);
+            replayed.push((queues, message.body.clone()));
         }
-        self.evict_copies(context);
+        for (queues, body) in replayed.into_iter().rev() {
+            send_to_groups(context, queues, &body, None);
+        }
+        replay.evict(context);
     }
 }

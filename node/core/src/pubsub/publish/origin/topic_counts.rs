@@ -45,10 +45,13 @@ impl TopicCounts {
         self.shorten(self.shortened_by);
     }
 
-    /// Adds a topic without counting a message.
-    pub(super) fn note_topic(&mut self, topic: &[u8]) {
-        self.add(topic, 0, 0);
-        self.shorten(self.shortened_by);
+    /// Counts one message less. Its topic stays listed.
+    pub(super) fn subtract(&mut self, topic: &[u8], bytes: usize) {
+        let key = &topic[..topic.len().min(self.longest())];
+        if let Some(amount) = self.topics.get_mut(key) {
+            amount.messages = amount.messages.saturating_sub(1);
+            amount.bytes = amount.bytes.saturating_sub(bytes as u64);
+        }
     }
 
     pub(super) fn absorb(&mut self, other: &Self) {

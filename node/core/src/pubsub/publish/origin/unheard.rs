@@ -52,27 +52,18 @@ pub(crate) struct Unheard {
 }
 
 impl Unheard {
-    pub(super) fn note(&mut self, topic: &[u8], bytes: usize) {
+    /// Returns whether it has counted the message.
+    pub(super) fn note(&mut self, topic: &[u8], bytes: usize) -> bool {
         if self.is_cut_off {
             self.acked.note(topic, bytes);
             self.stored.take_if(|it| !it.covers(topic));
         }
+        self.is_cut_off
     }
 
-    /// Notes the topic of a message that later groups still get from a copy. It counts only after a
-    /// restart, which loses the copy.
-    pub(super) fn note_copied(&mut self, topic: &[u8]) {
-        if self.is_cut_off {
-            self.acked.note_topic(topic);
-            self.stored.take_if(|it| !it.covers(topic));
-        }
-    }
-
-    /// Counts a message whose copy has made room for later ones.
-    pub(super) fn note_evicted(&mut self, topic: &[u8], bytes: usize) {
-        if !self.acked.is_empty() {
-            self.acked.note(topic, bytes);
-        }
+    /// Takes back the count of a message that an unknown group has got after all.
+    pub(super) fn note_replayed(&mut self, topic: &[u8], bytes: usize) {
+        self.acked.subtract(topic, bytes);
     }
 
     /// Returns how many of the messages acked during a cut were missed by groups that this node has
