@@ -2,6 +2,7 @@
 
 mod format;
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
@@ -17,6 +18,9 @@ use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::{http, output};
 
+/// A node that keeps coming and going must not delay the result for ever.
+const FURTHER_LOOKS: usize = 2;
+
 const HELP: &str = "\
 Examples:
   zmesh check --members 3                                   for Nagios, Icinga, Sensu
@@ -25,7 +29,7 @@ Examples:
                                                             for node_exporter's textfile collector
 
 It checks twice, --interval apart. It reports what it finds both times, and drops in between.
-A member that is missing the second time always counts.
+A member that is missing the second time always counts. If one has appeared, it looks again.
 It warns while data is copied to a new owner or replica: wait for OK before you stop the next node.
 `zmesh check --list` shows all findings and their levels.
 To accept one, give the nodes the setting mute = [\"FINDING:SUBJECT\"]; --json shows both parts.
@@ -103,11 +107,29 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
         return Ok(Outcome::Done);
     }
     let node = args.target.node();
-    let seen = snapshot(node).and_then(|first| {
-        thread::sleep(args.interval);
-        Ok((first, snapshot(node)?))
-    });
+    let seen = look(|| snapshot(node), || thread::sleep(args.interval));
     report(args, seen)
+}
+
+/// Takes two snapshots. Only the findings of both count, so it looks again if the first has missed
+/// a node, as at a node that is still joining.
+fn look(mut snapshot: impl FnMut() -> Result<Mesh, Box<Finding>>, wait: impl Fn()) -> Seen {
+    let mut first = snapshot()?;
+    wait();
+    let mut second = snapshot()?;
+    for _ in 0..FURTHER_LOOKS {
+        if answering(&second).is_subset(&answering(&first)) {
+            break;
+        }
+        wait();
+        first = std::mem::replace(&mut second, snapshot()?);
+    }
+    Ok((first, second))
+}
+
+fn answering(mesh: &Mesh) -> BTreeSet<&str> {
+    let nodes = mesh.nodes.iter().filter(|it| it.error.is_none());
+    nodes.map(|it| it.name.as_str()).collect()
 }
 
 /// Reports an error that prevents the check.
@@ -189,4 +211,34 @@ fn unanswered(node: &Address, level: Level, text: String) -> Box<Finding> {
     (finding.level, finding.status) = (level, level.status().into());
     (finding.check, finding.remedy) = ("node".into(), remedy.into());
     Box::new(finding)
+}
+
+#[cfg(test)]
+mod tests {
+    use zmesh_node::report::current::MeshNode;
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_has_missed_a_node_is_replaced() {
+        for (sizes, compared) in [
+            (&[3, 3][..], (3, 3)),
+            (&[3, 2], (3, 2)),
+            (&[1, 3, 3], (3, 3)),
+            (&[1, 2, 3, 4], (3, 4)),
+        ] {
+            let mut meshes = sizes.iter().map(|size| {
+                let nodes = (0..*size).map(|number| MeshNode {
+                    name: format!("n{number}"),
+                    ..MeshNode::default()
+                });
+                Mesh {
+                    nodes: nodes.collect(),
+                    ..Mesh::default()
+                }
+            });
+            let (first, second) = look(|| Ok(meshes.next().unwrap()), || ()).unwrap();
+            assert_eq!((first.nodes.len(), second.nodes.len()), compared);
+        }
+    }
 }
