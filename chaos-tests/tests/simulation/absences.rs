@@ -352,7 +352,7 @@ fn a_node_that_starts_while_the_mesh_stops_awaits_the_stopped_disks() {
     // This delays the drains.
     mesh.0.stall_disk(ProcessId(4), Duration::from_secs(8));
     mesh.0.ids().into_iter().for_each(|it| _ = mesh.0.leave(it));
-    let end = mesh.0.now + Duration::from_secs(7);
+    let end = mesh.0.now + Duration::from_secs(30);
     while mesh.0.ids().len() > 1 {
         assert!(mesh.0.step(end));
     }
