@@ -143,7 +143,7 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
     let messages = counted(*count, "message");
     let (what, remedy) = match counter.cause {
         Cause::Message(DropReason::InterestUnknown) => (
-            format!("has dropped {messages} (interest_unknown, possibly more)"),
+            format!("has dropped {messages} (interest_unknown, an estimate)"),
             "the runbook explains each reason under ZmeshDrops",
         ),
         Cause::Message(reason) => (
