@@ -71,15 +71,16 @@ pub(crate) enum Verb {
     Status(ask::AskArgs),
     /// List the clients of one node
     Connections(ask::AskArgs),
-    /// List all services and their workers
+    /// List all services and their workers, or show the settings of one
     #[command(after_help = ask::services::COLUMNS)]
-    Services(ask::AskArgs),
+    Services(ask::services::ServicesArgs),
     /// List the edges of a hub
     Edges(ask::edges::EdgesArgs),
     /// List all work queues
     #[command(after_help = ask::queues::COLUMNS)]
     Queues(ask::AskArgs),
     /// Show, pause, purge or delete one work queue, or handle its dead letters
+    #[command(mut_args = ask::queues::valid_everywhere)]
     Queue(ask::queues::QueueArgs),
     /// Show the whole mesh live in the terminal
     Top(top::TopArgs),
@@ -108,6 +109,9 @@ pub(crate) enum Verb {
     /// Stop one node, after it has handed over its messages and tasks
     #[command(mut_arg("node", |arg| arg.help("Client address of the node to stop")))]
     Drain(drain::DrainArgs),
+    /// Let a node on this host read its settings again, and show the result
+    #[cfg(unix)]
+    Reload(crate::command::reload::ReloadArgs),
     /// Measure throughput and latency
     Bench(bench::BenchArgs),
     /// Print the completion script for a shell
@@ -121,7 +125,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     units::parse_duration(text)
 }
 
-/// Parses how many commands a worker runs at a time. Each takes two processes and three threads.
+/// Parses how many commands a worker runs at a time. Each takes two processes and four threads.
 pub(crate) fn concurrency(text: &str) -> Result<usize, String> {
     let count = text.parse().ok().filter(|it| (1..=1000).contains(it));
     count.ok_or_else(|| "must be a number from 1 to 1000".into())

@@ -21,6 +21,8 @@ pub(crate) mod node;
 pub(crate) mod publish;
 pub(crate) mod pull;
 pub(crate) mod push;
+#[cfg(unix)]
+pub(crate) mod reload;
 pub(crate) mod reply;
 pub(crate) mod request;
 pub(crate) mod subscribe;
@@ -75,6 +77,8 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         Verb::Check(args) => check::run(&args),
         Verb::Doctor(args) => doctor::run(&args),
         Verb::Drain(args) => drain::run(&args),
+        #[cfg(unix)]
+        Verb::Reload(args) => reload::run(&args),
         Verb::Bench(args) => bench::run(&args),
         Verb::Completions(args) => completions::run(&args),
         Verb::Man(args) => man::run(&args),

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     ("Find a fault", "doctor explain trace owner ring"),
     ("Manage data", "queue delete backup restore accept-loss"),
-    ("Manage nodes", "drain forget"),
+    ("Manage nodes", "reload drain forget"),
     ("Other commands", "bench completions man help"),
 ];
 

@@ -19,7 +19,7 @@ use crate::private;
 const MAX_BYTES: u64 = 64 << 10;
 
 /// The folder of nodes that systemd has started. They have a temporary folder of their own.
-const SERVICE_FOLDER: &str = "/run/zmesh";
+pub(crate) const SERVICE_FOLDER: &str = "/run/zmesh";
 
 /// Prefix of the names of unfinished files.
 const UNFINISHED: &str = ".";
@@ -96,7 +96,7 @@ pub(crate) fn read(node: SocketAddr) -> Option<String> {
 }
 
 /// The folders for the files. The first usable one is used.
-fn folders() -> Vec<PathBuf> {
+pub(crate) fn folders() -> Vec<PathBuf> {
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     let runtime = runtime.filter(|it| it.is_absolute());
     let runtime = runtime.map(|it| it.join("zmesh"));

@@ -135,6 +135,13 @@ impl Table {
         }
         self.rows.push(row);
     }
+
+    pub(crate) fn remove_column(&mut self, heading: &str) {
+        if let Some(index) = self.columns.iter().position(|it| it.0 == heading) {
+            self.columns.remove(index);
+            self.rows.iter_mut().for_each(|it| drop(it.remove(index)));
+        }
+    }
 }
 
 impl std::fmt::Display for Table {

@@ -1,16 +1,21 @@
-//! Reloads the settings of a running node at a SIGHUP.
+//! Reloads the settings of a running node, at a SIGHUP or for `zmesh reload`.
+
+#[cfg(unix)]
+pub(crate) mod socket;
 
 use std::sync::{Arc, Mutex};
 
+use serde::{Deserialize, Serialize};
 use zmesh_node::{Reload, ReloadHandle};
 
 use crate::local_token::LocalToken;
 use crate::logging::Filter;
 use crate::settings::catalogue::SETTINGS;
-use crate::settings::{Settings, Sources, print};
+use crate::settings::{Settings, Sources, print, warnings};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 32] = [
+pub(crate) const RELOADED: [&str; 33] = [
+    "edition",
     "seed",
     "min-copies",
     "queue-size",
@@ -48,6 +53,14 @@ pub(crate) const RELOADED: [&str; 32] = [
 /// Maximum length of a value in the log and in events.
 const SHOWN_CHARS: usize = 1000;
 
+/// A reload that the node has accepted.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Applied {
+    /// The settings with their old and new values. Empty if nothing has changed.
+    pub(crate) changes: String,
+    pub(crate) warnings: Vec<String>,
+}
+
 /// Reloads the settings of a running node.
 pub(crate) struct Reloader {
     sources: Sources,
@@ -76,35 +89,38 @@ impl Reloader {
         }
     }
 
-    /// Reads every source again, and reports the result to the node. Returns `false` if the
+    /// Reads every source again, and reports the result to the node. The error says why the
     /// settings were refused.
-    pub(crate) fn reload(&self) -> bool {
+    pub(crate) fn reload(&self) -> Result<Applied, String> {
         let mut settings = match self.settings.lock() {
             Ok(settings) => settings,
             Err(poisoned) => poisoned.into_inner(),
         };
-        let Err(why) = self.apply(&mut settings) else {
-            return true;
-        };
-        self.node.reload(Reload::Refused(why));
-        false
+        let refuse = |why: &String| self.node.reload(Reload::Refused(why.clone()));
+        self.apply(&mut settings).inspect_err(refuse)
     }
 
     /// Applies all changes, or none if one of them is refused.
-    fn apply(&self, settings: &mut Settings) -> Result<(), String> {
+    fn apply(&self, settings: &mut Settings) -> Result<Applied, String> {
         let new = Settings::load(&self.sources).map_err(|error| format!("{error:#}"))?;
         let changes = compare(settings, &new)?;
+        let mut warnings = new.warnings();
         if changes.is_empty() {
             self.node.reload(Reload::Unchanged);
-            return Ok(());
+            return Ok(Applied { changes, warnings });
         }
         new.check(Some(settings))
             .map_err(|error| error.to_string())?;
         self.filter.set(&new.log).map_err(|it| format!("{it:#}"))?;
+
+        for text in warnings::shorter_expiries(&settings.node, &new.node) {
+            tracing::warn!("{text}");
+            warnings.push(text);
+        }
         *settings = new;
         self.token.update(&settings.node.security);
-        self.node.apply(settings.node.clone(), changes);
-        Ok(())
+        self.node.apply(settings.node.clone(), changes.clone());
+        Ok(Applied { changes, warnings })
     }
 }
 
@@ -125,6 +141,9 @@ fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
         || old.node.uplink != new.node.uplink;
     if fixed.is_empty() && free.is_empty() && have_files_changed {
         return Ok("the files of keys and clients".into());
+    }
+    if fixed.is_empty() && free.is_empty() && old.node.rule_origins != new.node.rule_origins {
+        return Ok("the keys that rules set".into());
     }
     if fixed.is_empty() {
         return Ok(list(free));

@@ -17,11 +17,12 @@ impl ServiceManager {
         self.notify(|state| Some(state.ready(client)));
     }
 
-    /// Reports a reload, which returns `false` if the settings were refused.
-    pub(crate) fn reload(&self, reload: impl FnOnce() -> bool) {
+    /// Reports a reload, which fails if the settings were refused.
+    pub(crate) fn reload<T, E>(&self, reload: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         self.notify(|state| state.reloading());
-        let accepted = reload();
-        self.notify(|state| state.reloaded(accepted));
+        let result = reload();
+        self.notify(|state| state.reloaded(result.is_ok()));
+        result
     }
 
     /// The node drains for at most this time.

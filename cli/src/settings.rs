@@ -2,6 +2,7 @@
 //! and this over the defaults.
 
 pub(crate) mod catalogue;
+mod editions;
 pub(crate) mod endpoints;
 mod environment;
 mod file;
@@ -18,7 +19,7 @@ mod services;
 mod tables;
 mod topics;
 pub(crate) mod tunnels;
-mod warnings;
+pub(crate) mod warnings;
 mod work_queues;
 
 use std::ffi::OsString;
@@ -27,6 +28,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use catalogue::{DATA_DIR, SETTINGS, Setting};
+use editions::WrittenRules;
 use endpoints::EndpointSetting;
 use given::Given;
 use security::KeyFiles;
@@ -51,8 +53,10 @@ pub(crate) struct Settings {
     pub(crate) endpoints: Vec<EndpointSetting>,
     /// The tunnels, which follow the endpoints in `node`.
     pub(crate) tunnels: Vec<Endpoint>,
-    /// A warning about the sources, which [`Self::read_files`] logs.
-    overridden: Option<String>,
+    /// The rules for services and work queues. `node` has what they mean in its edition.
+    written: WrittenRules,
+    /// Warnings about the sources, which [`Self::read_files`] logs.
+    overridden: Vec<String>,
 }
 
 /// The format of log lines.
@@ -119,7 +123,8 @@ impl Settings {
             denies_unlisted: false,
             endpoints: Vec::new(),
             tunnels: Vec::new(),
-            overridden: None,
+            written: WrittenRules::default(),
+            overridden: Vec::new(),
         }
     }
 
@@ -148,11 +153,13 @@ impl Settings {
             ..origin
         });
         let from_file = Vec::from_iter(from_file);
-        let overridden = warnings::overridden_folder(&from_file, &variables.settings);
+        let from_flags = flags(&sources.flags)?;
+        let mut overridden = warnings::replaced_rules(&from_file, &variables.settings, &from_flags);
+        overridden.extend(warnings::overridden_folder(&from_file, &variables.settings));
         let given = from_file
             .into_iter()
             .chain(variables.settings)
-            .chain(flags(&sources.flags)?);
+            .chain(from_flags);
         let host_name = || host_name(Path::new("/proc/sys/kernel/hostname"));
         let settings = Self::of(given, sources.memory, host_name)?;
         Ok(Self {
@@ -172,12 +179,15 @@ impl Settings {
             security::deny_unlisted(&mut self.node.security.rules);
         }
         security::check_rules(&self.node, self.key_files.clients.as_deref());
-        let warnings = warnings::of(&self.node);
-        warnings
-            .iter()
-            .chain(&self.overridden)
-            .for_each(|text| crate::logging::warn(text));
+        for text in self.warnings() {
+            crate::logging::warn(&text);
+        }
         Ok(())
+    }
+
+    /// What is valid, but probably not what the user has meant.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        [warnings::of(&self.node), self.overridden.clone()].concat()
     }
 
     /// Fails if a node would not start with these settings, or could not change to them from those
@@ -221,6 +231,7 @@ impl Settings {
                 .and_then(zmesh_node::disk::stored_name);
             settings.node.name = stored.map_or_else(host_name, Ok)?;
         }
+        settings.written.resolve(&mut settings.node)?;
         settings.drop_rules_of_replaced_endpoints(&given);
         settings.check_ports()?;
         settings.check_addresses()?;

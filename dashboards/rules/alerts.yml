@@ -858,6 +858,22 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The rules of the nodes differ{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: give all nodes the same settings, and reload them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshconfigdrift'
+      - alert: ZmeshOldEdition
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="editions_differ"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1h
+        labels: { severity: ticket, finding: editions_differ }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The settings of the nodes have different editions{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: give all nodes the same `edition`, and reload them.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmesholdedition'
+      - alert: ZmeshOldEdition
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="rule_incomplete"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1h
+        labels: { severity: ticket, finding: rule_incomplete }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A rule drops settings of a wider rule{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: set `edition = 2` at all nodes, so that it inherits them, or copy them into the rule.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmesholdedition'
       - alert: ZmeshRuleEnding
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="rule_ending"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 15m

@@ -388,6 +388,12 @@ groups:
         labels: { finding: settings_differ, runbook: zmeshconfigdrift, title: 'The rules of the nodes differ', remedy: 'give all nodes the same settings, and reload them' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: editions_differ, runbook: zmesholdedition, title: 'The settings of the nodes have different editions', remedy: 'give all nodes the same `edition`, and reload them' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: rule_incomplete, runbook: zmesholdedition, title: 'A rule drops settings of a wider rule', remedy: 'set `edition = 2` at all nodes, so that it inherits them, or copy them into the rule' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: rule_ending, runbook: zmeshruleending, title: 'A rule that only an absent member had is about to end', remedy: 'if the rule should stay, add it to the other nodes before then, and reload them' }
       - record: zmesh:finding_info
         expr: vector(1)

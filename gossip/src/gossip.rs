@@ -7,6 +7,7 @@ mod broken;
 mod context;
 mod deafness;
 mod dissemination;
+mod edition;
 mod helpers;
 mod indirect;
 mod invitations;

@@ -19,6 +19,7 @@ use zmesh_core::mesh::Time;
 use zmesh_gossip::NodeId;
 
 pub(crate) use self::api::mesh::MeshCache;
+pub(crate) use self::api::settings::AppliedRules;
 pub(crate) use self::drops::watch_drops;
 pub(crate) use self::link_totals::LinkTotals;
 use self::moved::report_view_change;
@@ -54,6 +55,7 @@ pub(crate) struct Shared {
     /// Why the last reload was refused, if it was.
     pub(crate) refused_reload: Mutex<Option<String>>,
     pub(crate) configured: Mutex<Configured>,
+    pub(crate) rules: Mutex<AppliedRules>,
     pub(crate) drops: Mutex<DropHistory>,
     pub(crate) mesh: MeshCache,
     pub(crate) web: Web,

@@ -124,8 +124,7 @@ impl Node {
         let link = format!("{host}:{}", ports.map_or(link_port, |it| it[2]));
         let metrics = Metrics::new(&config.cluster, &config.name, env!("CARGO_PKG_VERSION"))?;
         let (events, for_clients) = Events::new(&config.name, metrics.clone());
-        let guard = Arc::new(Guard::new(config.security.clone()));
-        let (guard, guards) = watch::channel(guard);
+        let (guard, guards) = watch::channel(Arc::new(Guard::new(config.security.clone())));
         let gossip = gossip::start(gossip::Settings {
             name: config.name.clone(),
             cluster: config.cluster.clone(),
@@ -146,6 +145,7 @@ impl Node {
             guards,
             events: events.clone(),
         })?;
+        gossip.commands().set_edition(config.edition);
         let status = Arc::new(Latch::default());
         let (stop, stopped) = StopHandle::new();
         let (reload, reloads) = ReloadHandle::new();
@@ -309,6 +309,7 @@ fn spawn_control(
     let shared = Shared {
         config_hash: AtomicU64::new(config.digest()),
         configured: Mutex::new(Configured::of(&config)),
+        rules: Mutex::new(control::AppliedRules::of(&config)),
         memory_limit: config.memory_limit,
         name: config.name,
         cluster: config.cluster,

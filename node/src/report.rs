@@ -12,6 +12,7 @@ mod findings;
 mod jobs;
 mod mesh;
 mod queues;
+mod rules;
 mod services;
 mod values;
 
@@ -35,6 +36,7 @@ pub use self::mesh::{
 pub use self::queues::{
     Changed, DeadTask, DeadTasks, Frame, Queue, Queues, Retried, Tasks, WaitingTask, WaitingTasks,
 };
+pub use self::rules::{EffectiveSetting, EffectiveSettings};
 pub use self::services::{Asked, Requests, Service, Services, Worker, WorkerTotals};
 pub use self::values::{Deleted, Kept, Value, Values};
 

@@ -20,6 +20,24 @@ def only_one_node_is_reloaded(play: Play) -> None:
         b.reload(topic=KEEP)
 
 
+@scene("editions_differ")
+def only_one_node_has_the_new_edition(play: Play) -> None:
+    a, b = play.mesh(2)
+    with play.watch("editions_differ", a) as finding:
+        a.reload(edition=2)
+        finding.appears(None, says="edition differs: 2 at")
+        b.reload(edition=2)
+
+
+@scene("rule_incomplete")
+def a_rule_drops_the_retries_of_all_queues(play: Play) -> None:
+    a = play.single()
+    with play.watch("rule_incomplete", a) as finding:
+        a.reload(work_queue="prefix=:attempts=20,mails:time=2m")
+        finding.appears(None, says="does not inherit attempts")
+        a.reload(edition=2)
+
+
 @scene("rule_ending", seconds=10)
 def the_only_node_with_a_rule_leaves(play: Play) -> None:
     a = play.single()

@@ -10,9 +10,11 @@ or as an environment variable. For example, `queue-size`, `--queue-size` and `ZM
 the same setting. The settings file is in TOML, and you pass its path with `--config FILE` or
 `ZMESH_CONFIG`. Flags override variables, and variables override the settings file.
 
-A running node reloads its settings when it receives SIGHUP. A reload applies the settings whose
-`reload` column says `yes` in the tables below. The node also rereads the files that these settings
-name, such as key files. To change any other setting, restart the node.
+The defaults of rules on this page are those of [`edition = 2`](editions.md).
+
+A running node reloads its settings at `zmesh reload` or a SIGHUP. A reload applies the settings
+whose `reload` column says `yes` in the tables below. The node also rereads the files that these
+settings name, such as key files. To change any other setting, restart the node.
 See also [how to reload and restart nodes](operations.md), and
 [what happens when a node reaches a limit](limits.md).
 

@@ -107,6 +107,7 @@ impl Data {
         let instance = Instance(me.instance);
         let mut core = plan.core(instance, host, Time::ZERO);
         core.handle(Input::Clock(wall), Time::ZERO);
+        core.set_doubts_disk(plan.has_init_rules);
         core.handle(Input::MinCopies(plan.min_copies), Time::ZERO);
         Self {
             process,

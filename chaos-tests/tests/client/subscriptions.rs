@@ -192,7 +192,7 @@ async fn the_command_uses_one_node_if_it_may_have_no_name() {
     wait::until_true("one subscriber after the refusal", || {
         let clients = mesh.nodes.iter().flat_map(Node::clients);
         let subscribers = clients.filter(|it| it.socket_type == "SUB");
-        subscribers.map(|it| it.subscriptions).eq([4])
+        subscribers.map(|it| it.subscriptions).eq([5])
     });
     mesh.nodes[0].wait_subscribed("news");
     publish(&publisher, "news", 0..2, 0).await;

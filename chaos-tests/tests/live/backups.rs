@@ -9,6 +9,7 @@ use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, Options};
 use serde_json::{Value, json};
 
+use crate::cleaning::errors;
 use crate::disks::{fill, wait_for};
 use crate::jobs::{printed, run};
 
@@ -58,6 +59,55 @@ fn a_restore_adds_what_is_missing_and_removes_nothing() {
     let without_rule = Mesh::start(1);
     let counts = restore(&without_rule.nodes[0], file, &[]);
     assert_eq!(counts, json!([[10, 0, 0, 0], [0, 0, 0, 10]]));
+}
+
+#[test]
+fn a_restore_can_name_one_queue_and_keeps_its_pause() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    let (file, source) = (file.to_str().unwrap(), Mesh::start_with(2, &KEEP));
+    let node = &source.nodes[0];
+    fill(node);
+    printed(node, &["queue", "pause", "q1"]);
+    printed(node, &["backup", file]);
+    let is_paused = |node: &Node| printed(node, &["queue", "q1"]).contains("paused");
+
+    let mut target = StoredMesh::start(2, &[]);
+    let counts = restore(&target.mesh.nodes[0], file, &["--queue=q1", "--queue=q2"]);
+    assert_eq!(counts, json!([[2, 0, 0, 0], [0, 0, 0, 0]]));
+    target.kill_all();
+    target.start_all(0..2);
+    wait_for(&target.mesh.nodes[0], 2, 0);
+    assert!(is_paused(&target.mesh.nodes[0]));
+
+    printed(node, &["queue", "resume", "q1"]);
+    for queue in ["q1", "q2"] {
+        printed(node, &["queue", "purge", queue]);
+    }
+    let counts = restore(node, file, &["--again", "--queue=q1"]);
+    assert_eq!(counts, json!([[1, 0, 0, 0], [0, 0, 0, 0]]));
+    assert!(!is_paused(node));
+    let said = |flag| errors(&run(node, &["restore", file, flag]));
+    assert!(said("--queue=typo").contains("Its queues are: 'q0', 'q1'"));
+    assert!(said("--again").contains("add --queue"));
+}
+
+#[test]
+fn the_backup_of_an_empty_mesh_keeps_a_good_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, previous) = (folder.path().join("a"), folder.path().join("a.previous"));
+    let backup = ["backup", file.to_str().unwrap()];
+    let (full, empty) = (Mesh::start(1), Mesh::start(1));
+    printed(&full.nodes[0], &["push", "jobs", "task", "--ack"]);
+    for _ in 0..2 {
+        printed(&full.nodes[0], &backup);
+    }
+    assert!(!previous.exists());
+
+    let good = fs::read(&file).unwrap();
+    assert!(printed(&empty.nodes[0], &backup).contains("a.previous"));
+    printed(&empty.nodes[0], &backup);
+    assert!(fs::read(&previous).unwrap() == good);
 }
 
 #[test]

@@ -308,7 +308,8 @@ fn get_reports_when_no_values_are_kept() {
         command.output().unwrap()
     };
     let kept = get("STATE.");
-    assert!(kept.status.success() && kept.stderr.is_empty());
+    assert!(kept.status.success() && kept.stdout.is_empty());
+    assert!(!String::from_utf8_lossy(&kept.stderr).contains("`keep`"));
     let other = get("OTHER.");
     assert!(!other.status.success());
     assert!(String::from_utf8_lossy(&other.stderr).contains("`keep`"));

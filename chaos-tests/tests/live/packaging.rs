@@ -135,16 +135,21 @@ fn a_node_reports_when_it_is_ready_reloads_and_stops() {
     let ready = report(&manager);
     assert!(ready.starts_with("READY=1\nSTATUS=Ready for clients at 127.0.0.1:"));
     let reload = value("ExecReload").replace("$MAINPID", &node.pid().to_string());
-    let reload = || {
-        run(Command::new("sh").args(["-c", &reload]));
+    let reload = |is_accepted| {
+        let arguments = reload.strip_prefix("/usr/bin/zmesh ").expect("the program");
+        let output = zmesh()
+            .args(arguments.split(' '))
+            .output()
+            .expect("it runs");
+        assert_eq!(output.status.success(), is_accepted, "{output:?}");
         let begin = report(&manager);
         assert!(begin.starts_with("RELOADING=1\nMONOTONIC_USEC="), "{begin}");
         report(&manager)
     };
-    assert_eq!(reload(), ready);
+    assert_eq!(reload(true), ready);
     fs::write(&settings, "drain-timeout = 1\n").expect("room for settings");
     let refused = format!("{}. The last reload was refused", ready.trim_end());
-    assert!(reload().starts_with(&refused));
+    assert!(reload(false).starts_with(&refused));
     node.signal("TERM");
     let stopping = report(&manager);
     let wanted = "STOPPING=1\nEXTEND_TIMEOUT_USEC=80000000\nSTATUS=Draining, for at most 70 s\n";

@@ -14,6 +14,8 @@ use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat};
 use tempfile::NamedTempFile;
 use zmesh_node::report;
 
+use crate::jobs::run;
+
 /// Starts a node with a configuration file.
 fn started_with(text: &str) -> (Node, NamedTempFile) {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
@@ -129,6 +131,31 @@ fn a_change_that_needs_a_restart_refuses_all_changes() {
     reload(&node, "unchanged");
     assert_eq!(config_hash(&node), before);
     assert_eq!(reloads(&node, "applied"), 0);
+}
+
+#[test]
+fn the_command_shows_the_result_of_a_reload() {
+    let (node, file) = started_with("topic = 'A=keep=1'");
+    let reload = |text| {
+        write(&file, text);
+        let output = run(&node, &["reload"]);
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code(), said)
+    };
+    for (text, code, expected) in [
+        ("topic = 'A=keep=1'", 0, "nothing has changed"),
+        (
+            "topic = 'A=keep=1:keep-for=1h'",
+            0,
+            "older values are erased",
+        ),
+        ("zone = 'other'", 1, "restart the node for that"),
+        ("queue-sise = 1", 1, "unknown key"),
+    ] {
+        let (status, said) = reload(text);
+        assert!(status == Some(code) && said.contains(expected), "{said}");
+    }
+    assert_eq!(reloads(&node, "refused"), 2);
 }
 
 #[test]

@@ -194,7 +194,7 @@ fn commands_of_the_same_user_on_the_same_host_need_no_key() {
     let address = ready.split(" client=").nth(1).unwrap();
     let address = address.split(' ').next().unwrap();
     let files = || fs::read_dir(folder.path().join("zmesh")).unwrap().flatten();
-    assert_eq!(files().count(), 1);
+    assert_eq!(files().count(), 2, "the token, and the socket for reloads");
     let status = ["status", "--node", address];
     let answered = command(&status).output().unwrap();
     assert!(answered.status.success(), "{answered:?}");

@@ -156,7 +156,10 @@ fn seeds_have_the_settings_of_init_older_nodes_and_both_kinds_of_applications() 
 
     let init = plans.iter().find(|it| it.has_init_rules).unwrap();
     assert_eq!(init.min_copies, 2);
-    assert_eq!(init.groups.absence, Some(Duration::from_secs(24 * 3600)));
+    assert_eq!(
+        init.groups.absence,
+        Some(Duration::from_secs(7 * 24 * 3600))
+    );
     assert!(plans.iter().any(|it| !it.site.older.is_empty()));
 
     let applications = || plans.iter().flat_map(|it| &it.applications);

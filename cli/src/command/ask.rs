@@ -7,6 +7,7 @@ pub(crate) mod owner;
 pub(crate) mod queues;
 pub(crate) mod ring;
 pub(crate) mod services;
+mod settings;
 pub(crate) mod status;
 
 use anyhow::Result;

@@ -2,6 +2,7 @@
 //! them to a mesh.
 
 mod clock;
+mod scope;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use crate::address::Address;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::{self, counted, printable, thousands};
+use crate::stderr;
 
 const BACKUP_HELP: &str = "\
 Examples:
@@ -29,7 +31,7 @@ Examples:
 
 The file gets everything that exists from the start to the end of the command: tasks, dead letters,
 messages of groups and last values. The nodes need no --data-dir. An earlier backup of this name is
-replaced when the new one is complete.
+replaced when the new one is complete. If it has over ten times as much, it stays as FILE.previous.
 
 Exit code 1 means that data may be missing: members are away, have lost it, or cannot hand it off.
 An earlier backup then stays, and the new one gets the name FILE.incomplete.";
@@ -38,15 +40,25 @@ const RESTORE_HELP: &str = "\
 Examples:
   zmesh restore monday.zmesh           adds what the mesh lacks
   zmesh restore monday.zmesh --again   also what was done, purged or deleted since
+  zmesh restore monday.zmesh --again --queue mails
+                                       the same for one queue, as after a mistaken purge
 
-A restore removes nothing, and may be repeated. Restored tasks are marked as redelivered. The file
-can also be the zmesh.redb of a stopped node, or one that a node has set aside as stale.
+A restore removes nothing, and may be repeated. Restored tasks are marked as redelivered. A queue
+that was paused is paused again if it gets tasks, unless it was resumed lately. The file can also be
+the zmesh.redb of a stopped node, or one that a node has set aside as stale.
 
 Exit code 1 means that the mesh has refused some tasks or values.";
 
 /// How long the commands wait for a mesh whose members are changing.
 const PATIENCE: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// An earlier backup stays if it has more than this many times the rows of the new one. The mesh
+/// may have lost its data, and then that backup is the only copy.
+const SUSPICIOUS_SHRINKING: u64 = 10;
+
+/// The rows that an empty backup has, too: its format, its header and its list of groups.
+const FIXED_ROWS: u64 = 3;
 
 /// `zmesh backup`
 #[derive(Debug, clap::Args)]
@@ -67,6 +79,9 @@ pub(crate) struct RestoreArgs {
     /// Bring back finished tasks and deleted values under new ids, as after a mistaken purge
     #[arg(long)]
     again: bool,
+    /// Restore only this queue, or `$group.GROUP`, and no last values; repeatable
+    #[arg(long, value_name = "QUEUE")]
+    queue: Vec<String>,
     /// A backup
     file: PathBuf,
 }
@@ -115,12 +130,18 @@ struct Saved {
     file: String,
     /// The members whose data may be missing.
     missing: BTreeSet<String>,
+    /// The new name of the earlier backup, if it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous: Option<String>,
 }
 
 impl Saved {
     fn text(&self) -> String {
         let (tasks, topics) = (counted(self.tasks, "task"), counted(self.topics, "topic"));
         let mut text = format!("saved {tasks} and the values of {topics} in {}", self.file);
+        if let Some(previous) = &self.previous {
+            text += &format!("\nThe earlier backup has much more data, and stays as {previous}");
+        }
         if !self.missing.is_empty() {
             let names = Vec::from_iter(self.missing.iter().cloned()).join(", ");
             let names = printable(&names);
@@ -169,6 +190,7 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
     if path.exists() && !missing.is_empty() {
         path.as_mut_os_string().push(".incomplete");
     }
+    let previous = keep_if_larger(&path, &file)?;
     file.finish(partial, &path)?;
     if is_last {
         // Both nodes of a hand-off have sent its tasks.
@@ -180,7 +202,24 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
         topics,
         file,
         missing,
+        previous,
     })
+}
+
+/// Renames the backup at `path` if the `new` one is much smaller, and returns its new name.
+fn keep_if_larger(path: &Path, new: &DataFile) -> Result<Option<String>> {
+    let Ok(before) = DataFile::count_rows(path) else {
+        return Ok(None);
+    };
+    let [before, now] = [before, new.row_count()?].map(|it| it.saturating_sub(FIXED_ROWS));
+    if before <= now.saturating_mul(SUSPICIOUS_SHRINKING) {
+        return Ok(None);
+    }
+    let mut previous = path.to_path_buf();
+    previous.as_mut_os_string().push(".previous");
+    let name = previous.display().to_string();
+    std::fs::rename(path, previous).with_context(|| format!("cannot write {name}"))?;
+    Ok(Some(name))
 }
 
 /// The members whose data a backup may lack.
@@ -202,7 +241,12 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
         "{} is no file: name a backup",
         path.display()
     );
-    let rows = DataFile::load(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let rows = DataFile::load(path);
+    let mut rows = rows.with_context(|| format!("cannot read {}", path.display()))?;
+    scope::restrict(&mut rows, &args.queue)?;
+    for note in scope::notes(&rows, args.again && args.queue.is_empty()) {
+        stderr::print(&note);
+    }
     let bar = progress_bar((rows.tasks() + rows.topics()) as u64);
     let query = [("again", if args.again { "true" } else { "false" })];
     let mut all = Restored::default();

@@ -1,7 +1,7 @@
 //! `zmesh delete PREFIX`: deletes last values.
 
 use anyhow::{Result, bail};
-use zmesh_node::report::current::Deleted;
+use zmesh_node::report::current::{Deleted, Values};
 
 use super::ask::AskArgs;
 use crate::confirm::Confirm;
@@ -9,6 +9,7 @@ use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
 use crate::output::{self, counted, printable};
+use crate::stderr;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -16,6 +17,9 @@ Examples:
   zmesh delete STATE.door.             deletes the values of all topics that begin like this
 
 Subscribers receive a deletion for each topic. `zmesh queue delete` deletes a work queue.";
+
+/// How many topics the question names.
+const EXAMPLES_SHOWN: usize = 3;
 
 /// `zmesh delete`
 #[derive(Debug, clap::Args)]
@@ -31,11 +35,14 @@ pub(crate) struct DeleteArgs {
 
 pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
     crate::text::hint_at_wildcard(&args.prefix);
-    let question = match &args.prefix[..] {
-        "" => "Delete all last values?".into(),
-        prefix => format!("Delete the last values of {}…?", printable(prefix)),
-    };
-    if !args.confirm.ask(&question)? {
+    let found = find(args);
+    if let Some(warning) = found
+        .as_ref()
+        .and_then(|it| more_than_meant(&args.prefix, it))
+    {
+        stderr::print(&warning);
+    }
+    if !args.confirm.ask(&question(&args.prefix, found.as_ref()))? {
         return Ok(Outcome::Negative);
     }
     let (node, mut all) = (args.ask.target.node(), Deleted::default());
@@ -64,4 +71,62 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
         false => format!("deleted the values of {}", counted(all.topics, "topic")),
     })?;
     Ok(missing.report())
+}
+
+/// The first page of the topics. The deletion itself reports any error.
+fn find(args: &DeleteArgs) -> Option<Values> {
+    let node = args.ask.target.node();
+    match http::get(node, "values", &[("prefix", &args.prefix)]).ok()? {
+        Answer::Yes(body) => http::read(node, &body).ok(),
+        Answer::No(_) => None,
+    }
+}
+
+/// A warning if the prefix is the whole name of a topic, and others begin with it.
+fn more_than_meant(prefix: &str, found: &Values) -> Option<String> {
+    let [first, second, ..] = &found.values[..] else {
+        return None;
+    };
+    let (prefix, other) = (printable(prefix), printable(&second.topic));
+    (printable(&first.topic) == prefix).then(|| {
+        format!(
+            "warning: {prefix} is a prefix, and also matches {other}. To delete only that topic, \
+             run `zmesh pub '{prefix}' '' --ack`"
+        )
+    })
+}
+
+fn question(prefix: &str, found: Option<&Values>) -> String {
+    let Some(found) = found.filter(|it| !it.values.is_empty()) else {
+        return match prefix {
+            "" => "Delete all last values?".into(),
+            _ => format!("Delete the last values of {}…?", printable(prefix)),
+        };
+    };
+    let over = if found.next.is_some() { "over " } else { "" };
+    let count = counted(found.values.len() as u64, "topic");
+    let first = found.values.iter().take(EXAMPLES_SHOWN);
+    let mut names = Vec::from_iter(first.map(|it| printable(&it.topic)));
+    names.extend((found.values.len() > EXAMPLES_SHOWN).then(|| "…".into()));
+    format!(
+        "Delete the last values of {over}{count} ({})?",
+        names.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_question_counts_the_topics_and_a_whole_name_gets_a_warning() {
+        let topics = ["USER.1", "USER.10", "USER.11", "USER.12"];
+        let found = Values::of_messages(&topics.map(|it| vec![it.into(), "x".into()]));
+        assert_eq!(
+            question("USER.1", Some(&found)),
+            "Delete the last values of 4 topics (USER.1, USER.10, USER.11, …)?"
+        );
+        assert!(more_than_meant("USER.1", &found).is_some_and(|it| it.contains("USER.10")));
+        assert_eq!(more_than_meant("USER.", &found), None);
+    }
 }

@@ -1,8 +1,10 @@
 //! `zmesh get PREFIX`: prints the kept messages of topics.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde::Deserialize;
 use zmesh_core::text;
 use zmesh_node::report::current::{Value, Values};
 
@@ -33,20 +35,40 @@ pub(crate) struct GetArgs {
     /// The beginning of the topics; without it, all topics
     #[arg(default_value = "")]
     prefix: String,
+    /// Begin each line with the time since its topic's last message
+    #[arg(long)]
+    age: bool,
 }
+
+/// The field that the released type of values lacks.
+#[derive(Deserialize)]
+struct Aged {
+    topic: String,
+    age_seconds: Option<f64>,
+}
+
+#[derive(Deserialize)]
+struct AgedPage {
+    values: Vec<Aged>,
+}
+
+/// The seconds since each topic's last message.
+type Ages = BTreeMap<String, Option<f64>>;
 
 pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     crate::text::hint_at_wildcard(&args.prefix);
     if access::is_client() {
+        ensure!(!args.age, "--age needs the secret key of the mesh");
         return read_as_client(args);
     }
     let node = args.ask.target.node();
     let mut all = Values::default();
     let mut after: Option<String> = None;
-    let mut missing = Missing::default();
+    let (mut missing, mut ages) = (Missing::default(), Ages::new());
     loop {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(after.as_deref().map(|after| ("after", after)));
+        query.extend(args.age.then_some(("ages", "true")));
         let body = match http::get(node, "values", &query)? {
             Answer::Yes(body) => body,
             Answer::No(reason) => {
@@ -55,6 +77,10 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
             }
         };
         let page: Values = http::read(node, &body)?;
+        if args.age {
+            let AgedPage { values } = http::read(node, &body)?;
+            ages.extend(values.into_iter().map(|it| (it.topic, it.age_seconds)));
+        }
         missing.add(&body);
         after = page.next;
         all.silent.extend(page.silent);
@@ -65,11 +91,9 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     }
     all.silent.sort_unstable();
     all.silent.dedup();
-    if args.ask.json {
-        output::print(&format!("{}\n", serde_json::to_string(&all)?))?;
-    } else if all.silent.is_empty() || !missing.is_empty() {
-        // A part is only printed if asking again would not complete it.
-        output::print(&lines(&all.values))?;
+    // A part is only printed if asking again would not complete it.
+    if args.ask.json || all.silent.is_empty() || !missing.is_empty() {
+        print(args, &all, &ages)?;
     }
     if all.silent.is_empty() || !missing.is_empty() {
         return Ok(missing.report());
@@ -94,19 +118,40 @@ fn read_as_client(args: &GetArgs) -> Result<Outcome> {
         }
     };
     let all = Values::of_messages(&messages);
-    output::print(&match args.ask.json {
-        true => format!("{}\n", serde_json::to_string(&all)?),
-        false => lines(&all.values),
-    })?;
+    print(args, &all, &Ages::new())?;
     end.map(|_| Outcome::Done)
 }
 
-fn lines(values: &[Value]) -> String {
+fn print(args: &GetArgs, all: &Values, ages: &Ages) -> Result<()> {
+    if args.ask.json && args.age {
+        let mut json = serde_json::to_value(all)?;
+        for (index, value) in all.values.iter().enumerate() {
+            json["values"][index]["age_seconds"] = ages[&value.topic].into();
+        }
+        output::print(&json.to_string())
+    } else if args.ask.json {
+        output::print(&serde_json::to_string(all)?)
+    } else if all.values.is_empty() {
+        let prefix = output::printable(&args.prefix);
+        stderr::print(&format!(
+            "no topic that begins with \"{prefix}\" has a value"
+        ));
+        Ok(())
+    } else {
+        output::print(&lines(&all.values, ages))
+    }
+}
+
+fn lines(values: &[Value], ages: &Ages) -> String {
     let mut lines = String::new();
-    for message in values.iter().flat_map(|value| &value.messages) {
-        let frames: Vec<_> = message.iter().map(|it| output::printable(it)).collect();
-        lines += &frames.join("\t");
-        lines.push('\n');
+    for value in values {
+        let age = ages.get(&value.topic);
+        let age = age.map(|it| it.map_or("-".into(), output::age));
+        for message in &value.messages {
+            let frames = message.iter().map(|it| output::printable(it));
+            lines += &Vec::from_iter(age.iter().cloned().chain(frames)).join("\t");
+            lines.push('\n');
+        }
     }
     lines
 }

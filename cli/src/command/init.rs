@@ -237,6 +237,7 @@ fn settings(args: &InitArgs, host: &str) -> String {
     };
     format!(
         r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.
+edition = 2
 bind = "{bind}"
 port = {port}
 advertise = "{host}"
@@ -248,9 +249,8 @@ data-dir = {data_dir}
 {min_copies}
 # Add further settings above this line, and further tables below.
 
-# A failed task is retried for about eight hours before it becomes a dead letter. If you add
-# a rule for one queue, this rule no longer applies to that queue. So copy the retry settings
-# below into the new rule.
+# A failed task is retried for about eight hours before it becomes a dead letter. A rule for
+# one queue inherits these settings, so it needs only the lines that differ.
 [[work-queue]]
 prefix = ""
 attempts = 20
@@ -259,10 +259,10 @@ max-retry-delay = "1h"
 outage = "6h"
 
 # Groups retry in the same way. A group whose consumers ack also keeps collecting messages for
-# a day after its last consumer has disconnected.
+# a week after its last consumer has disconnected.
 [[work-queue]]
 group-prefix = ""
-absence = "24h"
+absence = "7d"
 attempts = 20
 retry-delay = "1s"
 max-retry-delay = "1h"

@@ -31,7 +31,8 @@ pub(crate) fn run(args: &ManArgs) -> Result<Outcome> {
     let folder = &args.folder;
     let cannot_write = || format!("cannot write to {}", folder.display());
     fs::create_dir_all(folder).with_context(cannot_write)?;
-    for command in zmesh.get_subcommands().chain([&zmesh]) {
+    let actions = zmesh.get_subcommands().flat_map(Command::get_subcommands);
+    for command in zmesh.get_subcommands().chain(actions).chain([&zmesh]) {
         let (name, text) = page(command.clone())?;
         fs::write(folder.join(name), text).with_context(cannot_write)?;
     }

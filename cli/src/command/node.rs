@@ -34,10 +34,11 @@ Examples:
   zmesh node --config zmesh.toml --print-config     checks a file, also while its node runs
 
 Every flag is also a key of the file and a variable: --queue-size, queue-size, ZMESH_QUEUE_SIZE.
-Flags override variables, and variables override the file. After a SIGHUP, the node reloads seed,
-queue-size, queue-budget, queue-policy, queue, topic, kept-size, service, work-queue, drain-timeout,
-link-compression, http-host, endpoint, tunnel, log, mute, min-copies, edge-warn-after, the uplink's
-keys, password and certificates, and all settings under Security, with the files that they name.
+Flags override variables, and variables override the file. After `zmesh reload` or a SIGHUP, the
+node reloads edition, seed, queue-size, queue-budget, queue-policy, queue, topic, kept-size,
+service, work-queue, drain-timeout, link-compression, http-host, endpoint, tunnel, log, mute,
+min-copies, edge-warn-after, the uplink's keys, password and certificates, and all settings under
+Security, with the files that they name.
 If any other setting has changed, the node refuses the whole reload, and logs the reason.
 
 When the node is ready, it prints one line to stdout:
@@ -182,13 +183,22 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     tracing::info!(version = crate::version(), config, "starting");
     let node = Node::start(settings.node.clone(), stderr::dropped)?;
     stop_on_request(&node, args.stop_with_stdin)?;
-    let token = Arc::new(LocalToken::new(settings.node.bind, node.client_port()));
+    let bind = settings.node.bind;
+    let token = Arc::new(LocalToken::new(bind, node.client_port()));
     token.update(&settings.node.security);
     let (shared_token, reload) = (Arc::clone(&token), node.reload_handle());
     let reloader = Reloader::new(sources, settings, filter, shared_token, reload);
     let manager = Arc::new(ServiceManager::default());
     let shared_manager = Arc::clone(&manager);
-    hangups.on_each(move || shared_manager.reload(|| reloader.reload()))?;
+    let reload = Arc::new(move || shared_manager.reload(|| reloader.reload()));
+    #[cfg(unix)]
+    let _socket = {
+        let (address, reload) = ((bind, node.client_port()).into(), Arc::clone(&reload));
+        crate::reload::socket::Listening::start(address, move || reload())
+            .inspect_err(|error| tracing::info!(%error, "no socket for `zmesh reload`: use SIGHUP"))
+    };
+    // The node logs the result.
+    hangups.on_each(move || drop(reload()))?;
     // A stop request during the join is not a failure.
     let _printing = match node.wait_ready()? {
         true => {

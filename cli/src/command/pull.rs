@@ -1,6 +1,7 @@
 //! `zmesh pull`: receives the tasks of a work queue, and prints them or runs a command.
 
 mod command;
+mod last_line;
 
 use std::time::Duration;
 
@@ -28,9 +29,9 @@ into a pipe is done, even if the next program never reads it. To lose none, use 
 
 With --command, the shell runs the command for each task. It reads the frames from stdin, one per
 line, the id from TASK_ID, and the number of the delivery from TASK_DELIVERY. Exit code 0 acks the
-task, 65 makes it a dead letter, and any other fails it. After SIGTERM or Ctrl-C, the worker
-finishes the tasks that it has. A second signal ends the commands and their children, and so does
-the time limit of the queue.";
+task, 65 makes it a dead letter, and any other fails it. The last line on stderr becomes part of the
+reason. After SIGTERM or Ctrl-C, the worker finishes the tasks that it has. A second signal ends the
+commands and their children, and so does the time limit of the queue.";
 
 /// `zmesh pull`
 #[derive(Debug, clap::Args)]
@@ -77,6 +78,12 @@ struct Task<'a> {
 }
 
 pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
+    if args.command.is_none() && is_stdout_a_pipe() {
+        stderr::print(
+            "warning: a task in the pipe is done, even if the next program fails or never reads \
+             it. To lose none, use --command",
+        );
+    }
     let jobs = (args.command.as_ref()).map_or(Jobs::Printed, |_| Jobs::Commands);
     let worker = worker::connect(&args.target, jobs, args.timeout, async |it| {
         it.worker(&args.queue, args.concurrency()).await
@@ -89,6 +96,18 @@ pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
             print_tasks(args, it)
         }),
     }
+}
+
+#[cfg(unix)]
+fn is_stdout_a_pipe() -> bool {
+    use std::os::unix::fs::FileTypeExt;
+    std::fs::metadata("/dev/stdout").is_ok_and(|it| it.file_type().is_fifo())
+}
+
+/// The standard library cannot tell a pipe from a file here.
+#[cfg(not(unix))]
+fn is_stdout_a_pipe() -> bool {
+    !std::io::IsTerminal::is_terminal(&std::io::stdout())
 }
 
 fn print_tasks(args: &PullArgs, worker: &Worker) -> Result<Outcome> {

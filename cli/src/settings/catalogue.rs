@@ -14,8 +14,8 @@ use std::time::Duration;
 use zmesh_node::settings::{ServiceRule, WorkQueueRule};
 
 use super::given::{Given, Refusal};
-use super::named::Named;
-use super::{LogFormat, Settings, named, rules, topics, units};
+use super::named::{Named, Written};
+use super::{LogFormat, Settings, editions, named, rules, topics, units};
 
 /// A setting. Its name is its flag, its key in the file and, in capitals, its variable.
 pub(crate) struct Setting {
@@ -74,7 +74,21 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 58] = [
+pub(crate) const SETTINGS: [Setting; 59] = [
+    Setting {
+        name: "edition",
+        value_name: "1|2",
+        help: "With 2, rules inherit from wider rules, and some defaults are safer",
+        details: "Give all nodes the same [edition](editions.md).",
+        heading: IDENTITY,
+        repeated: false,
+        apply: |s, given| {
+            given
+                .number(1..=editions::LATEST.into())
+                .map(|edition| s.node.edition = edition as u8)
+        },
+        show: |s| number(s.node.edition),
+    },
     Setting {
         name: "name",
         value_name: "NAME",
@@ -306,13 +320,14 @@ pub(crate) const SETTINGS: [Setting; 58] = [
                or of prefix=PREFIX; repeatable",
         details: "A `[[service]]` rule changes the default settings of a \
                   [service](request-reply.md). A rule matches either one exact name, or all names \
-                  that begin with a prefix. If several rules match, only the most specific rule \
-                  applies. Give all nodes the same rules, so that a service behaves the same \
-                  whichever node handles a request.",
+                  that begin with a prefix. The most specific rule applies, and \
+                  [inherits](failing-jobs.md#rules-for-one-queue) the keys that it leaves out. \
+                  Give all nodes the same rules, so that a service behaves the same whichever \
+                  node handles a request.",
         heading: LIMITS,
         repeated: true,
-        apply: |s, given| named::read(given).map(|rules| s.node.service_rules = rules),
-        show: |s| tables(named::show(&s.node.service_rules)),
+        apply: |s, given| named::read(given).map(|rules| s.written.services = rules),
+        show: |s| inheriting(s, &s.written.services, &s.node.service_rules),
     },
     Setting {
         name: WorkQueueRule::NAME,
@@ -321,13 +336,14 @@ pub(crate) const SETTINGS: [Setting; 58] = [
                or pull-port of a work queue, or of prefix=PREFIX or group=GROUP; repeatable",
         details: "A `[[work-queue]]` rule changes the default settings of a \
                   [work queue or group](work-queues.md). A rule matches either one exact name, or \
-                  all names that begin with a prefix. If several rules match, only the most \
-                  specific rule applies. Give all nodes the same rules, because a queue uses the \
-                  rules of whichever node currently owns it.",
+                  all names that begin with a prefix. The most specific rule applies, and \
+                  [inherits](failing-jobs.md#rules-for-one-queue) the keys that it leaves out. \
+                  Give all nodes the same rules, because a queue uses the rules of whichever node \
+                  currently owns it.",
         heading: LIMITS,
         repeated: true,
-        apply: |s, given| named::read(given).map(|rules| s.node.work_queue_rules = rules),
-        show: |s| tables(named::show(&s.node.work_queue_rules)),
+        apply: |s, given| named::read(given).map(|rules| s.written.work_queues = rules),
+        show: |s| inheriting(s, &s.written.work_queues, &s.node.work_queue_rules),
     },
     links::COMPRESSION,
     Setting {
@@ -386,6 +402,14 @@ fn tables(all: Vec<Vec<(&'static str, String)>>) -> Option<Shown> {
     let pair = |(key, value)| (key, Shown::Text(value));
     let table = |keys: Vec<_>| keys.into_iter().map(pair).collect();
     Some(Shown::Tables(all.into_iter().map(table).collect()))
+}
+
+/// In the latest edition, a printed default would hide the value of a wider rule.
+fn inheriting<R: Named>(s: &Settings, written: &[Written<R>], resolved: &[R]) -> Option<Shown> {
+    tables(match s.node.edition {
+        editions::LATEST => named::show_written(written),
+        _ => named::show(resolved),
+    })
 }
 
 fn number(value: impl Into<u64>) -> Option<Shown> {

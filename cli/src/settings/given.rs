@@ -12,6 +12,7 @@ use zmesh_node::settings::{
 };
 
 use super::endpoints::EndpointSetting;
+use super::named::Written;
 use super::units;
 
 /// A value that is not parsed yet.
@@ -30,11 +31,11 @@ pub(crate) enum Given {
     /// Rules for topics, from tables of the file.
     Topics(Vec<TopicRule>),
     /// Rules for services, from tables of the file.
-    Services(Vec<ServiceRule>),
+    Services(Vec<Written<ServiceRule>>),
     /// Rules for work queues, from tables of the file.
-    WorkQueues(Vec<WorkQueueRule>),
+    WorkQueues(Vec<Written<WorkQueueRule>>),
     /// Rules for clients, from tables of the file.
-    Clients(Vec<ClientRule>),
+    Clients(Vec<Written<ClientRule>>),
     /// Endpoints, from the file.
     Endpoints(Vec<EndpointSetting>),
     /// Tunnels, from the file.

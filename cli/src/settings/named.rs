@@ -1,11 +1,33 @@
 //! Rules for named things such as services: `NAME:KEY=VALUE…`, separated by commas, in a flag or a
 //! variable, tables in the file. A subject such as `prefix=PREFIX` can replace the name.
 
+use std::collections::BTreeSet;
+
 use toml::de::DeTable;
 use zmesh_node::settings::RuleSubject;
 
 use super::given::{Given, Refusal};
 use super::tables::{RefusalAt, Table, check_rules};
+
+/// The value that gives a key its built-in default, whatever a wider rule sets.
+pub(super) const DEFAULT: &str = "default";
+
+/// What users try when they mean [`DEFAULT`].
+const NOTHING: [&str; 6] = ["", "none", "off", "no", "unset", "false"];
+
+/// The keys of a table, with their values.
+type Keys = Vec<(&'static str, String)>;
+
+/// A rule as the user has written it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Written<R> {
+    /// Has the defaults for the keys that are not in `own`.
+    pub(super) rule: R,
+    /// The keys with a value.
+    pub(super) own: BTreeSet<&'static str>,
+    /// The keys that are set to [`DEFAULT`].
+    pub(super) unset: BTreeSet<&'static str>,
+}
 
 /// A type of rule.
 pub(super) trait Named: Clone + Sized {
@@ -19,9 +41,11 @@ pub(super) trait Named: Clone + Sized {
     const SUBJECTS: &'static [&'static str];
     /// Its other keys.
     const KEYS: &'static [&'static str];
+    /// The keys that a rule can take from a wider one.
+    const INHERITED: &'static [&'static str] = &[];
 
     /// The rules, if the value has tables of this type.
-    fn of_file(given: &Given) -> Option<&Vec<Self>>;
+    fn of_file(given: &Given) -> Option<&Vec<Written<Self>>>;
     /// A rule that only has a name.
     fn named(name: String) -> Self;
     fn name(&self) -> &str;
@@ -33,11 +57,63 @@ pub(super) trait Named: Clone + Sized {
     fn set(&mut self, key: &str, given: &Given) -> Option<Result<(), Refusal>>;
     /// The values of the keys.
     fn values(&self) -> Vec<Option<String>>;
+    /// Changes the values that conflict with those of the `own` keys. Returns the changed keys.
+    fn yield_to(&mut self, _own: &BTreeSet<&str>) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    fn value(&self, key: &str) -> Option<String> {
+        let index = Self::KEYS.iter().position(|it| *it == key)?;
+        self.values().swap_remove(index)
+    }
+}
+
+/// Writes a rule's keys one by one.
+struct Writer<R>(Written<R>);
+
+impl<R: Named> Writer<R> {
+    fn named(name: String) -> Self {
+        Self(Written {
+            rule: R::named(name),
+            own: BTreeSet::new(),
+            unset: BTreeSet::new(),
+        })
+    }
+
+    fn set(&mut self, key: &str, given: &Given) -> Result<(), Refusal> {
+        let Some(key) = R::KEYS.iter().find(|it| **it == key) else {
+            let known = R::KEYS.join(", ");
+            return Err(format!("is no key of {}; it has {known}", R::THING));
+        };
+        let Self(Written { rule, own, unset }) = self;
+        let can_inherit = R::INHERITED.contains(key) && !own.contains(key);
+        if can_inherit && *given == Given::Text(DEFAULT.into()) {
+            unset.insert(key);
+            return Ok(());
+        }
+
+        let result = rule.set(key, given).expect("it is one of its keys");
+        own.insert(key);
+        unset.remove(key);
+        result.map_err(
+            |refusal| match can_inherit && NOTHING.contains(&&*given.shown()) {
+                true => format!("{refusal}, or \"{DEFAULT}\" to drop the value of a wider rule"),
+                false => refusal,
+            },
+        )
+    }
+
+    /// Fails unless the rule could be valid. The values that it may inherit are not known yet.
+    fn finish(self) -> Result<Written<R>, Refusal> {
+        let mut rule = self.0.rule.clone();
+        rule.yield_to(&self.0.own);
+        rule.problem().map_or(Ok(self.0), Err)
+    }
 }
 
 /// Parses the rules of a flag, a variable or a list of strings in the file.
-pub(super) fn read<R: Named>(given: &Given) -> Result<Vec<R>, Refusal> {
-    let rules: Result<Vec<R>, Refusal> = match (given, R::of_file(given)) {
+pub(super) fn read<R: Named>(given: &Given) -> Result<Vec<Written<R>>, Refusal> {
+    let rules: Result<Vec<Written<R>>, Refusal> = match (given, R::of_file(given)) {
         (_, Some(rules)) => Ok(rules.clone()),
         (Given::Text(text), _) => text.split(',').map(|text| read_one(text.trim())).collect(),
         (Given::List(all), _) => all.iter().map(|text| read_one(text)).collect(),
@@ -53,18 +129,32 @@ pub(super) fn read<R: Named>(given: &Given) -> Result<Vec<R>, Refusal> {
 }
 
 /// The rules as tables.
-pub(super) fn show<R: Named>(rules: &[R]) -> Vec<Vec<(&'static str, String)>> {
-    let table = |rule: &R| {
-        let keys = R::KEYS.iter().copied().zip(rule.values());
-        let keys = keys.filter_map(|(key, value)| Some((key, value?)));
-        let (key, subject) = RuleSubject::of(rule.name()).setting();
-        [(key, subject.into())].into_iter().chain(keys).collect()
+pub(super) fn show<R: Named>(rules: &[R]) -> Vec<Keys> {
+    let table = |rule: &R| table(rule, |key| rule.value(key));
+    rules.iter().map(table).collect()
+}
+
+/// The rules as tables, with only the keys that the user has written.
+pub(super) fn show_written<R: Named>(rules: &[Written<R>]) -> Vec<Keys> {
+    let table = |written: &Written<R>| {
+        table(&written.rule, |key| match written.own.contains(key) {
+            true => written.rule.value(key),
+            false => written.unset.contains(key).then(|| DEFAULT.into()),
+        })
     };
     rules.iter().map(table).collect()
 }
 
+fn table<R: Named>(rule: &R, value: impl Fn(&str) -> Option<String>) -> Keys {
+    let keys = R::KEYS.iter().filter_map(|key| Some((*key, value(key)?)));
+    let (key, subject) = RuleSubject::of(rule.name()).setting();
+    [(key, subject.into())].into_iter().chain(keys).collect()
+}
+
 /// Parses the rules in tables of the file.
-pub(super) fn of_tables<R: Named>(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<R>, RefusalAt> {
+pub(super) fn of_tables<R: Named>(
+    tables: &[(usize, &DeTable<'_>)],
+) -> Result<Vec<Written<R>>, RefusalAt> {
     let mut rules = Vec::new();
     for (at, table) in tables {
         let table = Table::of(R::NAME, *at, table, &[R::SUBJECTS, R::KEYS].concat())?;
@@ -73,7 +163,7 @@ pub(super) fn of_tables<R: Named>(tables: &[(usize, &DeTable<'_>)]) -> Result<Ve
             names.extend(table.read(key, |it| rule_name::<R>(key, &it.text()?))?);
         }
         let mut rule = match (names.pop(), names.is_empty()) {
-            (Some(name), true) => R::named(name),
+            (Some(name), true) => Writer::named(name),
             (name, _) => {
                 let problem = name.map_or("has no", |_| "takes only one");
                 let (table, keys) = (R::NAME, R::SUBJECTS.join(" or "));
@@ -81,22 +171,21 @@ pub(super) fn of_tables<R: Named>(tables: &[(usize, &DeTable<'_>)]) -> Result<Ve
             }
         };
         for key in R::KEYS {
-            table.read(key, |given| set(&mut rule, key, given))?;
+            table.read(key, |given| rule.set(key, given))?;
         }
-        rule.problem().map_or(Ok(()), |it| Err((*at, it)))?;
-        rules.push(rule);
+        rules.push(rule.finish().map_err(|refusal| (*at, refusal))?);
         check_all(&rules).map_err(|refusal| (*at, refusal))?;
     }
     Ok(rules)
 }
 
-fn check_all<R: Named>(rules: &[R]) -> Result<(), Refusal> {
-    let shown = rules.iter().map(|it| shown(it.name()));
+fn check_all<R: Named>(rules: &[Written<R>]) -> Result<(), Refusal> {
+    let shown = rules.iter().map(|it| shown(it.rule.name()));
     check_rules(&shown.collect::<Vec<_>>(), String::as_str)
 }
 
 /// The subject of a rule, for an error.
-fn shown(rule_name: &str) -> String {
+pub(super) fn shown(rule_name: &str) -> String {
     match RuleSubject::of(rule_name).setting() {
         ("name", name) => name.into(),
         (key, text) => format!("{key}={text}"),
@@ -107,27 +196,20 @@ fn form<R: Named>() -> String {
     format!("must be NAME:KEY=VALUE, such as {}", R::EXAMPLE)
 }
 
-fn read_one<R: Named>(text: &str) -> Result<R, Refusal> {
+fn read_one<R: Named>(text: &str) -> Result<Written<R>, Refusal> {
     let mut parts = text.split(':');
     let first = parts.next().unwrap_or_default();
     let subject = first.split_once('=');
     let subject = subject.filter(|(key, _)| R::SUBJECTS[1..].contains(key));
     let (key, subject) = subject.unwrap_or(("name", first));
-    let mut rule = R::named(rule_name::<R>(key, subject)?);
+    let name = rule_name::<R>(key, subject)?;
+    let mut rule = Writer::named(name.clone());
     for part in parts {
         let (key, value) = part.split_once('=').ok_or_else(form::<R>)?;
-        let set = set(&mut rule, key, &Given::Text(value.into()));
-        set.map_err(|refusal| format!("{key} of {} {refusal}", shown(rule.name())))?;
+        let set = rule.set(key, &Given::Text(value.into()));
+        set.map_err(|refusal| format!("{key} of {} {refusal}", shown(&name)))?;
     }
-    rule.problem().map_or(Ok(rule), Err)
-}
-
-fn set<R: Named>(rule: &mut R, key: &str, given: &Given) -> Result<(), Refusal> {
-    let unknown = || {
-        let known = R::KEYS.join(", ");
-        Err(format!("is no key of {}; it has {known}", R::THING))
-    };
-    rule.set(key, given).unwrap_or_else(unknown)
+    rule.finish()
 }
 
 /// The name of the rule whose subject has this key and value.

@@ -149,10 +149,9 @@ fn rules_for_services_are_tables_of_the_file_and_short_text_elsewhere() {
     assert_eq!((prices.idempotent, orders.idempotent), (true, false));
     assert_eq!((orders.in_flight, orders.breaker), (7, 0));
     let printed = of_variable.to_toml();
-    assert_eq!(
-        load(&printed, &[], &[]).expect("what is printed is valid"),
-        of_variable
-    );
+    let of_print = load(&printed, &[], &[]).expect("what is printed is valid");
+    assert_eq!(of_print.node.service_rules, of_file.service_rules);
+    assert_eq!(of_print.to_toml(), printed);
 }
 
 #[test]
@@ -260,7 +259,11 @@ fn a_rule_can_cover_groups_by_a_prefix() {
     let of_file = load(&table("group-prefix = \"\"\nabsence = \"24h\""), &[], &[]).expect("valid");
     let of_flag = load("", &[], &[("work-queue", "group-prefix=:absence=24h")]).expect("valid");
     assert_eq!(of_file.node.work_queue_rules, of_flag.node.work_queue_rules);
-    assert_eq!(load(&of_file.to_toml(), &[], &[]).expect("valid"), of_file);
+    let of_print = load(&of_file.to_toml(), &[], &[]).expect("valid");
+    assert_eq!(
+        of_print.node.work_queue_rules,
+        of_flag.node.work_queue_rules
+    );
     for (lines, expected) in [
         ("group-prefix = \"a b\"", "no spaces"),
         ("group-prefix = \"a\"\npull-port = 1", "for one queue"),

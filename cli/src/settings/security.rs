@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
 use zmesh_node::settings::{
-    Certificates, ClientRule, NodeConfig, Password, Right, Security, Tls, Uplink, is_plain_name,
+    Certificates, ClientRule, EVERYTHING, NodeConfig, Password, Right, Security, Tls, Uplink,
+    is_plain_name,
 };
 
 use super::endpoints::is_key;
 use super::given::{Given, Refusal};
-use super::named::Named;
+use super::named::{Named, Written};
 use crate::text;
 
 /// Settings that contain paths. In a configuration file, they are relative to its folder.
@@ -125,7 +126,22 @@ pub(super) fn read_public_file(path: &Path) -> Result<PublicKey> {
 pub(super) fn read_password(path: &Path) -> Result<Password> {
     let text = read(path)?;
     warn_if_open(path);
-    Ok(text.lines().next().unwrap_or_default().into())
+    let password = text.lines().next().unwrap_or_default();
+    if let Some(doubt) = doubt_about(password) {
+        crate::logging::warn(&format!("{}: {doubt}", path.display()));
+    }
+    Ok(password.into())
+}
+
+/// Why a password is probably not the intended one. It can still be right.
+fn doubt_about(password: &str) -> Option<&'static str> {
+    if password.is_empty() {
+        Some("the password is empty: write it into the first line")
+    } else if password.ends_with(char::is_whitespace) {
+        Some("the password ends with a space, as `echo secret > file` adds in cmd: remove it")
+    } else {
+        None
+    }
 }
 
 /// Reads the password of the HTTP API.
@@ -213,7 +229,7 @@ impl Named for ClientRule {
         "idempotency-scope",
     ];
 
-    fn of_file(given: &Given) -> Option<&Vec<Self>> {
+    fn of_file(given: &Given) -> Option<&Vec<Written<Self>>> {
         match given {
             Given::Clients(rules) => Some(rules),
             _ => None,
@@ -288,9 +304,9 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
         Given::Text(text) => Ok(text.split_whitespace().map(String::from).collect()),
         Given::List(all) if all.iter().any(|it| it.contains(char::is_whitespace)) => Err(wrong()),
         // The empty prefix matches everything.
-        Given::List(all) if all.iter().any(String::is_empty) => {
-            Err("has an empty prefix: leave the key out to allow everything".into())
-        }
+        Given::List(all) if all.iter().any(String::is_empty) => Err(format!(
+            "has an empty prefix: to allow everything, write [\"{EVERYTHING}\"]"
+        )),
         Given::List(all) => Ok(all.clone()),
         _ => Err(wrong()),
     }
@@ -313,7 +329,7 @@ pub(super) fn check_rules(config: &NodeConfig, folder: Option<&Path>) {
 #[cfg(unix)]
 #[cfg(test)]
 mod tests {
-    use super::{Right, is_open};
+    use super::{Right, doubt_about, is_open};
     use crate::settings::Settings;
 
     #[test]
@@ -327,6 +343,27 @@ mod tests {
         };
         assert_eq!(allowed(""), Right::ALL);
         assert_eq!(allowed("unlisted-rights = 'deny'"), [Right::Push]);
+    }
+
+    #[test]
+    fn a_rule_can_allow_everything_although_unlisted_rights_are_denied() {
+        let text = "unlisted-rights = 'deny'\n[[client]]\nname = '*'\nsubscribe = ['$zmesh.all']";
+        let mut settings = Settings::of_file(text, "n").unwrap();
+        for _ in ["as written", "as printed"] {
+            settings.read_files().unwrap();
+            let rule = &settings.node.security.expanded_rules()[0];
+            let allowed = Right::ALL.into_iter().filter(|it| rule.allows(*it, b"a"));
+            assert_eq!(Vec::from_iter(allowed), [Right::Subscribe]);
+            settings = Settings::of_file(&settings.to_toml(), "n").unwrap();
+        }
+        let error = Settings::of_file(&text.replace("$zmesh.all", ""), "n").unwrap_err();
+        assert!(error.to_string().ends_with("write [\"$zmesh.all\"]"));
+    }
+
+    #[test]
+    fn an_empty_password_and_a_final_space_are_named() {
+        let doubts = ["", "secret ", "a b"].map(|it| doubt_about(it).is_some());
+        assert_eq!(doubts, [true, true, false]);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! Rules for services.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use zmesh_node::settings::{MAX_DEADLINE, MIN_DEADLINE, ServiceRule};
 
 use super::given::{Given, Refusal};
-use super::named::Named;
+use super::named::{Named, Written};
 use super::units;
 
 const DEADLINES: RangeInclusive<Duration> = MIN_DEADLINE..=MAX_DEADLINE;
@@ -26,8 +27,10 @@ impl Named for ServiceRule {
         "rep-port",
         "max-deadline",
     ];
+    const INHERITED: &'static [&'static str] =
+        &["deadline", "in-flight", "breaker", "max-deadline"];
 
-    fn of_file(given: &Given) -> Option<&Vec<Self>> {
+    fn of_file(given: &Given) -> Option<&Vec<Written<Self>>> {
         match given {
             Given::Services(rules) => Some(rules),
             _ => None,
@@ -60,6 +63,21 @@ impl Named for ServiceRule {
             "rep-port" => given.port().map(|it| self.rep_port = Some(it)),
             _ => return None,
         })
+    }
+
+    fn yield_to(&mut self, own: &BTreeSet<&str>) -> Vec<&'static str> {
+        let Some(most) = self.max_deadline.filter(|it| *it < self.deadline) else {
+            return Vec::new();
+        };
+        if !own.contains("max-deadline") {
+            self.max_deadline = Some(self.deadline);
+            vec!["max-deadline"]
+        } else if !own.contains("deadline") {
+            self.deadline = most;
+            vec!["deadline"]
+        } else {
+            Vec::new()
+        }
     }
 
     fn values(&self) -> Vec<Option<String>> {

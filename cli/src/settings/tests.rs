@@ -69,7 +69,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "uplink-proxy" => "http://proxy:3128",
             "uplink-overflow" => "refuse",
             "edge-warn-after" => "2d",
-            "min-copies" => "2",
+            "min-copies" | "edition" => "2",
             "memory-limit" => "1.5GiB",
             "queue" => "STOCK.=drop-oldest:2MiB,FX=block",
             "topic" => "=topic,FX=publisher",

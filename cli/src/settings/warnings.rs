@@ -1,15 +1,18 @@
 //! Warnings about settings that are valid, but probably not what was meant.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use zmesh_core::settings::{RuleSubject, WorkQueueRule};
+use zmesh_core::settings::RuleSubject;
 use zmesh_core::text::wildcard_hint;
-use zmesh_node::settings::NodeConfig;
+use zmesh_node::findings::catalogue::RULE_INCOMPLETE;
 use zmesh_node::settings::{
-    ANY_CLIENT, ClientRule, NAME_PLACEHOLDER, Right, Security, client_prefix,
+    ANY_CLIENT, ClientRule, Endpoint, NAME_PLACEHOLDER, NodeConfig, Right, Security, TopicRule,
+    client_prefix,
 };
 
-use super::{DATA_DIR, Origin};
+use super::editions::prefix_key;
+use super::{DATA_DIR, Origin, units};
 
 /// The prefix of the subscriptions with which clients name themselves.
 const NAMES: &str = "$zmesh.client.";
@@ -46,54 +49,68 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
              a `{prefix}` without * matches several"
         )
     });
-    let work = &config.work_queue_rules;
-    let dropped = work.iter().filter_map(|it| dropped_settings(it, work));
+    let incomplete = config.rule_origins.incomplete.iter();
+    let incomplete = incomplete.map(|it| format!("{}: {}", it.text, RULE_INCOMPLETE.remedy));
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let hidden = config.endpoints.iter();
     hints
         .chain(patterns)
-        .chain(dropped)
+        .chain(incomplete)
+        .chain(hidden.filter_map(|it| private_folder(it, &mounts)))
         .chain(open.flatten())
         .collect()
 }
 
-/// Rules are not combined. So a group's own rule, even with only `warn-after`, shortens the
-/// `absence` from `zmesh init` to 30 s, and the group misses messages in the next deployment.
-fn dropped_settings(rule: &WorkQueueRule, all: &[WorkQueueRule]) -> Option<String> {
-    let wider = wider_rule(rule, all)?;
-    let sets_retries = |it: &WorkQueueRule| {
-        let times = [it.jobs.retry_delay, it.jobs.max_retry_delay, it.jobs.outage];
-        it.own_attempts().is_some() || times.iter().any(Option::is_some)
-    };
-    let drops_absence = wider.absence.is_some() && rule.absence.is_none();
-    let dropped = match (drops_absence, sets_retries(wider) && !sets_retries(rule)) {
-        (true, true) => "`absence` and the retry settings",
-        (true, false) => "`absence`",
-        (false, true) => "the retry settings",
-        (false, false) => return None,
-    };
+/// Under systemd's `PrivateTmp`, the node listens in a folder that no other program sees.
+fn private_folder(endpoint: &Endpoint, mounts: &str) -> Option<String> {
+    let address = endpoint.address.to_string();
+    let path = Path::new(address.split_once("ipc://")?.1);
+    let private = mounts.lines().filter(|it| it.contains("/systemd-private-"));
+    let mut folders = private.filter_map(|it| it.split(' ').nth(4));
+    let folder = folders.find(|it| path.starts_with(it))?;
     Some(format!(
-        "work-queue: the rule for {} does not inherit {dropped} from the rule for {}, and uses \
-         the defaults: copy the lines that it needs",
-        RuleSubject::of(&rule.name),
-        RuleSubject::of(&wider.name)
+        "endpoint: no program can reach {}, because this service has its own {folder}: see \
+         \"ipc:// under systemd\" in docs/install.md",
+        path.display()
     ))
 }
 
-/// The rule that the queues or groups of `rule` would follow without it.
-fn wider_rule<'a>(rule: &WorkQueueRule, all: &'a [WorkQueueRule]) -> Option<&'a WorkQueueRule> {
-    let (key, text) = RuleSubject::of(&rule.name).setting();
-    let covers = |it: &&WorkQueueRule| {
-        let (other_key, prefix) = RuleSubject::of(&it.name).setting();
-        it.name != rule.name && other_key == prefix_key(key) && text.starts_with(prefix)
+/// The rules whose `keep-for` a reload shortens.
+pub(crate) fn shorter_expiries(old: &NodeConfig, new: &NodeConfig) -> Vec<String> {
+    let shorter = |rule: &TopicRule| {
+        let matching = old.topic_rules.iter();
+        let matching = matching.filter(|it| rule.prefix.starts_with(&it.prefix));
+        let before = matching.max_by_key(|it| it.prefix.len())?;
+        let time = rule.keep_for?;
+        (before.keep > 0 && before.keep_for.is_none_or(|it| it > time)).then(|| {
+            format!(
+                "topic: once all members have keep-for = {} for {:?}, its older values are erased \
+                 at once: if you need them, undo this before you reload the last node",
+                units::show_duration(time),
+                rule.prefix
+            )
+        })
     };
-    all.iter().filter(covers).max_by_key(|it| it.name.len())
+    new.topic_rules.iter().filter_map(shorter).collect()
 }
 
-/// The setting that selects several subjects of the kind that `key` selects, such as `group`.
-fn prefix_key(key: &str) -> &'static str {
-    match key.starts_with("group") {
-        true => "group-prefix",
-        false => "prefix",
-    }
+/// A flag or variable replaces all rules of its kind, which is easily taken for an addition.
+pub(super) fn replaced_rules(
+    file: &[Origin],
+    variables: &[Origin],
+    flags: &[Origin],
+) -> Vec<String> {
+    const RULES: [&str; 5] = ["topic", "queue", "service", "work-queue", "client"];
+    let replaced = |name: &&str| {
+        let all = [file, variables, flags].into_iter().flatten();
+        let mut given = all.filter(|it| it.setting.name == *name);
+        let (first, last) = (given.next()?, given.next_back()?);
+        Some(format!(
+            "{} has no effect, because {} replaces all these rules: list them in one place",
+            first.location, last.location
+        ))
+    };
+    RULES.iter().filter_map(replaced).collect()
 }
 
 /// The package sets this variable, so the author of the file may not know of it.
@@ -131,7 +148,7 @@ fn open_names(rule: &ClientRule) -> Option<String> {
     let wide = prefixes.find(|it| !it.is_empty() && NAMES.starts_with(it.as_str()))?;
     Some(format!(
         "client: \"{wide}\" lets {} take the name of any subscriber, and its messages: list \
-         the system topics that it needs, such as \"$zmesh.ready\" and \"{NAMES}NAME\"",
+         the system topics that it needs, such as \"{NAMES}NAME\"",
         clients_of(rule)
     ))
 }
@@ -177,6 +194,7 @@ fn without_rule(security: &Security) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::super::Settings;
+    use super::super::tests::load;
     use super::*;
 
     #[test]
@@ -184,17 +202,55 @@ mod tests {
         let wider = "{ prefix = 'mail', attempts = 20 }, \
                      { group-prefix = '', absence = '24h', retry-delay = '1s' }";
         for (rule, expected) in [
-            ("name = 'mails'", Some("inherit the retry settings from")),
+            ("name = 'mails'", Some("inherit attempts from")),
             ("prefix = 'mail.'", Some("the rule for prefix \"mail\",")),
             ("name = 'mails', attempts = 5", None),
+            ("name = 'mails', attempts = 'default'", None),
             ("name = 'other'", None),
-            ("group = 'a'", Some("`absence` and the retry settings")),
-            ("group-prefix = 'a', attempts = 1", Some("`absence` from")),
-            ("group = 'a', absence = '30s', outage = '1h'", None),
+            ("group = 'a'", Some("absence, retry-delay from")),
+            ("group = 'a', absence = '30s'", Some("inherit retry-delay")),
         ] {
             let text = format!("work-queue = [{wider}, {{ {rule}, warn-after = '1h' }}]");
             expect_warning(&text, expected);
+            expect_warning(&format!("edition = 2\n{text}"), None);
         }
+        let services = "service = 'prefix=:deadline=1s:idempotent=yes, a:breaker=1'";
+        expect_warning(services, Some("inherit deadline from"));
+    }
+
+    #[test]
+    fn a_flag_that_replaces_the_rules_of_the_file_is_named() {
+        let (file, flag) = ("topic = 'A=keep=1'", [("topic", "B=keep=1")]);
+        let warnings = |file| load(file, &[], &flag).unwrap().warnings();
+        assert!(warnings(file)[0].contains("--topic B=keep=1 replaces all"));
+        assert_eq!(warnings(""), [""; 0]);
+    }
+
+    #[test]
+    fn a_shorter_keep_for_is_named() {
+        let config = |rule| Settings::of_file(&format!("topic = '{rule}'"), "n").unwrap();
+        let count =
+            |old| shorter_expiries(&config(old).node, &config("AB=keep=1:keep-for=1h").node);
+        let before = [
+            "A=keep=1",
+            "AB=keep=1:keep-for=2h",
+            "AB=keep=1:keep-for=1h",
+            "C=keep=1",
+        ];
+        assert_eq!(before.map(|it| count(it).len()), [1, 1, 0, 0]);
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn an_ipc_address_in_a_private_folder_is_named() {
+        let mounts = "96 60 8:1 /tmp/systemd-private-1-zmesh.service-x/tmp /tmp rw - ext4";
+        let is_named = |(path, mounts)| {
+            let text = format!("endpoint = 'bind=ipc://{path}'");
+            let settings = Settings::of_file(&text, "n").unwrap();
+            private_folder(&settings.endpoints[0].endpoint, mounts).is_some()
+        };
+        let cases = [("/tmp/a", mounts), ("/run/a", mounts), ("/tmp/a", "")];
+        assert_eq!(cases.map(is_named), [true, false, false]);
     }
 
     fn expect_warning(file: &str, expected: Option<&str>) {

@@ -1,18 +1,19 @@
 //! Rules for work queues.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use zmesh_core::names::groups::ABSENCE;
-use zmesh_core::settings::MAX_AGE;
+use zmesh_core::settings::{MAX_ABSENCE, MAX_AGE};
 use zmesh_node::settings::{MAX_TASK_TIME, WorkQueueRule};
 
 use super::given::{Given, Refusal};
-use super::named::Named;
+use super::named::{Named, Written};
 use super::units;
 
 const TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=MAX_TASK_TIME;
-const ABSENCES: RangeInclusive<Duration> = ABSENCE..=MAX_TASK_TIME;
+const ABSENCES: RangeInclusive<Duration> = ABSENCE..=MAX_ABSENCE;
 const OUTAGES: RangeInclusive<Duration> = Duration::ZERO..=MAX_TASK_TIME;
 const AGES: RangeInclusive<Duration> = Duration::from_millis(100)..=MAX_AGE;
 const ATTEMPTS: RangeInclusive<u64> = 1..=100;
@@ -38,8 +39,20 @@ impl Named for WorkQueueRule {
         "warn-after",
         "max-age",
     ];
+    const INHERITED: &'static [&'static str] = &[
+        "time",
+        "attempts",
+        "tasks",
+        "size",
+        "absence",
+        "time-limit",
+        "retry-delay",
+        "max-retry-delay",
+        "outage",
+        "warn-after",
+    ];
 
-    fn of_file(given: &Given) -> Option<&Vec<Self>> {
+    fn of_file(given: &Given) -> Option<&Vec<Written<Self>>> {
         match given {
             Given::WorkQueues(rules) => Some(rules),
             _ => None,
@@ -79,6 +92,27 @@ impl Named for WorkQueueRule {
             "max-age" => given.duration(AGES).map(|it| jobs.max_age = Some(it)),
             _ => return None,
         })
+    }
+
+    fn yield_to(&mut self, own: &BTreeSet<&str>) -> Vec<&'static str> {
+        let (jobs, mut changed) = (&mut self.jobs, Vec::new());
+        if jobs.max_retry_delay.is_some() && jobs.max_retry_delay < jobs.retry_delay {
+            if !own.contains("max-retry-delay") {
+                jobs.max_retry_delay = jobs.retry_delay;
+                changed.push("max-retry-delay");
+            } else if !own.contains("retry-delay") {
+                jobs.retry_delay = jobs.max_retry_delay;
+                changed.push("retry-delay");
+            }
+        }
+
+        // A time limit also caps `time`.
+        let caps_time = jobs.time_limit.is_some_and(|it| it < self.time);
+        if caps_time && own.contains("time") && !own.contains("time-limit") {
+            jobs.time_limit = Some(self.time);
+            changed.push("time-limit");
+        }
+        changed
     }
 
     fn values(&self) -> Vec<Option<String>> {

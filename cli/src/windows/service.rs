@@ -60,8 +60,8 @@ impl ServiceManager {
     }
 
     /// Reloads the settings. Windows has no state for that.
-    pub(crate) fn reload(&self, reload: impl FnOnce() -> bool) {
-        reload();
+    pub(crate) fn reload<T, E>(&self, reload: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        reload()
     }
 
     /// The node drains.

@@ -45,7 +45,7 @@ use crate::patterns::Patterns;
 pub use crate::patterns::{Limits, Turn};
 pub use crate::peers::{Ack, Arrival, Sessions, Urgency};
 use crate::pubsub::{Router, SubscribeError};
-use crate::queues::{Operated, Operation, Queues, Retried};
+use crate::queues::{Bulk, BulkStep, Operated, Operation, Queues};
 use crate::rules::MeshRules;
 use crate::services::Services;
 pub use crate::storage::backup::{Added, BackupPage};
@@ -70,6 +70,8 @@ pub struct Core {
     /// The value of `Absences::changes` when the driver was last told to send the peers news about
     /// absent members. A different value means that there is more news to send.
     announced: u64,
+    /// See [`Core::set_doubts_disk`].
+    doubts_disk: bool,
 }
 
 impl Core {
@@ -84,6 +86,7 @@ impl Core {
             barriers: Barriers::default(),
             budgets: Budgets::default(),
             announced: 0,
+            doubts_disk: false,
         }
     }
 
@@ -147,7 +150,8 @@ impl Core {
             Input::Joined => {
                 patterns.values.handle_joined(now);
                 router.handle_joined(now);
-                if self.base.absences.is_newcomer() {
+                let absences = &self.base.absences;
+                if absences.is_newcomer() || self.doubts_disk && absences.remembers_members() {
                     router.handle_joined_as_newcomer();
                 }
             }
@@ -231,11 +235,10 @@ impl Core {
         self.base.subscribe(client, prefix)
     }
 
-    /// Requeues the next batch of dead letters of a queue that this node owns. Pass 0 as `after` in
-    /// the first call, and then the position that the previous call has returned.
-    pub fn retry_dead(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
+    /// Runs the next step of an operator's command for many tasks: see [`Queues::bulk_step`].
+    pub fn bulk_step(&mut self, queue: &Bytes, bulk: &Bulk, after: u64, now: Time) -> BulkStep {
         self.enter(now);
-        self.base.patterns.queues.handle_retry(queue, after, now)
+        self.base.patterns.queues.bulk_step(queue, bulk, after, now)
     }
 
     /// Applies an operator's command, such as purge, pause or delete, to this node's copy of a

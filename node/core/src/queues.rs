@@ -57,7 +57,9 @@ use self::copy::Former;
 pub(crate) use self::disk::Replaced;
 use self::inquiries::Inquiries;
 pub use self::limits::Limits;
-pub use self::operations::{Operated, Operation, Retried, RunningTask, WaitingTask};
+pub use self::operations::{
+    Bulk, BulkAction, BulkStep, Operated, Operation, RunningTask, WaitingTask,
+};
 pub(crate) use self::owner::Cursor;
 use self::owner::QueueOwner;
 pub use self::owner::{BlockedTopic, FailingTask, LongestJob};

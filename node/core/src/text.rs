@@ -73,9 +73,7 @@ fn escaped(text: &[u8]) -> Option<u8> {
 /// If `prefix` ends with a wildcard of NATS or MQTT (`*`, `>` or `#`), returns a hint for the user
 /// that zmesh has no wildcards and matches by prefix.
 pub fn wildcard_hint(prefix: &[u8]) -> Option<String> {
-    let [start @ .., b'*' | b'>' | b'#'] = prefix else {
-        return None;
-    };
+    let start = &prefix[..first_wildcard(prefix)?];
     let shown = |bytes: &[u8]| of(&bytes[..bytes.len().min(100)]);
     Some(format!(
         "there are no wildcards, so \"{}\" matches only names that begin with exactly these \
@@ -85,6 +83,14 @@ pub fn wildcard_hint(prefix: &[u8]) -> Option<String> {
     ))
 }
 
+/// The position of a wildcard that is a whole level, as in `A.*.b` or `a/+/b`, or ends the prefix.
+fn first_wildcard(prefix: &[u8]) -> Option<usize> {
+    let is_level = |it: &[u8]| matches!(it, b".*." | b"/*/" | b"/+/");
+    let inner = prefix.windows(3).position(is_level).map(|at| at + 1);
+    let is_last = matches!(prefix.last(), Some(b'*' | b'>' | b'#'));
+    inner.or(is_last.then(|| prefix.len() - 1))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::collection;
@@ -92,6 +98,13 @@ mod tests {
     use proptest::sample::select;
 
     use super::*;
+
+    #[test]
+    fn a_wildcard_is_a_whole_level_or_the_end() {
+        let prefixes = ["A.*", "A.*.b", "a/+/b/#", "a*b", "1+1", ""];
+        let found = prefixes.map(|it| first_wildcard(it.as_bytes()));
+        assert_eq!(found, [Some(2), Some(2), Some(2), None, None, None]);
+    }
 
     #[test]
     fn text_stays_as_it_is_and_other_bytes_can_be_read() {

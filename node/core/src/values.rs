@@ -440,6 +440,11 @@ impl LastValues {
         pages::read(&mut self.copies, None, prefix, after, limit, now)
     }
 
+    /// The time since the last message of a stored topic.
+    pub fn age(&self, topic: &[u8], now: Time) -> Option<Time> {
+        self.copies.values().age(topic, now)
+    }
+
     /// The partitions that this node owns.
     pub fn owned(&self) -> &PartitionSet {
         self.copies.ownership().owned()

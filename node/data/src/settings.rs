@@ -8,6 +8,7 @@ mod client_rules;
 mod endpoints;
 mod limits;
 mod links;
+mod origins;
 pub(crate) mod route;
 mod security;
 mod tls;
@@ -28,7 +29,7 @@ pub use zmesh_core::settings::{
 
 pub(crate) use self::checks::bracketed;
 use self::checks::{NAME_RULE, check_table, is_advertisable, is_host_and_port, is_name, require};
-pub use self::client_rules::{NAME_PLACEHOLDER, client_prefix, is_plain_name};
+pub use self::client_rules::{EVERYTHING, NAME_PLACEHOLDER, client_prefix, is_plain_name};
 use self::endpoints::check_endpoints;
 pub use self::endpoints::{
     ENDPOINT_CREDIT, Endpoint, EndpointAddress, IPC_MODE, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS,
@@ -37,6 +38,7 @@ pub use self::endpoints::{
 pub use self::limits::Limits;
 pub(crate) use self::limits::TASKS_FRACTION;
 pub use self::links::LinkCompression;
+pub use self::origins::{IncompleteRule, KeyOrigins, RuleOrigins};
 pub use self::security::{PlainClients, Security, is_password};
 pub use self::tls::Tls;
 pub use self::trust::{Certificates, TlsStream, Trust};
@@ -127,6 +129,17 @@ pub struct NodeConfig {
     /// The findings that raise no alert, each as `FINDING` or `FINDING:SUBJECT`.
     #[doc(hidden)]
     pub mutes: Vec<String>,
+    /// The edition in which the settings were written. The other fields already reflect it, so the
+    /// node only compares it with that of other members.
+    #[doc(hidden)]
+    pub edition: u8,
+    /// Where the values in `service_rules` and `work_queue_rules` come from.
+    #[doc(hidden)]
+    pub rule_origins: RuleOrigins,
+    /// With `min_copies = 2`, a node that starts alone acks no message until it has met a member,
+    /// even if its disk knows the mesh.
+    #[doc(hidden)]
+    pub doubts_disk: bool,
 }
 
 impl NodeConfig {
@@ -162,6 +175,9 @@ impl NodeConfig {
             edge_warn_after: EDGE_WARN_AFTER,
             min_copies: 1,
             mutes: Vec::new(),
+            edition: 1,
+            rule_origins: RuleOrigins::default(),
+            doubts_disk: false,
         }
     }
 }
@@ -195,6 +211,7 @@ impl NodeConfig {
         let common = (&self.cluster, limits, queues, rules);
         // Released nodes lack these fields.
         let text = format!("{common:?}").replace(", absence: None", "");
+        let text = text.replace(", absence_without_acks: None", "");
         let text = text.replace(", sets_in_flight: false", "");
         let text = text.replace(", max_deadline: None", "");
         let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");

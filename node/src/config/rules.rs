@@ -181,6 +181,7 @@ impl From<WorkQueueRule> for settings::WorkQueueRule {
             bytes: rule.bytes,
             pull_port: rule.pull_port,
             absence: None,
+            absence_without_acks: None,
             jobs: settings::JobRule::default(),
         }
     }

@@ -18,6 +18,7 @@ mod reach;
 mod requests;
 mod search;
 pub(super) mod services;
+pub(super) mod settings;
 mod summary;
 mod trace;
 mod values;
@@ -43,7 +44,7 @@ use self::elsewhere::pass_on;
 use self::explain::{explain, explain_here};
 use self::mesh::{events, mesh, overview, stream, topics};
 use self::operations::{delete, discard, operate_here, pause, purge, resume, retry_one};
-use self::queues::{dead, queues, queues_here, retry, tasks};
+use self::queues::{bulk, dead, queues, queues_here, tasks};
 use self::reach::reach;
 use self::requests::{request, request_here};
 use self::search::search;
@@ -105,9 +106,9 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .merge(of_any_node(&shared))
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
-                        trace, reach, drain, pause, resume, dead-tasks, dead-task, restore, \
-                        accept-loss, forget), and DELETE for queues, tasks, dead-task, values, \
-                        edges and connections\n";
+                        trace, reach, drain, pause, resume, dead-tasks, dead-task, failed-tasks, \
+                        restore, accept-loss, forget), and DELETE for queues, tasks, dead-tasks, \
+                        dead-task, values, edges and connections\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
         })
         .fallback(|| async {
@@ -133,10 +134,10 @@ fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/dead-task", get(dead::part))
         .route("/api/v1/dead-task", post(retry_one).delete(discard))
         .route("/api/v1/values", get(values).delete(delete_values))
-        .route(
-            "/api/v1/dead-tasks",
-            get(dead::list).post(retry::everywhere),
-        )
+        .route("/api/v1/dead-tasks", get(dead::list))
+        .route("/api/v1/dead-tasks", post(bulk::retry_dead))
+        .route("/api/v1/dead-tasks", axum::routing::delete(bulk::discard))
+        .route("/api/v1/failed-tasks", post(bulk::retry_failed))
         .layer(from_fn_with_state(Arc::clone(shared), edges::fetch_values))
         .layer(from_fn_with_state(
             Arc::clone(shared),
@@ -151,6 +152,7 @@ fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/members", get(members))
         .route("/api/v1/ring", get(ring))
         .route("/api/v1/owner", get(owner))
+        .route("/api/v1/settings", get(settings::effective))
         .route("/api/v1/links", get(links))
         .route("/api/v1/connections", get(connections).delete(disconnect))
         .route("/api/v1/endpoints", get(endpoints))
@@ -162,7 +164,8 @@ fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/services-here", get(services_here))
         .route("/api/v1/request-here", get(request_here))
         .route("/api/v1/queues-here", get(queues_here))
-        .route("/api/v1/dead-tasks-here", get(dead::here).post(retry::here))
+        .route("/api/v1/dead-tasks-here", get(dead::here).post(bulk::here))
+        .route("/api/v1/bulk-here", post(bulk::here))
         .route("/api/v1/dead-task-here", get(dead::part_here))
         .route("/api/v1/running-tasks-here", get(tasks::running_here))
         .route("/api/v1/tasks-here", get(tasks::waiting_here))

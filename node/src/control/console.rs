@@ -9,7 +9,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The files of the page, with their text.
-const FILES: [(&str, &str); 22] = [
+const FILES: [(&str, &str); 23] = [
     ("client.js", include_str!("console/client.js")),
     ("console.css", include_str!("console/console.css")),
     ("detail.js", include_str!("console/detail.js")),
@@ -20,6 +20,7 @@ const FILES: [(&str, &str); 22] = [
     ("health.js", include_str!("console/health.js")),
     ("icon.svg", include_str!("console/icon.svg")),
     ("links.js", include_str!("console/links.js")),
+    ("listing.js", include_str!("console/listing.js")),
     ("lists.js", include_str!("console/lists.js")),
     ("main.js", include_str!("console/main.js")),
     ("messages.js", include_str!("console/messages.js")),

@@ -110,6 +110,21 @@ impl Sources {
         })
     }
 
+    /// The load of each link that is up.
+    fn links(&self, view: &View, peers: &[PeerStats]) -> Vec<Signal> {
+        let names = view.names();
+        let links = peers.iter().filter_map(|it| {
+            let losses = self.losses.get(&it.instance).copied().unwrap_or_default();
+            Some(Signal {
+                peer: (*names.get(&it.instance.0).filter(|_| it.up)?).into(),
+                pending_bytes: it.pending_bytes as u64,
+                lossy_seconds: losses.seconds,
+                is_congested: losses.is_congested,
+            })
+        });
+        links.collect()
+    }
+
     /// The findings of this node.
     pub(super) async fn findings(
         mut self,
@@ -122,17 +137,9 @@ impl Sources {
         // The largest come first, because only some are reported.
         self.queues
             .sort_by_key(|it| std::cmp::Reverse(it.ready + it.dead));
+        let links = self.links(view, peers);
         let queues = self.queues.into_iter();
         let queues = Vec::from_iter(queues.map(|it| describe(it, &shared.name, &names, self.now)));
-        let links = peers.iter().filter_map(|it| {
-            let losses = self.losses.get(&it.instance).copied().unwrap_or_default();
-            Some(Signal {
-                peer: (*names.get(&it.instance.0).filter(|_| it.up)?).into(),
-                pending_bytes: it.pending_bytes as u64,
-                lossy_seconds: losses.seconds,
-                is_congested: losses.is_congested,
-            })
-        });
         let drain = match overview.node.state.as_str() {
             "leaving" => shared.drain.report("leaving").await,
             _ => None,
@@ -155,10 +162,11 @@ impl Sources {
             expired_groups: self.expired_groups,
             early_ends: self.early_ends,
             failing: self.failing,
-            links: links.collect(),
+            links,
             drain,
             refused_reload: reload.unwrap_or_else(PoisonError::into_inner).clone(),
             configured: shared.configured().clone(),
+            editions: editions(view),
             has_peer_with_disk: self.has_peer_with_disk,
             emptied: self.emptied,
             replaced: self.replaced,
@@ -181,6 +189,18 @@ impl Sources {
             local: &local,
         })
     }
+}
+
+/// A starting node may not have announced its edition yet.
+fn editions(view: &View) -> BTreeMap<u8, Vec<String>> {
+    let members = view.membership.members.iter().map(|it| &it.member);
+    let mut editions = BTreeMap::<u8, Vec<String>>::new();
+    for member in members.filter(|it| it.is_live() && it.ready) {
+        let names = editions.entry(member.edition()).or_default();
+        names.push(member.name.clone());
+    }
+    editions.values_mut().for_each(|it| it.sort());
+    editions
 }
 
 fn drops(queues: &Queues, now: Time) -> Vec<(String, DropReason, u64)> {

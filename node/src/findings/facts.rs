@@ -1,5 +1,6 @@
 //! What a node knows by itself, as the input of its findings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use zmesh_core::mesh::Time;
@@ -10,7 +11,7 @@ use zmesh_data::refusals::Refusal;
 
 use super::drops::RecentDrop;
 use crate::report::current::{Difference, Drain, Edges, Member, Overview, Queue};
-use crate::settings::NodeConfig;
+use crate::settings::{IncompleteRule, NodeConfig};
 
 /// A move is stuck after this time without progress.
 const STUCK_SECONDS: u64 = 60;
@@ -38,6 +39,8 @@ pub(crate) struct Local {
     /// Why its last reload was refused.
     pub(crate) refused_reload: Option<String>,
     pub(crate) configured: Configured,
+    /// The live members by the edition of their settings.
+    pub(crate) editions: BTreeMap<u8, Vec<String>>,
     pub(crate) has_peer_with_disk: bool,
     /// The members and the edges whose data is gone, and may have had no other copy.
     pub(crate) emptied: Vec<String>,
@@ -83,6 +86,7 @@ pub(crate) struct Configured {
     pub(crate) mutes: Vec<String>,
     pub(crate) rules_without_key: Vec<String>,
     pub(crate) has_clients_folder: bool,
+    pub(crate) incomplete_rules: Vec<IncompleteRule>,
 }
 
 impl Configured {
@@ -91,6 +95,7 @@ impl Configured {
             mutes: config.mutes.clone(),
             rules_without_key: config.rules_without_key(),
             has_clients_folder: config.security.clients.is_some(),
+            incomplete_rules: config.rule_origins.incomplete.clone(),
         }
     }
 }

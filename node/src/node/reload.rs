@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::config::Config;
-use crate::control::Shared;
+use crate::control::{AppliedRules, Shared};
 use crate::driver::settings;
 use crate::endpoints::{Wanted, wanted};
 use crate::findings::Configured;
@@ -126,6 +126,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
     shared.drain.set_timeout(config.drain_timeout);
     shared.config_hash.store(config.digest(), Ordering::Relaxed);
     *shared.configured() = Configured::of(&config);
+    *shared.rules.lock().unwrap_or_else(PoisonError::into_inner) = AppliedRules::of(&config);
     let hosts = shared.http_hosts.lock();
     *hosts.unwrap_or_else(PoisonError::into_inner) = config.http_hosts.clone();
     let guard = shared.guard.borrow().changed(config.security.clone());
@@ -140,6 +141,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
             driver.check_connections();
             driver.set_uplink_credentials(config.uplink);
             driver.retry_uplink();
+            driver.gossip.set_edition(config.edition);
             driver.gossip.set_seeds(config.seeds);
         })
         .await;

@@ -155,6 +155,9 @@ pub struct DeadTasks {
     /// Names of members that did not answer: their dead letters are missing.
     #[serde(default)]
     pub silent: Vec<String>,
+    /// How many dead letters have the `reason` of the request. Older nodes do not say.
+    #[serde(default)]
+    pub matching: Option<u64>,
     /// How many further dead letters there are.
     #[serde(default)]
     pub unlisted: u64,
@@ -174,6 +177,9 @@ pub struct DeadTask {
     /// long.
     #[serde(default)]
     pub reason: String,
+    /// The time since it was first due. Older nodes do not say.
+    #[serde(default)]
+    pub age_seconds: Option<f64>,
     /// Its frames, each cut at 1000 bytes; bytes that are not UTF-8 are shown as U+FFFD.
     pub frames: Vec<String>,
     /// Its frames without loss, up to 1000 bytes of each.

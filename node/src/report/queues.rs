@@ -148,6 +148,9 @@ pub struct WaitingTask {
     /// The reason of its last failure, if the owner knows it.
     #[serde(default)]
     pub reason: String,
+    /// The time since it was first due. Older nodes do not say.
+    #[serde(default)]
+    pub age_seconds: Option<f64>,
     /// How long it is still held back.
     pub delay_seconds: f64,
     /// Its frames, as in [`DeadTask::frames`].

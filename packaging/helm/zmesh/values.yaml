@@ -43,10 +43,14 @@ drainTimeoutSeconds: 30
 # address. Raise both times for a large backlog: see docs/operations.md#large-backlogs.
 minReadySeconds: 30
 
+# With 2, rules inherit from wider rules, and some defaults are safer: see docs/editions.md.
+# The image must be 0.2.3 or later.
+edition: 1
+
 # The settings of `zmesh init`: a failed task is retried for about eight hours, and a group whose
-# consumers ack collects for a day. From three replicas on, a node that is alone acks no
-# tasks and last values. settings.min-copies overrides that. settings.work-queue adds rules, or
-# replaces the one for "prefix=" or "group-prefix=". The image must be 0.2.2 or later.
+# consumers ack collects for a day, or in edition 2 for a week. From three replicas on, a node that
+# is alone acks no tasks and last values. settings.min-copies overrides that. settings.work-queue
+# adds rules, or replaces the one for "prefix=" or "group-prefix=". The image must be 0.2.2 or later.
 recommendedSettings: false
 
 # Other settings of the nodes, such as  queue-size: 128MiB. Quote "off".

@@ -4,6 +4,7 @@ use chaos_tests::live::socket::{connect, receive, subscriber};
 use chaos_tests::live::{Mesh, wait};
 
 use super::{click, expect_no_complaints, looking_at};
+use crate::cleaning::fail;
 use crate::web::post;
 
 #[test]
@@ -52,6 +53,40 @@ fn lists_show_the_backlog_of_queues_and_the_roles_of_clients() {
     browser.wait_text("#list", "works for a, b, c, d, e; serves risk, and more");
     browser.run("location.hash = 'clients=risk'", &[]);
     wait::until_true("only the worker", || browser.count("#list tbody tr") == 1);
+    expect_no_complaints(&browser);
+}
+
+#[test]
+fn an_operator_pages_through_dead_letters_and_cleans_up() {
+    let mesh = Mesh::start_with(1, &["--edition=2", "--work-queue=prefix=:retry-delay=1h"]);
+    let node = &mesh.nodes[0];
+    fail(node, "mails", "$zmesh.reject", &["KeyError"; 101]);
+    fail(node, "mails", "$zmesh.reject", &["bounced"]);
+    fail(node, "mails", "$zmesh.failed", &["busy"; 2]);
+    let browser = looking_at(node);
+    browser.run(
+        "window.confirm = () => true; location.hash = 'queue=mails'",
+        &[],
+    );
+    browser.wait_text("#settings", "retry-delay\t1h\tprefix = \"\"");
+    browser.wait_text("#dead h3", "1 to 100 of 102");
+    click(&browser, "#dead .row button:last-child");
+    browser.wait_text("#dead h3", "101 to 102 of 102");
+    browser.wait_text("#dead tbody", "bounced");
+
+    browser.run("document.querySelector('#reason').focus()", &[]);
+    browser.press("Key");
+    browser.wait_text("#dead h3", "1 to 100 of 101 with this reason");
+    click(&browser, "#dead .tools button:last-child");
+    browser.wait_text("#dead h3", "(0 with this reason)");
+    assert_eq!(node.queues()[0].dead, 1);
+
+    click(&browser, "#delayed tbody button");
+    browser.wait_text("#delayed h3", "(1)");
+    click(&browser, "#queue-state + span button:last-child");
+    browser.wait_text("#waiting h3", "(2)");
+    browser.run("location.hash = 'service=risk'", &[]);
+    browser.wait_text("#settings", "deadline\t5s\tdefault");
     expect_no_complaints(&browser);
 }
 

@@ -178,8 +178,8 @@ fn the_program_reports_denied_subscriptions() {
     for prefixes in [&["ORDER.", "STOCK."][..], &[]] {
         let subscribed = subscribe(prefixes);
         wait::until_true("the part that is allowed", || {
-            // The others are `$zmesh.denied`, `$zmesh.dropped` and `$zmesh.casual`.
-            node.clients().iter().any(|it| it.subscriptions == 4)
+            // The others are `$zmesh.denied`, `$zmesh.dropped`, `$zmesh.ready` and `$zmesh.casual`.
+            node.clients().iter().any(|it| it.subscriptions == 5)
         });
         let quote = ["pub", "STOCK.A", "1", "--key", &key, "--node", &node.client];
         assert!(run(&quote).status.success());

@@ -110,8 +110,9 @@ fn its_schemas_have_the_fields_of_the_reports() {
         let name = if name == "Differences" { "Mesh" } else { name };
         fields.entry(name).or_default().extend(names);
     }
-    // Values are streamed, so no type has this field.
-    fields.entry("Value").or_default().insert("payloads");
+    // Values are streamed, so no type has these fields.
+    let streamed = ["payloads", "age_seconds"];
+    fields.entry("Value").or_default().extend(streamed);
     // A new field would break the released type.
     fields.entry("Retried").or_default().insert("next");
     for (name, fields) in fields {

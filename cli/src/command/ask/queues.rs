@@ -1,5 +1,7 @@
 //! `zmesh queues` and `zmesh queue`: the work queues and their tasks.
 
+mod actions;
+mod bulk;
 mod change;
 mod save;
 mod tasks;
@@ -7,60 +9,22 @@ mod tasks;
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use zmesh_node::report::current::{Queue, Queues, Retried};
+use zmesh_node::report::current::{Queue, Queues};
 
+use self::actions::Action;
+pub(crate) use self::actions::{QueueArgs, valid_everywhere};
 use self::tasks::{dead_table, running_table, waiting_table};
 use super::AskArgs;
-use crate::confirm::Confirm;
+use super::settings::{self, Subject};
 use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::missing::Missing;
 use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
 use crate::{http, output, stderr};
-
-/// Enough for a million dead letters. It ends the command if they die as fast as they are retried.
-const MAX_RETRY_ROUNDS: u32 = 100;
-
-const EXAMPLES: &str = "\
-Examples:
-  zmesh queues                       all queues
-  zmesh queue thumbs                 its tasks, replica and workers
-  zmesh queue tasks thumbs           the first 1000 waiting tasks
-  zmesh queue in-flight thumbs       the oldest 1000 tasks in flight, with worker and age
-  zmesh queue pause thumbs           workers get no more tasks, but pushers can add some
-  zmesh queue resume thumbs          ends the pause
-  zmesh queue cancel thumbs ID       removes this waiting task; exits with 1 unless in time
-  zmesh queue purge thumbs           removes the waiting and delayed tasks
-  zmesh queue delete thumbs          removes the queue, with tasks in flight and dead letters
-  zmesh queue dead thumbs            dead letters: the oldest 1000, with the first 1000 bytes of
-                                     each frame, as text
-  zmesh queue save thumbs > FILE     all dead letters, whole, each as a line of JSON
-  zmesh queue save thumbs ID --raw   the bytes of this one
-  zmesh queue retry thumbs           puts dead letters back into the queue, as if they had failed
-                                     once
-  zmesh queue retry thumbs ID        only this one
-  zmesh queue discard thumbs ID      removes this dead letter
-
-The counts of delivered and completed tasks start when the present owner takes over the queue.";
-
-const ACTIONS: [&str; 12] = [
-    "tasks",
-    "in-flight",
-    "running",
-    "pause",
-    "resume",
-    "save",
-    "purge",
-    "delete",
-    "dead",
-    "retry",
-    "discard",
-    "cancel",
-];
 
 /// What the table of all queues shows.
 pub(crate) const COLUMNS: &str = "\
@@ -76,23 +40,6 @@ STATE      paused, in an outage because all tasks fail, or with uncommitted task
            only shown if some queue is
 
 A queue named `$group.NAME PREFIX` contains the messages of a group.";
-
-/// `zmesh queue`
-#[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
-pub(crate) struct QueueArgs {
-    #[command(flatten)]
-    pub(crate) ask: AskArgs,
-    #[command(flatten)]
-    confirm: Confirm,
-    /// With `save QUEUE ID`: write the frames as they are, without anything between them
-    #[arg(long, conflicts_with = "json")]
-    raw: bool,
-    /// Name of the queue. It can follow an action: tasks, in-flight (or running), pause, resume,
-    /// cancel, purge, delete, dead, save, retry or discard
-    #[arg(value_name = "[ACTION] QUEUE [ID]", required = true, num_args = 1..=3)]
-    words: Vec<String>,
-}
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     list(args, "queues", &[], table)
@@ -136,106 +83,101 @@ fn list<T: DeserializeOwned>(
 
 /// `zmesh queue`: shows or changes one queue.
 pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
-    let (ask, words) = (
-        &args.ask,
-        Vec::from_iter(args.words.iter().map(String::as_str)),
+    let (name, action) = args.request()?;
+    let (ask, name) = (&args.ask, name.as_str());
+    let is_for_one_letter = matches!(&action, Some(Action::Save(task)) if task.id.is_some());
+    ensure!(
+        is_for_one_letter || !args.raw,
+        "--raw is for one dead letter: `zmesh queue save QUEUE ID --raw`"
     );
-    match words[..] {
-        ["save", name, id] => save::one(args, name, id),
-        _ if args.raw => bail!("--raw is for one dead letter: `zmesh queue save QUEUE ID --raw`"),
+    match action {
         // A queue can have this name, and scripts that ask for it must not get others.
-        [name @ ("list" | "ls")] if !ask.json && !is_listed(ask, name)? => run(ask),
-        [name] => show(ask, name),
-        [
-            "tasks" | "in-flight" | "running" | "pause" | "resume" | "dead" | "save" | "retry",
-            name,
-        ] if !is_there(ask, name)? => Ok(Outcome::Negative),
-        ["tasks", name] => list(ask, "tasks", &[("queue", name)], waiting_table),
-        ["dead", name] => list(ask, "dead-tasks", &[("queue", name)], dead_table),
-        ["in-flight" | "running", name] => {
-            list(ask, "running-tasks", &[("queue", name)], running_table)
-        }
-        ["save", name] => save::all(args, name),
-        [action @ ("pause" | "resume"), name] => change::switch(args, name, action),
-        ["cancel", name, id] => change::cancel(args, name, id),
-        ["retry", name] => try_again(ask, name),
-        [action @ ("purge" | "delete"), name] => change::remove(args, name, action == "delete"),
-        [action @ ("retry" | "discard"), name, id] => {
-            change::dead_letter(args, name, id, action == "retry")
-        }
-        _ => bail!(
-            "it is `zmesh queue QUEUE`, \
-             `zmesh queue tasks|in-flight|pause|resume|purge|delete|dead|save|retry QUEUE` or \
-             `zmesh queue cancel|save|retry|discard QUEUE ID`"
-        ),
+        None if matches!(name, "list" | "ls") && !ask.json && !is_listed(ask, name)? => run(ask),
+        None => show(ask, name),
+        Some(Action::Settings(_)) => show_settings(ask, name),
+        Some(Action::Purge(_)) => change::remove(args, name, false),
+        Some(Action::Delete(_)) => change::remove(args, name, true),
+        Some(action) => match action.id()? {
+            Some(id) => act_on_task(args, name, id, &action),
+            None if is_there(ask, name)? => act_on_queue(args, name, &action),
+            None => Ok(Outcome::Negative),
+        },
     }
 }
 
-#[derive(serde::Deserialize)]
-struct Continuation {
-    next: Option<String>,
-}
-
-fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
-    let node = args.target.node();
-    let (mut tasks, mut rounds, mut after) = (0, 0, None::<String>);
-    let (body, silent) = loop {
-        let mut query = vec![("queue", name)];
-        query.extend(after.as_deref().map(|it| ("after", it)));
-        let body = match http::post(node, "dead-tasks", &query)? {
-            Answer::Yes(body) => body,
-            Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
-        };
-        let answer: Retried = http::read(node, &body)?;
-        (tasks, rounds) = (tasks + answer.tasks, rounds + 1);
-
-        // An owner with very many runs out of time. One of 0.2.2 names no place to continue at.
-        let Continuation { next } = http::read(node, &body)?;
-        let has_more = match next {
-            Some(_) => next != after,
-            None => answer.tasks >= zmesh_core::queues::Retried::MAX_TASKS as u64,
-        };
-        if answer.silent.is_empty() || !has_more || rounds == MAX_RETRY_ROUNDS {
-            break (body, answer.silent);
-        }
-        after = next;
-    };
-    let absent = Missing::of(&body);
-    let mut json: serde_json::Value = http::read(node, &body)?;
-    json["tasks"] = tasks.into();
-    let tasks = thousands(tasks);
-    output::print(&match args.json {
-        true => json.to_string(),
-        false => format!("dead letters put back into the queue: {tasks}"),
-    })?;
-    if absent.is_empty() && !silent.is_empty() {
-        let silent = printable(&silent.join(", "));
-        stderr::print(&format!("not confirmed by {silent}: try again"));
-        return Ok(Outcome::Negative);
+fn act_on_task(args: &QueueArgs, name: &str, id: &str, action: &Action) -> Result<Outcome> {
+    match action {
+        Action::Save(_) => save::one(args, name, id),
+        Action::Cancel(_) => change::cancel(args, name, id),
+        _ => change::dead_letter(args, name, id, matches!(action, Action::Retry { .. })),
     }
-    Ok(absent.report())
 }
 
-/// The queues with this name.
-fn named(args: &AskArgs, name: &str) -> Result<(Queues, Missing)> {
+fn act_on_queue(args: &QueueArgs, name: &str, action: &Action) -> Result<Outcome> {
+    let (ask, reason) = (&args.ask, action.reason());
+    let query = bulk::query(name, reason);
+    match action {
+        Action::Tasks(_) => list(ask, "tasks", &query, waiting_table),
+        Action::InFlight(_) | Action::Running(_) => {
+            list(ask, "running-tasks", &query, running_table)
+        }
+        Action::Dead { .. } => {
+            if reason.is_some() {
+                bulk::count_dead(ask, name, reason)?;
+            }
+            list(ask, "dead-tasks", &query, dead_table)
+        }
+        Action::Save(_) => save::all(args, name),
+        Action::Pause(_) => change::switch(args, name, "pause"),
+        Action::Resume(_) => change::switch(args, name, "resume"),
+        Action::Retry { failed, .. } => bulk::retry(ask, name, reason, *failed),
+        Action::Discard { .. } => bulk::discard(args, name, reason),
+        Action::Settings(_) | Action::Cancel(_) | Action::Purge(_) | Action::Delete(_) => {
+            unreachable!("the caller has handled these")
+        }
+    }
+}
+
+fn show_settings(args: &AskArgs, name: &str) -> Result<Outcome> {
+    let (report, _) = all(args)?;
+    if !report.queues.iter().any(|it| it.name == name) {
+        hint_at_group(&report, name);
+    }
+    settings::print(args, Subject::Queue(name))
+}
+
+fn all(args: &AskArgs) -> Result<(Queues, Missing)> {
     let node = args.target.node();
     let body = match http::get(node, "queues", &[])? {
         Answer::Yes(body) => body,
         Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
     };
-    let mut report: Queues = http::read(node, &body)?;
-    report.queues.retain(|queue| queue.name == name);
-    Ok((report, Missing::of(&body)))
+    Ok((http::read(node, &body)?, Missing::of(&body)))
+}
+
+/// Names the queues of the group with this name, if there is one.
+fn hint_at_group(report: &Queues, name: &str) {
+    let start = format!("$group.{name} ");
+    let queues = report
+        .queues
+        .iter()
+        .filter(|it| it.name.starts_with(&start));
+    let queues = Vec::from_iter(queues.map(|it| format!("'{}'", printable(&it.name))));
+    if !queues.is_empty() {
+        let (name, queues) = (printable(name), queues.join(" or "));
+        stderr::print(&format!("for the group {name}, write {queues}"));
+    }
 }
 
 fn is_listed(args: &AskArgs, name: &str) -> Result<bool> {
-    Ok(!named(args, name)?.0.queues.is_empty())
+    Ok(all(args)?.0.queues.iter().any(|it| it.name == name))
 }
 
 /// The state of a queue. If it does not exist, the reason is printed.
 fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
-    let (report, absent) = named(args, name)?;
-    if report.queues.is_empty() {
+    let (mut report, absent) = all(args)?;
+    if !report.queues.iter().any(|it| it.name == name) {
+        hint_at_group(&report, name);
         let name = printable(name);
         match name.strip_prefix("$group.").filter(|it| !it.contains(' ')) {
             Some(group) => stderr::print(&format!(
@@ -247,7 +189,7 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
                 let silent = printable(&report.silent.join(", "));
                 bail!("no answer from {silent}, which may have the queue {name}: ask again");
             }
-            None if ACTIONS.contains(&&*name) => stderr::print(&format!(
+            None if Action::exists(&name) => stderr::print(&format!(
                 "name the queue: `zmesh queue {name} QUEUE` (there is none that is called {name})"
             )),
             None => stderr::print(&format!(
@@ -256,6 +198,7 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
         }
         return Ok(None);
     }
+    report.queues.retain(|it| it.name == name);
     Ok(Some((report, absent)))
 }
 
@@ -267,9 +210,18 @@ fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
     let Some((report, absent)) = find(args, name)? else {
         return Ok(Outcome::Negative);
     };
-    output::print(&match args.json {
-        true => serde_json::to_string(&report)?,
-        false => described(&report.queues),
+    // A node of 0.2.2 does not show its settings.
+    let owner = &report.queues[0].owner;
+    let applied = settings::at(args.target.node(), owner, Subject::Queue(name)).ok();
+    output::print(&match (args.json, applied) {
+        (true, None) => serde_json::to_string(&report)?,
+        (true, Some(applied)) => {
+            let mut json = serde_json::to_value(&report)?;
+            json["settings"] = serde_json::to_value(applied.settings)?;
+            json.to_string()
+        }
+        (false, None) => described(&report.queues),
+        (false, Some(applied)) => described(&report.queues) + "\n\n" + &settings::table(&applied),
     })?;
     Ok(absent.report())
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use zmesh_node::report::current::{Service, Services};
 
+use super::settings::{self, Subject};
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
 use crate::output::Align::*;
@@ -19,8 +20,20 @@ IN FLIGHT  requests at workers
 WAITING    requests that wait for a free worker
 FAILED     failed requests by error code, since the requesters' nodes started";
 
-pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "services", &[], table)
+/// `zmesh services`
+#[derive(Debug, clap::Args)]
+pub(crate) struct ServicesArgs {
+    #[command(flatten)]
+    ask: AskArgs,
+    /// Show the settings of this service, each with the rule that it comes from
+    service: Option<String>,
+}
+
+pub(crate) fn run(args: &ServicesArgs) -> Result<Outcome> {
+    match &args.service {
+        Some(name) => settings::print(&args.ask, Subject::Service(name)),
+        None => answer(&args.ask, "services", &[], table),
+    }
 }
 
 fn table(report: &Services) -> String {

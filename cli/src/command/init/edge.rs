@@ -90,6 +90,7 @@ fn settings(args: &InitArgs, name: &str) -> String {
     format!(
         r#"# The zmesh edge {name}. `zmesh node --help` lists all settings.
 # Programs on its host connect to tcp://127.0.0.1:5555, and need no key.
+edition = 2
 name = "{name}"
 uplink = {uplink}
 uplink-key = "{SECRET}"

@@ -4,13 +4,14 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use futures_util::FutureExt;
 use zmesh_client::{Ack, Failure, Task, Worker};
 
 use super::PullArgs;
+use super::last_line::LastLine;
 use crate::exit::Outcome;
-use crate::output::printable_bytes;
+use crate::output::{printable, printable_bytes};
 use crate::shell::Running;
 use crate::{client, stderr, worker};
 
@@ -19,6 +20,12 @@ const REJECT: i32 = 65;
 
 /// How soon a worker notices its timeout or a time limit.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
+
+/// How a command has ended by itself.
+struct Ended {
+    status: ExitStatus,
+    last_line: Option<String>,
+}
 
 pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Outcome> {
     let (mut received, ended, mut outcome) = (0, AtomicU64::new(0), Outcome::Done);
@@ -45,13 +52,13 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Out
     worker::run_each(args.concurrency(), next, |(task, ack)| {
         let done = work(args, command, &task, &ack).inspect_err(|_| worker.stop());
         ended.fetch_add(1, Ordering::Relaxed);
-        done.map(|status| report(status, ack))
+        done.map(|ended| report(ended, ack))
     })?;
     Ok(outcome)
 }
 
 /// Runs the command until it has ended. `None` if its time limit ends it.
-fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option<ExitStatus>> {
+fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option<Ended>> {
     let body = task.body.to_vec();
     let input = match args.raw {
         true => body.concat(),
@@ -61,10 +68,12 @@ fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option
         ("TASK_ID", printable_bytes(ack.id())),
         ("TASK_DELIVERY", task.delivery().to_string()),
     ];
-    let running = Running::start(command, input, |it| it.envs(variables))?;
+    let (errors, pipe) = LastLine::start().context("cannot open a pipe: lower --concurrency")?;
+    let running = Running::start(command, input, |it| it.envs(variables).stderr(pipe))?;
     loop {
         if let Some(output) = running.wait(CHECK_EVERY)? {
-            return Ok(Some(output.status));
+            let (status, last_line) = (output.status, errors.finish());
+            return Ok(Some(Ended { status, last_line }));
         }
         if ack.expired().now_or_never().is_some() {
             return Ok(None);
@@ -72,10 +81,14 @@ fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option
     }
 }
 
-fn report(status: Option<ExitStatus>, ack: Ack) {
-    let (id, code) = (printable_bytes(ack.id()), status.and_then(|it| it.code()));
-    let reason = match status {
-        Some(status) => format!("the command has ended with {status}"),
+fn report(ended: Option<Ended>, ack: Ack) {
+    let id = printable_bytes(ack.id());
+    let code = ended.as_ref().and_then(|it| it.status.code());
+    let reason = match ended {
+        Some(Ended { status, last_line }) => {
+            let line = last_line.map_or(String::new(), |it| format!(" ({it})"));
+            format!("the command has ended with {status}{line}")
+        }
         None => "the command was ended at the `time-limit` of the queue".into(),
     };
     match code {
@@ -83,5 +96,5 @@ fn report(status: Option<ExitStatus>, ack: Ack) {
         Some(REJECT) => ack.fail(Failure::reject(&reason)),
         _ => ack.fail(&reason),
     }
-    stderr::print(&format!("task {id}: {reason}"));
+    stderr::print(&format!("task {id}: {}", printable(&reason)));
 }

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-/// The longest cursor, with its line end.
-const MAX_BYTES: usize = 130;
+/// The longest cursor, with its line end and a byte order mark, in UTF-16.
+const MAX_BYTES: usize = 2 * 131;
 
 /// Invariant: the file has a whole cursor, also after a crash.
 pub(super) struct CursorFile {
@@ -32,14 +32,16 @@ impl CursorFile {
         {
             return Err(error).context(format!("cannot read {name}"));
         }
-        let cursor = content.trim_ascii();
-        ensure!(
-            content.len() <= MAX_BYTES && cursor.iter().all(u8::is_ascii_hexdigit),
-            "{name} contains no cursor: delete it, or {remedy}"
-        );
+        let text = crate::text::decode("", &content).ok();
+        let cursor = text
+            .as_deref()
+            .map(str::trim_ascii)
+            .filter(|it| content.len() <= MAX_BYTES && it.bytes().all(|it| it.is_ascii_hexdigit()));
+        let cursor =
+            cursor.with_context(|| format!("{name} contains no cursor: delete it, or {remedy}"))?;
         // A symbolic link must stay a link.
         let (path, written) = (path.canonicalize().unwrap_or_else(|_| path.into()), None);
-        Ok((Self { path, written }, String::from_utf8(cursor.into())?))
+        Ok((Self { path, written }, cursor.into()))
     }
 
     pub(super) fn save(&mut self, cursor: &str) -> Result<()> {
@@ -63,5 +65,19 @@ impl CursorFile {
         file.sync_data()?;
         drop(file);
         fs::rename(&unfinished, &self.path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_is_read_as_windows_saves_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [&b"\xef\xbb\xbf1f\r\n"[..], b"\xff\xfe1\0f\0\r\0\n\0"] {
+            fs::write(file.path(), bytes).unwrap();
+            assert_eq!(CursorFile::open(file.path()).unwrap().1, "1f");
+        }
     }
 }

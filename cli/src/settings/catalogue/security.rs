@@ -53,14 +53,19 @@ pub(super) const CLIENT: Setting = Setting {
     help: "Permissions of a client: publish, subscribe, request, serve, push, work; repeatable",
     details: "A `[[client]]` rule limits what a client [may do](security.md). For example, \
               `publish` lists the topic prefixes on which the client may publish, and \
-              `publish = []` forbids publishing. A client is named after its key file: \
+              `publish = []` forbids publishing. `publish = [\"$zmesh.all\"]` allows every topic. \
+              A client is named after its key file: \
               `trader.key` in the folder `clients` identifies the client `trader`. Only one rule \
               applies to each client. The node first looks for a rule with the client's exact \
               name, then for the rule with the longest prefix of that name, and then for the rule \
               named `*`. If no rule matches, the client may do everything.",
     heading: SECURITY,
     repeated: true,
-    apply: |s, given| named::read(given).map(|rules| s.node.security.rules = rules),
+    apply: |s, given| {
+        let written = named::read::<ClientRule>(given)?;
+        s.node.security.rules = written.into_iter().map(|it| it.rule).collect();
+        Ok(())
+    },
     show: |s| tables(named::show(&s.node.security.rules)),
 };
 

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use zmesh_core::names::groups::ABSENCE;
 use zmesh_core::queues::Limits;
 use zmesh_core::settings::{MAX_RETRY_DELAY, OUTAGE, RETRY_DELAY, WARN_AFTER};
 use zmesh_node::settings::{MAX_TASK_TIME, ServiceRule, TopicRule, WorkQueueRule};
 
 use super::{Key, NONE, Table, code, key};
 use crate::settings::named::Named;
-use crate::settings::{rules, topics, units};
+use crate::settings::{editions, rules, topics, units};
 
 pub(super) fn table(name: &str) -> Option<Table> {
     Some(match name {
@@ -139,7 +138,8 @@ fn service() -> Table {
             "idempotent",
             code(rule.idempotent),
             "Set it to `true` if a request can safely run twice. If the worker or the service's \
-             owner is lost, the mesh then retries the request until the deadline.",
+             owner is lost, the mesh then retries the request until the deadline. It is \
+             never inherited.",
         ),
         key(
             "breaker",
@@ -181,11 +181,7 @@ fn work_queue() -> Table {
             "",
             "Instead of `name`: all queues whose names begin with this prefix.",
         ),
-        key(
-            "group",
-            "",
-            "Instead of `name`: the queues of this group. No other rule applies to these queues.",
-        ),
+        key("group", "", "Instead of `name`: the queues of this group."),
         key(
             "group-prefix",
             "",
@@ -205,7 +201,7 @@ fn work_queue() -> Table {
         key(
             "max-age",
             rule.jobs.max_age.map_or(NONE.into(), time),
-            "A waiting task is dropped at this age.",
+            "A waiting task is dropped at this age. It is never inherited.",
         ),
         key(
             "warn-after",
@@ -217,9 +213,9 @@ fn work_queue() -> Table {
         ),
         key(
             "absence",
-            time(ABSENCE),
+            time(editions::ABSENCE),
             "How long a group without consumers keeps collecting messages. Needs `group` or \
-             `group-prefix`. With `group-prefix`, it applies only if the consumers ack.",
+             `group-prefix`. For consumers that do not ack, only a rule with `group` changes it.",
         ),
         key(
             "pull-port",
@@ -274,7 +270,7 @@ fn retries(rule: &WorkQueueRule) -> [Key; 6] {
         ),
         key(
             "outage",
-            format!("{}, or `0s` if `attempts` is set", time(OUTAGE)),
+            time(OUTAGE),
             "When [every task fails](failing-jobs.md#when-every-task-fails), for example because a \
              database is down, the queue stops counting failures toward `attempts`, for at most \
              this time.",

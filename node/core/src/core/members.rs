@@ -8,6 +8,12 @@ use crate::patterns::Patterns;
 use crate::pubsub::SubscribeError;
 
 impl Core {
+    /// Sets whether a node with `min-copies = 2` that starts alone holds its acks back even if its
+    /// disk knows the mesh. That disk lacks the groups that have begun while the node was down.
+    pub fn set_doubts_disk(&mut self, doubts_disk: bool) {
+        self.doubts_disk = doubts_disk;
+    }
+
     pub(super) fn review_groups(&mut self) {
         let (is_cut_off, now) = (
             self.base.absences.is_outnumbered(self.mesh()),

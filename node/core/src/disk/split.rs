@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Header, QueueRows, Rows, TaskRow, TopicRows};
+use super::{FinishedRow, Header, QueueRows, Rows, TaskRow, TopicRows};
 use crate::mesh::Time;
 use crate::names::groups::GROUP;
+use crate::wire::queues::PauseCommand;
 
 /// A backup is restored in parts of about this size. A task or topic that is larger gets a part of
 /// its own.
@@ -21,6 +22,16 @@ const ROW_BYTES: usize = 256;
 const NAME_BYTES: usize = 512;
 
 impl QueueRows {
+    /// The last command to pause or resume the queue, if that has paused it.
+    pub(crate) fn pause(&self) -> Option<&FinishedRow> {
+        let rows = self.finished.values().flatten();
+        let commands = rows.filter(|it| it.origin == PauseCommand::ORIGIN);
+        let commands =
+            commands.filter_map(|it| Some((PauseCommand::from(it.ranges.last()?.1), it)));
+        let (last, row) = commands.max_by_key(|it| it.0)?;
+        last.pauses.then_some(row)
+    }
+
     /// Removes all tasks, and returns them in queue order. The tasks of one origin are sorted by
     /// sequence number, and the origins take turns by age. `TaskRow::position` only decides among
     /// tasks of equal or unknown age, because it changes when a row is rewritten.
@@ -75,6 +86,22 @@ impl Rows {
         self.header.clocks.wall = u64::MAX;
     }
 
+    /// The queues and groups that have tasks in these rows, each with whether it is paused.
+    pub fn queues(&self) -> impl Iterator<Item = (&[u8], bool)> {
+        let queues = self.queues.iter().filter(|it| !it.1.tasks.is_empty());
+        queues.map(|(name, rows)| (&name[..], rows.pause().is_some()))
+    }
+
+    /// Removes all last values, and all queues and groups except those that are `wanted`.
+    pub fn retain_queues(&mut self, wanted: impl Fn(&[u8]) -> bool) {
+        self.partitions.clear();
+        self.queues.retain(|name, _| wanted(name));
+        if let Some(groups) = &mut self.groups {
+            let all = groups.chunk_by(|_, next| !next.starts_with(GROUP));
+            *groups = all.filter(|it| wanted(&it[0])).flatten().cloned().collect();
+        }
+    }
+
     /// Splits a backup's groups, tasks and last values into parts that can be restored one at a
     /// time. The ids of finished tasks are left out, because a restore never removes data from the
     /// mesh.
@@ -96,10 +123,14 @@ impl Rows {
             part.groups.get_or_insert_default().extend_from_slice(group);
         }
         for (name, mut queue) in self.queues {
+            let pause = queue.pause().cloned();
             for (position, (id, task)) in (0..).zip(queue.take_tasks()) {
                 let name_bytes = if position == 0 { NAME_BYTES } else { 0 };
                 let part = parts.with_room(name_bytes + ROW_BYTES + task.body.len());
                 let queue = part.queues.entry(name.clone()).or_default();
+                if let Some(pause) = pause.as_ref().filter(|_| queue.tasks.is_empty()) {
+                    queue.finished.insert(0, vec![pause.clone()]);
+                }
                 queue.tasks.push((id, Some(TaskRow { position, ..task })));
             }
         }

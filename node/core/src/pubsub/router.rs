@@ -253,7 +253,7 @@ impl Router {
         self.propagate();
     }
 
-    /// The node has joined a mesh of which its disk knows nothing.
+    /// The node has joined a mesh whose groups its disk may not know.
     pub(crate) fn handle_joined_as_newcomer(&mut self) {
         if self.context.mesh.needs_replica() && !Joining::has_met_mesh(&self.context) {
             self.origin.newcomer.begin();

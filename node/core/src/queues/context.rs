@@ -260,9 +260,13 @@ impl Context {
     }
 
     /// Whether this node belongs to an edge, and the tasks of `queue` are forwarded to the edge's
-    /// hub.
+    /// hub. For a group, its topics decide.
     pub(super) fn is_for_hub(&self, queue: &[u8]) -> bool {
-        self.local.as_ref().is_some_and(|it| !it.covers(queue))
+        let name = match crate::names::groups::parts(queue) {
+            Some((group, topics)) if !group.is_empty() => topics,
+            _ => queue,
+        };
+        self.local.as_ref().is_some_and(|it| !it.covers(name))
     }
 
     pub(super) fn note_advanced(&mut self, queue: &Bytes) {

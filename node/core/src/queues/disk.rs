@@ -17,7 +17,7 @@ pub(super) use self::journal::{Copies, Journal};
 pub(super) use self::parked::Parked;
 pub(crate) use self::replaced::Replaced;
 pub(super) use self::replaced::origin_of_moved;
-pub(super) use self::rows::{task_pieces, task_row};
+pub(super) use self::rows::{finished_ids, finished_row, task_pieces, task_row};
 pub(super) use self::stored::Stored;
 use super::Queues;
 use super::owner::QueueOwner;

@@ -64,7 +64,7 @@ impl Limits {
         (self.window_bytes / 16).max(1)
     }
 
-    /// How many bytes of dead letters are retried in one step. Two disks write them again, and all
+    /// How many bytes of tasks an operator retries in one step. Two disks write them again, and all
     /// acks wait meanwhile.
     pub(super) fn retry_bytes(&self) -> usize {
         (self.window_bytes / 8).max(1)

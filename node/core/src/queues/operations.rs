@@ -21,7 +21,7 @@ pub enum Operation {
     Delete,
     /// Removes a dead letter.
     Discard(TaskId),
-    /// Gives a dead letter to workers again.
+    /// Gives a dead letter to workers again, or ends the delay of a failed task.
     Retry(TaskId),
     /// Stops the queue's deliveries to workers. The value is when the command was given, by the
     /// wall clock since 1970.
@@ -50,20 +50,47 @@ pub struct Operated {
     pub change: u64,
 }
 
-/// The result of [`Queues::handle_retry`], which gives a batch of dead letters to workers again.
+/// A command for many tasks of a queue. It runs in steps: see [`Queues::bulk_step`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bulk {
+    /// What happens to which tasks.
+    pub action: BulkAction,
+    /// Selects the tasks whose last failure contains this text. If empty, it selects all.
+    pub reason: String,
+}
+
+/// What a [`Bulk`] command does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BulkAction {
+    /// Gives dead letters to workers again.
+    RetryDead,
+    /// Removes dead letters.
+    DiscardDead,
+    /// Ends the delays of failed tasks.
+    RetryFailed,
+}
+
+impl From<BulkAction> for Bulk {
+    fn from(action: BulkAction) -> Self {
+        let reason = String::new();
+        Self { action, reason }
+    }
+}
+
+/// The result of one step of a [`Bulk`] command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Retried {
-    /// The number of retried dead letters.
+pub struct BulkStep {
+    /// The number of changed tasks.
     pub tasks: usize,
-    /// If more dead letters are left, the position to pass as `after` to the next call of
-    /// [`Queues::handle_retry`].
+    /// If tasks are left, the position to pass as `after` to the next step. It stays the same while
+    /// the command must wait for a moving queue.
     pub next: Option<u64>,
 }
 
-impl Retried {
-    /// The most dead letters that are retried at a time, so that the node's other work is held up
-    /// only for a moment. Their bytes have a limit, too.
+impl BulkStep {
+    /// The most tasks that one step changes, so that the node's other work is held up only for a
+    /// moment. Their bytes have a limit, too.
     pub const MAX_TASKS: usize = 10_000;
 }
 
@@ -79,6 +106,8 @@ pub struct WaitingTask {
     pub reason: Bytes,
     /// The time until the task's delay ends, or zero if it has none.
     pub delay: Time,
+    /// The time since the task was first due.
+    pub age: Time,
     /// The task's content: its ZMTP frames, including the frame headers.
     pub body: Bytes,
 }
@@ -118,14 +147,14 @@ impl Queues {
         operated
     }
 
-    /// Gives a batch of a queue's dead letters to workers again. Pass 0 as `after` for the first
-    /// batch, and then [`Retried::next`] of the previous result.
-    pub fn handle_retry(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
+    /// Runs the next step of a command for many tasks. Pass 0 as `after` for the first step, and
+    /// then [`BulkStep::next`] of the previous result.
+    pub fn bulk_step(&mut self, queue: &Bytes, bulk: &Bulk, after: u64, now: Time) -> BulkStep {
         self.enter(now);
-        let context = &mut self.context;
-        let retried = self.owner.retry(context, queue, Order::from_key(after));
+        let (context, after) = (&mut self.context, Order::from_key(after));
+        let step = self.owner.bulk_step(context, queue, bulk, after);
         self.dispatch_local();
-        retried
+        step
     }
 
     /// The sequence number of a queue's latest change, if this node has the queue. Pass it to

@@ -7,6 +7,7 @@
 
 mod admission;
 mod backup;
+mod bulk;
 mod capacity;
 mod copies;
 mod former;

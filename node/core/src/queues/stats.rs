@@ -1,6 +1,7 @@
 //! Statistics of queues, for the console and for metrics.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -160,6 +161,8 @@ pub struct DeadTask {
     pub body: Bytes,
     /// The error text of the task's last failure. It is empty if this owner knows none.
     pub reason: Bytes,
+    /// The time since the task was first due.
+    pub age: Time,
 }
 
 impl Queues {
@@ -248,12 +251,24 @@ impl Queues {
 
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
-        self.owner.dead_tasks(name, max)
+        self.find_dead_tasks(name, "", 0..max, self.context.now).0
+    }
+
+    /// The dead letters of a queue whose reason contains a text, oldest first. Returns those in a
+    /// range of that list, and its whole length.
+    pub fn find_dead_tasks(
+        &self,
+        name: &[u8],
+        reason: &str,
+        range: Range<usize>,
+        now: Time,
+    ) -> (Vec<DeadTask>, usize) {
+        self.owner.dead_tasks(name, reason, range, now)
     }
 
     /// The dead letter with this id, if the queue has it.
     pub fn dead_task(&self, name: &[u8], id: TaskId) -> Option<DeadTask> {
-        self.owner.dead_task(name, id)
+        self.owner.dead_task(name, id, self.context.now)
     }
 
     /// The bodies of a queue's tasks in all its copies at this node.

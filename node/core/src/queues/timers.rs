@@ -230,7 +230,7 @@ pub(super) const GROUP_STALLED_AFTER: Time = Time::from_secs(5);
 pub(super) const GROUP_FULL_FOR: Time = Time::from_secs(1);
 
 /// How long a group keeps its backlog after its last subscriber has gone, if its subscribers ack
-/// their messages or are durable.
+/// their messages or are durable. A longer `absence` extends this.
 pub(super) const GROUP_BACKLOG_LIFETIME: Time = Time::from_secs(24 * 3600);
 
 /// For this long after a restart of all nodes or the restore of a backup, groups without

@@ -12,6 +12,15 @@ pub const SHOWN_BYTES: usize = 100;
 /// The name of the rule for all clients without a rule of their own.
 pub const ANY_CLIENT: &str = "*";
 
+/// The system topics that concern only a subscriber itself, and so need no permission.
+const ALWAYS_ALLOWED: [&[u8]; 5] = [
+    TERM_TOPIC,
+    CURRENT_TOPIC,
+    CASUAL_TOPIC,
+    DROPPED_TOPIC,
+    READY_TOPIC,
+];
+
 /// The permissions of one client. Each list has the prefixes of the topics, services or queues that
 /// the client may use. An unset list allows all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -142,9 +151,7 @@ impl ClientRule {
     /// empty `asked` does not include the system topics (`$zmesh.…`). Every client may subscribe to
     /// the system topics about its own subscriptions, such as `$zmesh.dropped`.
     pub fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
-        if self.allows(Right::Subscribe, asked)
-            || [TERM_TOPIC, CURRENT_TOPIC, CASUAL_TOPIC, DROPPED_TOPIC].contains(&asked)
-        {
+        if self.allows(Right::Subscribe, asked) || ALWAYS_ALLOWED.contains(&asked) {
             return vec![asked.to_vec()];
         }
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
@@ -164,10 +171,9 @@ impl ClientRule {
     }
 
     /// Whether a subscriber still works although this rule denies all or part of its subscription
-    /// to the prefix `asked`. That is so if some topics with the prefix are permitted. It is also
-    /// so for `$zmesh.ready`, which `zmesh sub` subscribes to automatically but does not need.
+    /// to the prefix `asked`. That is so if some topics with the prefix are permitted.
     pub fn serves_subscriber(&self, asked: &[u8]) -> bool {
-        asked == READY_TOPIC || self.narrowed(asked).iter().any(|it| it != DENIED_TOPIC)
+        self.narrowed(asked).iter().any(|it| it != DENIED_TOPIC)
     }
 
     /// Whether the permissions of workers and group members differ between two rules.

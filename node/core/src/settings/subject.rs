@@ -85,7 +85,8 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    pub(super) fn is_for_groups(self) -> bool {
+    /// Whether this is a group, or a prefix of groups.
+    pub fn is_for_groups(self) -> bool {
         match self {
             Self::Name(_) => false,
             Self::Prefix(text) => text.starts_with(GROUP),
@@ -105,7 +106,7 @@ impl fmt::Display for RuleSubject<'_> {
 
 /// Rules for services or work queues, indexed by the name, prefix or group that each applies to.
 #[derive(Debug)]
-pub(crate) struct RuleSet<R> {
+pub struct RuleSet<R> {
     names: HashMap<Box<[u8]>, R>,
     prefixes: HashMap<Box<[u8]>, R>,
     lengths: BTreeSet<usize>,
@@ -115,7 +116,7 @@ pub(crate) struct RuleSet<R> {
 
 impl<R> RuleSet<R> {
     /// Indexes rules by their names. `default` applies where no rule matches.
-    pub(crate) fn new<'a>(rules: impl IntoIterator<Item = (&'a str, R)>, default: R) -> Self {
+    pub fn new<'a>(rules: impl IntoIterator<Item = (&'a str, R)>, default: R) -> Self {
         let mut set = Self {
             names: HashMap::new(),
             prefixes: HashMap::new(),
@@ -137,7 +138,7 @@ impl<R> RuleSet<R> {
 
     /// The rule for a service or queue: the one for its exact name or group, or else for its
     /// longest matching prefix, or else the default.
-    pub(crate) fn get(&self, name: &[u8]) -> &R {
+    pub fn get(&self, name: &[u8]) -> &R {
         let by_prefix = |shortest: usize| {
             let mut lengths = self.lengths.range(shortest..=name.len()).rev();
             lengths.find_map(|length| self.prefixes.get(&name[..*length]))

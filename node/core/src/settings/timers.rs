@@ -12,6 +12,9 @@ pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
 /// The longest time that a worker may have for a task.
 pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 
+/// The highest value of a group's setting `absence`.
+pub const MAX_ABSENCE: Duration = Duration::from_secs(7 * 24 * 3600);
+
 /// The highest value that a work queue's settings `max-age` and `warn-after` can have.
 pub const MAX_AGE: Duration = Duration::from_secs(366 * 24 * 3600);
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::RuleSubject;
 use super::timers::{
-    DEFAULT_DEADLINE, DEFAULT_TASK_TIME, MAX_AGE, MAX_DEADLINE, MAX_RETRY_DELAY, MAX_TASK_TIME,
-    OUTAGE, RETRY_DELAY, WARN_AFTER,
+    DEFAULT_DEADLINE, DEFAULT_TASK_TIME, MAX_ABSENCE, MAX_AGE, MAX_DEADLINE, MAX_RETRY_DELAY,
+    MAX_TASK_TIME, OUTAGE, RETRY_DELAY, WARN_AFTER,
 };
 use crate::names::groups::ABSENCE;
 
@@ -117,6 +117,9 @@ pub struct WorkQueueRule {
     /// For how long a consumer group's queue still collects new messages after the group's last
     /// client has gone; 30 s if unset.
     pub absence: Option<Duration>,
+    /// The same for a group whose clients do not ack. If unset, such a group takes `absence` only
+    /// from a rule for its exact name.
+    pub absence_without_acks: Option<Duration>,
     /// The time limits and retry delays of the queue's tasks.
     pub jobs: JobRule,
 }
@@ -158,16 +161,22 @@ impl JobRule {
         self.retry_delay.or(self.max_retry_delay).is_some()
     }
 
+    /// The longest delay between two attempts of a task.
+    pub fn longest_delay(&self) -> Duration {
+        let default = match self.retry_delay {
+            Some(_) => MAX_TASK_TIME,
+            None => MAX_RETRY_DELAY,
+        };
+        self.max_retry_delay.unwrap_or(default)
+    }
+
     /// How long a task waits for its retry after this number of failures. `random` lengthens the
     /// wait by up to 25 %, as jitter. The result lies between `retry-delay` and `max-retry-delay`.
     pub(crate) fn delay_after(&self, failures: u8, random: u16) -> Duration {
-        let (first, max) = match self.retry_delay {
-            Some(first) => (first, MAX_TASK_TIME),
-            None => (RETRY_DELAY, MAX_RETRY_DELAY),
-        };
+        let first = self.retry_delay.unwrap_or(RETRY_DELAY);
         let factor = 2u32.saturating_pow(failures.saturating_sub(1).into());
         let doubled = first.saturating_mul(factor);
-        let longest = (doubled / 4 * 5).min(self.max_retry_delay.unwrap_or(max));
+        let longest = (doubled / 4 * 5).min(self.longest_delay());
         let shortest = (longest / 5 * 4).max(first).min(longest);
         shortest + (longest - shortest) * random.into() / u16::MAX.into()
     }
@@ -206,6 +215,7 @@ impl WorkQueueRule {
             bytes: None,
             pull_port: None,
             absence: None,
+            absence_without_acks: None,
             jobs: JobRule::default(),
         }
     }
@@ -219,22 +229,26 @@ impl WorkQueueRule {
     /// For how long failures do not use up a task's `attempts` while all tasks of the queue fail
     /// (the setting `outage`). It defaults to zero if the rule sets `attempts`, because the user
     /// may rely on that exact number of attempts.
-    pub(crate) fn max_outage(&self) -> Duration {
+    pub fn max_outage(&self) -> Duration {
         let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
         self.jobs.outage.unwrap_or(default)
     }
 
     /// For how long a consumer group still collects messages after its last client has gone, if
     /// this rule sets that. `has_credit` says whether the clients joined with a credit, and so ack
-    /// their messages. If they did not, only a rule for the group's exact name applies. Such a
-    /// group tolerates missed messages, and a rule for a prefix would let its queue fill up
-    /// unnoticed.
-    pub(crate) fn absence_for(&self, has_credit: bool) -> Option<Duration> {
+    /// their messages. If they did not, the `absence` of a rule for a prefix does not apply. Such a
+    /// group tolerates missed messages, and would fill up for days after a mere trial.
+    pub fn absence_for(&self, has_credit: bool) -> Option<Duration> {
+        if has_credit {
+            return self.absence;
+        }
         let is_own = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
-        self.absence.filter(|_| has_credit || is_own)
+        self.absence_without_acks
+            .or(self.absence.filter(|_| is_own))
     }
 
-    pub(crate) fn warn_after(&self) -> Duration {
+    /// How long tasks may wait or keep failing before a finding reports it.
+    pub fn warn_after(&self) -> Duration {
         self.jobs.warn_after.unwrap_or(WARN_AFTER)
     }
 
@@ -251,9 +265,9 @@ impl WorkQueueRule {
             "an absence is for a group: a work queue keeps its tasks without workers"
         } else if self
             .absence
-            .is_some_and(|it| it < ABSENCE || it > MAX_TASK_TIME)
+            .is_some_and(|it| it < ABSENCE || it > MAX_ABSENCE)
         {
-            "an absence is at least 30s and at most 24h"
+            "an absence is at least 30s and at most 7d"
         } else if self.attempts == 0 {
             "a task is given at least once"
         } else if self.tasks == Some(0) || self.bytes == Some(0) {

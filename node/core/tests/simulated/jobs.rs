@@ -7,6 +7,7 @@ mod backlogs;
 mod broken_workers;
 mod bulk;
 mod cancelling;
+mod cleaning;
 mod control;
 mod crashes;
 mod failing;

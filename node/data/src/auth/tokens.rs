@@ -17,9 +17,6 @@ const FOR_TOKENS: &str = "zmesh client tokens 1";
 
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
-/// These concern only a subscriber itself, so a token does not take them away.
-const NOTICES: [&str; 2] = ["$zmesh.ready", "$zmesh.dropped"];
-
 /// What a token says.
 #[derive(Debug, PartialEq, Deserialize)]
 pub struct Claims {
@@ -50,10 +47,7 @@ impl Claims {
 
     /// What both the rule and the token permit, if the token narrows it.
     pub fn narrow(&self, rule: &ClientRule) -> Option<ClientRule> {
-        let mut rights = self.zmesh.as_ref()?.rights.clone();
-        if let Some(prefixes) = rights.get_mut(Right::Subscribe.name()) {
-            prefixes.extend(NOTICES.map(String::from));
-        }
+        let rights = &self.zmesh.as_ref()?.rights;
         let both = |right: Right| match (rule.prefixes(right), rights.get(right.name())) {
             (Some(own), Some(given)) => Some([within(own, given), within(given, own)].concat()),
             (own, given) => own.map(Vec::from).or(given.cloned()),
@@ -175,7 +169,8 @@ mod tests {
         let json = r#"{"exp":1,"zmesh":{"client":"a","subscribe":["A"]}}"#;
         let claims: Claims = serde_json::from_str(json).unwrap();
         let rule = claims.narrow(&ClientRule::ANY).unwrap();
-        assert_eq!(rule.subscribe.unwrap(), ["A", NOTICES[0], NOTICES[1]]);
+        assert_eq!(rule.subscribe.as_ref().unwrap(), &["A"]);
+        assert_eq!(rule.narrowed(b"$zmesh.ready"), [b"$zmesh.ready"]);
     }
 
     #[test]

@@ -184,6 +184,17 @@ impl DataFile {
         database.is_ok_and(|it| matches!(stamp_of(&it), Ok(None)))
     }
 
+    /// How many rows a backup has. Each task and each stored message has one.
+    pub fn count_rows(path: &Path) -> Result<u64, FileError> {
+        let database = builder().open_read_only(path);
+        Ok(row_count(&database.map_err(redb::Error::from)?)?)
+    }
+
+    /// The same for this file.
+    pub fn row_count(&self) -> Result<u64, FileError> {
+        Ok(row_count(&self.database)?)
+    }
+
     pub(super) fn rows(&self, memory: Limits) -> Result<Loaded, FileError> {
         rows_of(&self.database, memory)
     }
@@ -284,6 +295,10 @@ fn open_to_read(path: &Path) -> Result<Box<dyn ReadableDatabase>, redb::Error> {
         Err(redb::DatabaseError::RepairAborted) => Box::new(builder().open(path)?),
         opened => Box::new(opened?),
     })
+}
+
+fn row_count(database: &impl ReadableDatabase) -> Result<u64, redb::Error> {
+    Ok(database.begin_read()?.open_table(ROWS)?.len()?)
 }
 
 fn open_unchanged(path: &Path) -> Result<Database, redb::Error> {

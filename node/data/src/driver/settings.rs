@@ -74,6 +74,7 @@ pub fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
     };
     core.configure_edges(edges(config));
     core.set_uplink_ping(config.uplink.ping_every());
+    core.set_doubts_disk(config.doubts_disk);
     core.handle(Input::Memory(config.memory_limit), now);
     core.handle(Input::MinCopies(config.min_copies), now);
     core.handle(Input::ClientRules(&config.security.expanded_rules()), now);

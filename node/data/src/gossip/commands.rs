@@ -61,6 +61,7 @@ struct Marks {
     role: Mutex<Option<Role>>,
     rules: Mutex<Option<Vec<u8>>>,
     seeds: Mutex<Option<Vec<String>>>,
+    edition: Mutex<Option<u8>>,
     leaving: AtomicBool,
     handed_on: AtomicBool,
     /// The members that gossip knew when all seeds were first among them.
@@ -72,6 +73,7 @@ pub(super) struct Asked {
     pub(super) role: Option<Role>,
     pub(super) rules: Option<Vec<u8>>,
     pub(super) seeds: Option<Vec<String>>,
+    pub(super) edition: Option<u8>,
     pub(super) leaving: bool,
     pub(super) handed_on: bool,
 }
@@ -119,6 +121,12 @@ impl GossipCommands {
     /// Replaces the seeds.
     pub fn set_seeds(&self, seeds: Vec<String>) {
         *lock(&self.marks.seeds) = Some(seeds);
+        self.waker.wake();
+    }
+
+    /// Announces the edition of this node's settings.
+    pub fn set_edition(&self, edition: u8) {
+        *lock(&self.marks.edition) = Some(edition);
         self.waker.wake();
     }
 
@@ -256,6 +264,7 @@ impl GossipCommands {
             role: lock(&self.marks.role).take(),
             rules: lock(&self.marks.rules).take(),
             seeds: lock(&self.marks.seeds).take(),
+            edition: lock(&self.marks.edition).take(),
             leaving: take(&self.marks.leaving),
             handed_on: take(&self.marks.handed_on),
         }

@@ -211,6 +211,9 @@ impl Driver {
         if let Some(rules) = asked.rules {
             self.machine.set_rules(&rules, now);
         }
+        if let Some(edition) = asked.edition {
+            self.machine.set_edition(edition, now);
+        }
         if asked.handed_on {
             self.machine.set_handed_off(now);
         }

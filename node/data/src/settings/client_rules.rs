@@ -9,6 +9,10 @@ use super::{ClientRule, ConfigError, Right, RuleSubject, Security};
 /// Stands for the client's name. In a rule with a `name`, it is ordinary text.
 pub const NAME_PLACEHOLDER: &str = "{name}";
 
+/// In a list of prefixes, this allows everything. No topic, service or queue can have this name.
+/// Only the settings give it that meaning, so a token cannot widen its rule with it.
+pub const EVERYTHING: &str = "$zmesh.all";
+
 /// Whether a name can replace the placeholder. It has none of the characters that may follow that,
 /// so the prefix of one client never covers that of another.
 pub fn is_plain_name(name: &str) -> bool {
@@ -39,7 +43,7 @@ impl Security {
         copies.extend(single.filter(|it| client_prefix(&it.1).is_none()));
         // A name that several rules cover belongs to the share of the first.
         copies.sort_by_key(|it| it.0);
-        copies.into_iter().map(|it| it.1).collect()
+        copies.into_iter().map(|it| widened(it.1)).collect()
     }
 
     /// The clients without a rule of their own, each after the index of its longest prefix.
@@ -81,6 +85,22 @@ impl Security {
             ),
         }
     }
+}
+
+/// Removes the lists that allow [`EVERYTHING`].
+fn widened(mut rule: ClientRule) -> ClientRule {
+    let lists = [
+        &mut rule.publish,
+        &mut rule.subscribe,
+        &mut rule.request,
+        &mut rule.serve,
+        &mut rule.push,
+        &mut rule.work,
+    ];
+    for list in lists {
+        list.take_if(|all| all.iter().any(|it| it == EVERYTHING));
+    }
+    rule
 }
 
 fn prefixes(rule: &ClientRule) -> impl Iterator<Item = &String> {
@@ -167,6 +187,16 @@ mod tests {
                 problem.contains(expected) && problem.is_empty() == expected.is_empty();
             assert!(is_expected, "{prefix} for {name}: {problem}");
         }
+    }
+
+    #[test]
+    fn only_the_word_for_everything_allows_all() {
+        let allows = |prefix| {
+            let rules = security(&[(Prefix(""), prefix)], &["a"]).expanded_rules();
+            [Right::Publish, Right::Push].map(|it| rules[0].allows(it, b"topic"))
+        };
+        assert_eq!(allows(EVERYTHING), [true, false]);
+        assert_eq!(allows("$zmesh."), [false, false]);
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl Certificates {
         };
         let bytes = std::fs::read(path).map_err(|it| unreadable(&it))?;
         // Each part of a bundle that was joined from Windows files can have a byte order mark.
-        let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+        let text = decode(&bytes).replace('\u{feff}', "");
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let found = found.map_err(|it| unreadable(&it))?;
         if found.is_empty() {
@@ -68,6 +68,17 @@ impl Certificates {
     pub fn of_system() -> Self {
         Self(rustls_native_certs::load_native_certs().certs)
     }
+}
+
+/// Reads UTF-8, or UTF-16 with a byte order mark, which `>` writes in Windows PowerShell.
+fn decode(bytes: &[u8]) -> String {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return String::from_utf8_lossy(bytes).into(),
+    };
+    let units = bytes.as_chunks().0.iter().map(|pair| unit(*pair));
+    String::from_utf16_lossy(&Vec::from_iter(units))
 }
 
 impl Trust {
@@ -150,5 +161,20 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificates_are_read_as_powershell_saves_them() {
+        let text = "\u{feff}-----BEGIN CERTIFICATE-----\r\nAAEC\r\n-----END CERTIFICATE-----\r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let bytes = text.encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(file.path(), Vec::from_iter(bytes)).unwrap();
+        let Certificates(found) = Certificates::read(file.path()).unwrap();
+        assert_eq!(found[0][..], [0, 1, 2]);
     }
 }

@@ -1,5 +1,5 @@
-//! What operators do with a work queue: pause, resume, purge or delete it, and retry or discard a
-//! dead letter.
+//! What operators do with a work queue: pause, resume, purge or delete it, and retry or discard
+//! one task.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -80,7 +80,7 @@ pub(super) async fn delete(State(shared): Asked, Query(query): Query<TaskQuery>)
     operate(&shared, &query, "delete").await
 }
 
-/// Gives one dead letter to workers again.
+/// Gives one dead letter or failed task to workers again.
 pub(super) async fn retry_one(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "retry").await
 }
@@ -133,6 +133,10 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
             tasks += result.tasks;
             exists |= result.exists;
             open.extend((!result.is_complete || result.owner != owner).then_some(name));
+        }
+        // A second round would retry the task again, if it has failed meanwhile.
+        if matches!(operation, Operation::Retry(_)) && tasks > 0 && open.is_empty() {
+            return Ok(completed(&query.queue, operation, tasks, exists));
         }
         has_existed |= exists;
         exists |= has_existed && operation == Operation::Delete;

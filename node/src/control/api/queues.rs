@@ -1,7 +1,7 @@
 //! `/api/v1/queues` and `/api/v1/dead-tasks`: the work queues, and their dead letters.
 
+pub(in crate::control) mod bulk;
 pub(in crate::control) mod dead;
-pub(in crate::control) mod retry;
 pub(in crate::control) mod tasks;
 
 use std::cmp::Reverse;

@@ -50,6 +50,9 @@ pub(super) struct ValueQuery {
     /// The list is for a deletion: see [`Core::read_undeleted`].
     #[serde(default)]
     deleting: bool,
+    /// Also states the age of each topic.
+    #[serde(default)]
+    ages: bool,
 }
 
 impl ValueQuery {
@@ -181,6 +184,7 @@ async fn read(
     ];
     parts.extend(query.after.as_deref().map(|after| ("after", after)));
     parts.extend(query.deleting.then_some(("deleting", "true")));
+    parts.extend(query.ages.then_some(("ages", "true")));
     let path = with_query("/api/v1/values-here", &parts);
     let start = Instant::now();
     loop {
@@ -227,12 +231,19 @@ async fn here(
         true => Core::read_undeleted,
         false => Core::read_values,
     };
+    let wants_ages = query.ages;
     let ask = move |driver: &Driver| {
         driver.input(|core, now| {
             let read = read(core, &prefix, after.as_deref(), limit, now);
-            (read, core.values().readable())
+            let topics = read.0.iter().filter(|_| wants_ages).map(|it| &it.0);
+            let ages = topics.filter_map(|it| Some((text::of(it), core.values().age(it, now)?)));
+            let ages = ages
+                .map(|(topic, age)| (topic, age.as_secs_f64()))
+                .collect();
+            (read, ages, core.values().readable())
         })
     };
-    let (read, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
-    Ok((Page::of_own(read, bytes, &client.account), partitions))
+    let (read, ages, partitions) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    let page = Page::of_own(read, bytes, &client.account);
+    Ok((page.with_ages(ages), partitions))
 }

@@ -1,54 +1,19 @@
 // The pages of a work queue and of a service.
 
-import { age, bytes, count, make, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
+import { age, bytes, count, make, plural, seconds, setText } from "./draw.js";
+import { DeadLetters, LISTED, Listing, Settings, Workers } from "./listing.js";
 import {
   acting, api, button, byReason, call, clientName, linkCell, outcome, payload, right, terms, toolbar,
 } from "./parts.js";
 import { sendForm } from "./send.js";
 import { replica } from "./work.js";
 
-/// How many tasks of each kind are listed.
-const LISTED = 100;
-
 /// Older nodes send only the frames as text.
 const taskCell = (it) => ({ ...payload(it.payload?.length ? it.payload : it.frames, it.truncated), title: it.id });
 
 const reasonCell = (it) => (it.reason ? payload([it.reason]) : "");
 
-/// A table with a heading that counts its rows. An empty one is hidden.
-class Listing {
-  constructor(id, title, headings, ...buttons) {
-    this.title = title;
-    this.buttons = buttons;
-    this.heading = make("h3", {}, title);
-    this.table = table(title, headings);
-    this.element = make("section", { id }, toolbar(this.heading, ...buttons), this.table.frame);
-  }
-
-  show(items, all, key, cells) {
-    const shown = items.slice(0, LISTED);
-    const first = all > shown.length ? `, the first ${shown.length} shown` : "";
-    setText(this.heading, `${this.title} (${count(all)}${first})`);
-    this.table.frame.hidden = !shown.length;
-    for (const it of this.buttons) it.disabled = !all;
-    rows(this.table.body, shown, key, cells);
-  }
-}
-
-class Workers extends Listing {
-  constructor() {
-    super("workers", "Workers", ["Client", "At", ">In flight", ">Credit"]);
-  }
-
-  list(workers) {
-    this.show(workers, workers.length, (it) => clientName(it.node, it.id), (it) => [
-      linkCell("client", clientName(it.node, it.id), `client ${it.id}`),
-      { text: it.node, make: () => nodeLink(it.node) },
-      right(count(it.outstanding)),
-      right(count(it.credit)),
-    ]);
-  }
-}
+const WAITING = ["Payload", ">Failures", ">Age", ">Due in", "Last failure", "Actions"];
 
 function stateOf(queue) {
   if (!queue) return "no tasks and no workers";
@@ -63,17 +28,22 @@ export class QueuePage {
     this.refresh = refresh;
     this.facts = make("dl");
     this.outcome = outcome();
-    const retry = this.action("Retry all", "POST", "dead-tasks", "retried");
-    this.purge = this.action("Purge", "DELETE", "tasks", "purged", {}, `Remove all waiting and delayed tasks of ${name}?`);
-    this.dead = new Listing("dead", "Dead letters", ["Payload", "Reason", ">Failures", "Actions"], retry);
-    this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in", "Last failure"]);
+    const reason = () => ({ reason: this.dead.shown.reason });
+    const retry = this.action("Retry all", "POST", "dead-tasks", "retried", reason);
+    const discard = this.action("Discard all", "DELETE", "dead-tasks", "discarded", reason, () =>
+      `Remove ${plural(this.dead.matching, "dead letter", "dead letters")} of ${name}?`);
+    this.hurry = this.action("Retry failed tasks now", "POST", "failed-tasks", "retried");
+    this.purge = this.action("Purge", "DELETE", "tasks", "purged", undefined, () => `Remove all waiting and delayed tasks of ${name}?`);
+    this.dead = new DeadLetters(refresh, retry, discard);
+    this.waiting = new Listing("waiting", "Waiting tasks", WAITING);
     this.workers = new Workers();
     this.running = new Listing("running", "Tasks in flight", ["Payload", "Worker", ">Failures", ">In flight for", "Last failure"]);
-    this.delayed = new Listing("delayed", "Delayed tasks", ["Payload", ">Failures", ">Due in", "Last failure"]);
+    this.delayed = new Listing("delayed", "Delayed tasks", WAITING);
+    this.settings = new Settings({ name });
     this.state = make("p", { id: "queue-state" });
     this.toggle = acting(button("Pause", () => this.pauseOrResume()));
-    const lists = [this.dead, this.running, this.waiting, this.delayed, this.workers].map((it) => it.element);
-    parent.append(toolbar(this.state, this.toggle, this.purge), this.facts, this.outcome.line, ...lists);
+    const lists = [this.dead, this.running, this.waiting, this.delayed, this.workers, this.settings].map((it) => it.element);
+    parent.append(toolbar(this.state, this.toggle, this.purge, this.hurry), this.facts, this.outcome.line, ...lists);
     // Only publishers fill the queue of a group.
     if (!name.startsWith("$group.")) parent.append(make("h3", { class: "acts" }, "Push a task"), sendForm("push", name));
   }
@@ -88,10 +58,12 @@ export class QueuePage {
     this.refresh();
   }
 
-  /// A button that changes the queue. One that removes tasks asks first.
-  action(text, method, path, done, query, question) {
+  /// A button that changes the queue. One that removes tasks asks first. `parameters` and
+  /// `question` are called at the click.
+  action(text, method, path, done, parameters, question) {
     return acting(button(text, async () => {
-      if (question && !confirm(question)) return;
+      const query = parameters?.();
+      if (question && !confirm(question())) return;
       await this.outcome.report(async () => {
         let [tasks, answer, after] = [0, {}, undefined];
         // A long retry names the place at which it continues.
@@ -109,19 +81,22 @@ export class QueuePage {
     }));
   }
 
-  ask() {
+  async ask() {
     const list = (path, more) => call(api(path, { queue: this.name, limit: LISTED, ...more }));
     // A mesh with older nodes refuses these lists, and the rest of the page must still work.
     const newer = [list("running-tasks"), list("tasks", { delayed: true })].map((it) => it.catch(() => ({ tasks: [] })));
     const waiting = list("tasks", { without_delayed: true });
-    return Promise.all([call(api("search", { name: this.name })), list("dead-tasks"), waiting, ...newer]);
+    const found = call(api("search", { name: this.name }));
+    const settings = found.then(({ items }) => this.settings.ask(items[0]?.owner));
+    const all = await Promise.all([found, this.dead.ask(this.name), waiting, ...newer, settings]);
+    return all.flat();
   }
 
   findings([page]) {
     return page.findings;
   }
 
-  show([{ items: parts, silent }, dead, waiting, running, delayed]) {
+  show([{ items: parts, silent }, page, dead, waiting, running, delayed, settings]) {
     const sum = (field) => parts.reduce((all, it) => all + it[field], 0);
     const [queue] = parts;
     const doubt = silent.length ? `; tasks may be missing without ${silent.join(", ")}` : "";
@@ -130,6 +105,7 @@ export class QueuePage {
     this.isPaused = queue?.paused;
     this.toggle.disabled = !queue;
     this.purge.disabled = !(sum("ready") + sum("delayed"));
+    this.hurry.disabled = this.purge.disabled;
     setText(this.toggle, this.isPaused ? "Resume" : "Pause");
     terms(this.facts, !queue ? [] : [
       ["Waiting", count(sum("ready"))],
@@ -143,17 +119,20 @@ export class QueuePage {
       ["Done at this owner", count(sum("done_total"))],
       ["Redelivered", count(sum("again_total"))],
     ]);
-    this.dead.show(dead.tasks, sum("dead"), (it) => it.id, (it) => [
+    this.dead.list([page, dead], (it) => [
       taskCell(it),
       payload([it.reason]),
       right(it.attempts),
+      right(age(it.age_seconds)),
       { text: it.id, make: () => this.deadActions(it.id) },
     ]);
     const due = (it) => [
       taskCell(it),
       right(it.attempts),
+      right(age(it.age_seconds)),
       right(it.delay_seconds ? seconds(it.delay_seconds) : "now"),
       reasonCell(it),
+      it.delay_seconds && (it.attempts || it.reason) ? { text: it.id, make: () => this.retryNow(it.id) } : "",
     ];
     // An older owner lists delayed tasks among the waiting ones.
     const delayedIds = new Set(delayed.tasks.map((it) => it.id));
@@ -167,11 +146,16 @@ export class QueuePage {
       reasonCell(it),
     ]);
     this.workers.list(parts.flatMap((it) => it.workers));
+    this.settings.show(settings);
+  }
+
+  retryNow(id) {
+    return make("span", { class: "actions" }, this.action("Retry now", "POST", "dead-task", "retried", () => ({ id })));
   }
 
   deadActions(id) {
-    const retry = this.action("Retry", "POST", "dead-task", "retried", { id });
-    const discard = this.action("Discard", "DELETE", "dead-task", "discarded", { id }, "Remove this dead letter?");
+    const retry = this.action("Retry", "POST", "dead-task", "retried", () => ({ id }));
+    const discard = this.action("Discard", "DELETE", "dead-task", "discarded", () => ({ id }), () => "Remove this dead letter?");
     return make("span", { class: "actions" }, retry, discard);
   }
 }
@@ -182,18 +166,21 @@ export class ServicePage {
     this.name = name;
     this.facts = make("dl");
     this.workers = new Workers();
-    parent.append(this.facts, this.workers.element, make("h3", { class: "acts" }, "Send a request"), sendForm("request", name));
+    this.settings = new Settings({ name, service: true });
+    parent.append(this.facts, this.workers.element, this.settings.element);
+    parent.append(make("h3", { class: "acts" }, "Send a request"), sendForm("request", name));
   }
 
-  ask() {
-    return call(api("search", { kind: "services", name: this.name }));
+  async ask() {
+    const found = await call(api("search", { kind: "services", name: this.name }));
+    return [found, await this.settings.ask(found.items[0]?.owner)];
   }
 
-  findings(page) {
+  findings([page]) {
     return page.findings;
   }
 
-  show({ items: [service] }) {
+  show([{ items: [service] }, settings]) {
     terms(this.facts, !service ? [["State", "no workers and no recent requests"]] : [
       ["Owner", service.owner],
       ["Waiting", count(service.waiting)],
@@ -203,5 +190,6 @@ export class ServicePage {
       ["Failed", byReason(service.failed_total)],
     ]);
     this.workers.list(service?.workers ?? []);
+    this.settings.show(settings);
   }
 }

@@ -10,6 +10,20 @@ pub const SETTINGS_DIFFER: Kind = Kind::new("settings_differ", Warning, "setting
         "give all nodes the same settings, and reload them",
     )
     .ticket("ZmeshConfigDrift", 600);
+pub const EDITIONS_DIFFER: Kind = Kind::new("editions_differ", Minor, "settings")
+    .about(About::Mesh)
+    .says(
+        "The settings of the nodes have different editions",
+        "give all nodes the same `edition`, and reload them",
+    )
+    .ticket("ZmeshOldEdition", 3600);
+pub const RULE_INCOMPLETE: Kind = Kind::new("rule_incomplete", Minor, "settings")
+    .about(About::Mesh)
+    .says(
+        "A rule drops settings of a wider rule",
+        "set `edition = 2` at all nodes, so that it inherits them, or copy them into the rule",
+    )
+    .ticket("ZmeshOldEdition", 3600);
 pub const RULE_ENDING: Kind = Kind::new("rule_ending", Minor, "settings")
     .about(About::Mesh)
     .says(

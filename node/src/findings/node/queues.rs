@@ -164,17 +164,17 @@ fn failing_task(queue: &Queue) -> Option<Finding> {
         text += &format!(" ({})", task.reason);
     }
     let remedy = format!(
-        "repair the workers, or let them reject the task, or remove it with \
-         `zmesh queue cancel '{name}' {id}`"
+        "repair the workers and run `zmesh queue retry '{name}' {id}`, or let them reject the \
+         task, or remove it with `zmesh queue cancel '{name}' {id}`"
     );
     Some(TASK_FAILING.found(name, text).advise(remedy))
 }
 
 fn unblock(queue: &str, blocked: &BlockedTopic) -> String {
+    let id = &blocked.id;
     format!(
-        "repair the consumer, or let it reject the message, or remove the message with \
-         `zmesh queue cancel '{queue}' {}`",
-        blocked.id
+        "repair the consumer and run `zmesh queue retry '{queue}' {id}`, or let it reject the \
+         message, or remove the message with `zmesh queue cancel '{queue}' {id}`"
     )
 }
 

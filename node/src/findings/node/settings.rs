@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::findings::catalogue::*;
-use crate::findings::words::{counted, duration};
+use crate::findings::words::{counted, duration, some_of};
 use crate::findings::{Facts, Finding};
 use crate::report::current::Difference;
 
@@ -12,7 +12,14 @@ pub(crate) const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 360
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
-    let mut found = Vec::from_iter(facts.differences.iter().map(differing));
+    let editions = differing_editions(facts);
+    // The same rules have different effects in two editions.
+    let is_explained = |it: &&Difference| editions.is_some() && it.queue.is_some();
+    let differences = facts.differences.iter().filter(|it| !is_explained(it));
+    let mut found = Vec::from_iter(differences.map(differing));
+    found.extend(editions);
+    let incomplete = facts.local.configured.incomplete_rules.iter();
+    found.extend(incomplete.map(|it| RULE_INCOMPLETE.found(&it.subject, &it.text)));
     for (prefix, left) in &facts.local.values_without_rule {
         let left = duration(left.as_secs_f64());
         let text =
@@ -37,6 +44,13 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         _ => {}
     }
     found
+}
+
+fn differing_editions(facts: Facts) -> Option<Finding> {
+    let side = |(edition, names): (&u8, &Vec<String>)| format!("{edition} at {}", some_of(names));
+    let sides = Vec::from_iter(facts.local.editions.iter().rev().map(side));
+    let text = format!("edition differs: {}", sides.join("; "));
+    (sides.len() > 1).then(|| EDITIONS_DIFFER.found("edition", text))
 }
 
 fn without_key(facts: Facts, rule: &str) -> Finding {
@@ -65,6 +79,12 @@ fn differing(difference: &Difference) -> Finding {
     };
     match (&difference.applies, difference.ends_in_seconds) {
         (_, Some(_)) => RULE_ENDING.found(&subject, &difference.text),
+        (Some(_), None) if difference.setting == "keep-for" => {
+            SETTINGS_DIFFER.found(&subject, &difference.text).advise(
+                "give all nodes the same `keep-for`, and reload them. Once all have the shorter \
+                 time, older values are erased at once",
+            )
+        }
         (Some(_), None) => SETTINGS_DIFFER.found(&subject, &difference.text).advise(
             "give all nodes the same [[topic]] rules, and reload them: a rule ends an hour after \
              the last node that has it is gone",

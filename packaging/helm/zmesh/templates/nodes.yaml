@@ -1,5 +1,8 @@
 {{- /* With --reuse-values, the values of an older chart lack the newer ones. */}}
 {{- $settings := .Values.settings | default dict | deepCopy }}
+{{- if and (gt (int .Values.edition) 1) (not (hasKey $settings "edition")) }}
+{{- $_ := set $settings "edition" (int .Values.edition | toString) }}
+{{- end }}
 {{- if .Values.recommendedSettings }}
 {{- include "zmesh.recommend" (dict "settings" $settings "replicas" .Values.replicas) }}
 {{- end }}

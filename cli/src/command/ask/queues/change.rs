@@ -105,7 +105,7 @@ pub(super) fn cancel(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> 
     })
 }
 
-/// Removes one dead letter, or puts it back into its queue.
+/// Removes one dead letter, or retries it or a failed task now.
 pub(super) fn dead_letter(
     args: &QueueArgs,
     name: &str,
@@ -123,6 +123,10 @@ pub(super) fn dead_letter(
         false => (http::delete(node, "dead-task", &query)?, "is discarded"),
     };
     let (tasks, outcome) = print(args, answer, |tasks| match tasks {
+        0 if is_retry => format!(
+            "{name} has no dead letter {shown}, and no such task that waits for its next attempt: \
+             `zmesh queue dead` and `zmesh queue tasks` list them"
+        ),
         0 => format!("{name} has no dead letter {shown}: `zmesh queue dead` lists them"),
         _ => format!("{shown} {done}"),
     })?;

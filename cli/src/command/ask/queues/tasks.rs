@@ -1,5 +1,7 @@
 //! The tables of waiting tasks, tasks in flight and dead letters.
 
+use std::io::IsTerminal;
+
 use zmesh_node::report::current::{DeadTasks, RunningTasks, WaitingTasks};
 
 use super::missing;
@@ -10,6 +12,7 @@ pub(super) fn waiting_table(report: &WaitingTasks) -> String {
     let mut table = Table::new(&[
         ("ID", Left),
         ("FAILED", Right),
+        ("AGE", Right),
         ("DUE IN", Right),
         ("FRAMES", Left),
     ]);
@@ -18,13 +21,14 @@ pub(super) fn waiting_table(report: &WaitingTasks) -> String {
         table.row([
             task.id.clone(),
             task.attempts.to_string(),
+            task.age_seconds.map(output::age).unwrap_or_default(),
             due.unwrap_or("-".into()),
             preview(&task.frames, task.truncated, task.bytes) + &last_failure(&task.reason),
         ]);
     }
     let text = match report.tasks.is_empty() {
         true => "no waiting tasks".into(),
-        false => table.to_string(),
+        false => with_age_for_people(table),
     };
     text + &missing(&report.silent, "tasks")
 }
@@ -36,6 +40,7 @@ pub(super) fn dead_table(report: &DeadTasks) -> String {
     let mut table = Table::new(&[
         ("ID", Left),
         ("FAILED", Right),
+        ("AGE", Right),
         ("REASON", Left),
         ("FRAMES", Left),
     ]);
@@ -43,11 +48,12 @@ pub(super) fn dead_table(report: &DeadTasks) -> String {
         table.row([
             task.id.clone(),
             task.attempts.to_string(),
+            task.age_seconds.map(output::age).unwrap_or_default(),
             printable(&task.reason),
             preview(&task.frames, task.truncated, task.bytes),
         ]);
     }
-    let mut text = table.to_string();
+    let mut text = with_age_for_people(table);
     if report.unlisted > 0 {
         text += &format!("\nand {} more", thousands(report.unlisted));
     }
@@ -80,6 +86,14 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
         false => table.to_string(),
     };
     text + &missing(&report.silent, "tasks")
+}
+
+/// Scripts count on the released columns, and find the age in the JSON.
+fn with_age_for_people(mut table: Table) -> String {
+    if !std::io::stdout().is_terminal() {
+        table.remove_column("AGE");
+    }
+    table.to_string()
 }
 
 /// Few tasks have a reason, so it gets no column.

@@ -21,6 +21,11 @@ impl Absences {
         expects_mesh && !self.remembers_members
     }
 
+    /// Whether this node's disk knows other members. They may have run without this node.
+    pub(crate) fn remembers_members(&self) -> bool {
+        self.remembers_members
+    }
+
     /// Whether all running nodes have started without data, and a seed that may have some is down.
     pub(crate) fn may_miss_mesh(&self) -> bool {
         self.lacks_seed && !self.remembers_members && self.live().all(Process::is_blank)

@@ -4,11 +4,11 @@
 //! ids can cause a duplicate, but never a loss.
 
 use super::held::ranges_of;
-use super::pause::{self, Switch};
+use super::pause::Switch;
 use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
 use crate::queues::timers::FINISHED_ID_LIFETIME;
-use crate::wire::queues::{FinishedIds, IdRange, TaskId};
+use crate::wire::queues::{FinishedIds, IdRange, PauseCommand, TaskId};
 
 /// The finished ids of tasks that came from edges do not expire, because an edge can resend a task
 /// after any time. This exception applies only while the queue has at most this many ranges of
@@ -49,6 +49,12 @@ impl Finished {
         Switch::next(self.switch, pauses, wall).export(Time::ZERO)
     }
 
+    /// The command that has paused the queue, if it is paused.
+    pub(in crate::queues) fn pause(&self) -> Option<FinishedIds> {
+        let pause = self.switch.filter(|it| it.is_paused());
+        pause.map(|it| it.export(Time::ZERO))
+    }
+
     /// Lets the last command to pause or resume last as long as a new one. Without any, it makes a
     /// resume that every real command overrides. Returns that command.
     pub(in crate::queues) fn renew_switch(&mut self, now: Time) -> FinishedIds {
@@ -85,7 +91,7 @@ impl Finished {
         let expires_at = now + FINISHED_ID_LIFETIME.saturating_sub(Time::from_millis(other.age_ms));
         for (first, last) in &other.ranges {
             match other.origin {
-                pause::ORIGIN => {
+                PauseCommand::ORIGIN => {
                     self.switch = self.switch.max(Some(Switch::new(*last, expires_at)))
                 }
                 origin => {
@@ -123,7 +129,7 @@ impl Finished {
         most: usize,
         now: Time,
     ) -> (Vec<FinishedIds>, Option<TaskId>) {
-        let switch = self.switch.filter(|_| origin == pause::ORIGIN);
+        let switch = self.switch.filter(|_| origin == PauseCommand::ORIGIN);
         let mut list = Vec::from_iter(switch.map(|it| it.export(age(it.expires_at(), now))));
         let mut ranges = self.ids.from((Instance(origin), number));
         for (Instance(origin), range, expires_at) in ranges.by_ref().take(most) {

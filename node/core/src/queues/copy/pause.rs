@@ -7,10 +7,6 @@
 use crate::mesh::Time;
 use crate::wire::queues::{FinishedIds, PauseCommand};
 
-/// Commands to pause or resume a queue are encoded as finished task ids with this
-/// [`FinishedIds::origin`]. No real task has this origin.
-pub(super) const ORIGIN: u64 = 0;
-
 /// An operator's last command to pause or resume a queue. A later command compares as greater, and
 /// wins when two copies of the queue merge.
 ///
@@ -61,7 +57,7 @@ impl Switch {
 
     pub(super) fn export(self, age: Time) -> FinishedIds {
         FinishedIds {
-            origin: ORIGIN,
+            origin: PauseCommand::ORIGIN,
             age_ms: age.as_millis() as u64,
             ranges: vec![(self.command.into(), self.command.into())],
         }

@@ -109,7 +109,7 @@ fn notes_of(row: NotesRow, clocks: Clocks) -> impl Iterator<Item = Note> {
     notes.into_iter().flatten()
 }
 
-pub(super) fn finished_row(ids: FinishedIds, clocks: Clocks) -> FinishedRow {
+pub(in crate::queues) fn finished_row(ids: FinishedIds, clocks: Clocks) -> FinishedRow {
     FinishedRow {
         origin: ids.origin,
         used_at: clocks.running.saturating_sub(ids.age_ms),
@@ -117,7 +117,7 @@ pub(super) fn finished_row(ids: FinishedIds, clocks: Clocks) -> FinishedRow {
     }
 }
 
-fn finished_ids(row: FinishedRow, clocks: Clocks) -> FinishedIds {
+pub(in crate::queues) fn finished_ids(row: FinishedRow, clocks: Clocks) -> FinishedIds {
     FinishedIds {
         origin: row.origin,
         age_ms: clocks.running.saturating_sub(row.used_at),

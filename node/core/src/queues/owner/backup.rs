@@ -12,7 +12,7 @@ use crate::mesh::{Time, mix};
 use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::copy::{OVERHEAD_BYTES, Order};
-use crate::queues::disk::{task_pieces, task_row};
+use crate::queues::disk::{finished_ids, finished_row, task_pieces, task_row};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Piece, TaskId};
 
@@ -54,6 +54,11 @@ impl QueueOwner {
             } else {
                 Order::START
             };
+            if let Some(pause) = owned.copy().finished.pause() {
+                let rows = page.queues.entry(name.clone()).or_default();
+                let row = finished_row(pause, page.header.clocks);
+                rows.finished.insert(0, vec![row]);
+            }
             let store = owned.store();
             for (id, task) in store.after(start) {
                 let row = task_row(store, id, task.order.key(), times);
@@ -128,7 +133,11 @@ impl QueueOwner {
             if queue.starts_with(GROUP) {
                 self.groups.keep(Time::MAX, context.now);
             }
-            self.append(context, queue, task_pieces(new, clocks));
+            // The pause keeps its version, so a later command of an operator still wins.
+            let pause = stored.pause().map(|it| finished_ids(it.clone(), clocks));
+            let mut pieces = Vec::from_iter(pause.map(|it| Piece::of_finished(vec![it])));
+            pieces.extend(task_pieces(new, clocks));
+            self.append(context, queue, pieces);
         }
         self.last_change(queue)
     }

@@ -24,7 +24,7 @@ use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
 
 /// When a group's queue has lost its clients, its messages are moved to the group's other queues.
 /// With at most this many messages, that is tried more often: every [`GROUP_MOVE_EVERY`]. Such a
-/// queue can go on getting new messages for a day, and these should not wait for long.
+/// queue can go on getting new messages for days, and these should not wait for long.
 const SHORT_BACKLOG: usize = 1000;
 
 /// Decides whether to move or drop the messages in a group's queue that has lost all its clients.
@@ -215,12 +215,11 @@ impl Groups {
 
     /// Whether a group has had no clients for so long that its backlog must be dropped.
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
-        let time = match owned.activity().has_acks() || self.durable.contains(owned.name()) {
-            true => GROUP_BACKLOG_LIFETIME,
-            false => context
-                .rule(owned.name())
-                .absence_for(false)
-                .unwrap_or_default(),
+        let has_credit = owned.activity().has_acks() || self.durable.contains(owned.name());
+        let absence = context.rule(owned.name()).absence_for(has_credit);
+        let time = match has_credit {
+            true => GROUP_BACKLOG_LIFETIME.max(absence.unwrap_or_default()),
+            false => absence.unwrap_or_default(),
         };
         owned.activity().unattended_for(context.awake_time()) >= time
             && !self.may_return(context.now)

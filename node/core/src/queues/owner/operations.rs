@@ -1,19 +1,20 @@
 //! How operators inspect and change the queues of an owner.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::{OwnedQueue, Selection, running, waiting};
-use crate::copies::Amount;
+use super::bulk::has_reason;
+use super::queue::{OwnedQueue, running, waiting};
 use crate::mesh::{Awake, Time};
 use crate::queues::sequences::ChangeSeq;
 
 use crate::queues::context::Context;
-use crate::queues::copy::{Order, State, Task};
+use crate::queues::copy::{State, Task};
 use crate::queues::{
-    DeadTask, DropReason, Operated, Operation, QueueStats, Retried, RunningTask, Stats, WaitingTask,
+    DeadTask, DropReason, Operated, Operation, QueueStats, RunningTask, Stats, WaitingTask,
 };
 use crate::wire::queues::TaskId;
 
@@ -120,43 +121,36 @@ impl QueueOwner {
         owned.map_or_else(Vec::new, |it| running(it.store(), max, now))
     }
 
-    /// Gives a batch of a queue's dead letters to workers again, starting behind the position
-    /// `after`.
-    pub(in crate::queues) fn retry(
-        &mut self,
-        context: &mut Context,
-        queue: &Bytes,
-        after: Order,
-    ) -> Retried {
-        let Some(owned) = self.queues.get_mut(queue) else {
-            return Retried::default();
+    /// The dead letters of a queue whose reason contains a text, oldest first. Returns those in a
+    /// range of that list, and its whole length.
+    pub(in crate::queues) fn dead_tasks(
+        &self,
+        name: &[u8],
+        reason: &str,
+        range: Range<usize>,
+        now: Time,
+    ) -> (Vec<DeadTask>, usize) {
+        let Some(store) = self.queues.get_active(name).map(|it| it.store()) else {
+            return (Vec::new(), 0);
         };
-        let dead = owned.store().dead_tasks().filter(|it| it.1.order > after);
-        let most = Amount {
-            items: Retried::MAX_TASKS,
-            bytes: context.limits.retry_bytes(),
+        let matching = || store.dead_tasks().filter(|it| has_reason(it.1, reason));
+        let listed = matching().skip(range.start).take(range.len());
+        let count = match reason {
+            "" => store.dead(),
+            _ => matching().count(),
         };
-        let Selection { ids, has_more } = Selection::of(dead, most);
-        let last = ids.last().and_then(|id| owned.store().get(*id));
-        let next = last.filter(|_| has_more).map(|it| it.order.key());
-
-        context.drops.acknowledge(queue, &[DropReason::NoRoom]);
-        owned.revive(context, &ids);
-        let tasks = ids.len();
-        Retried { tasks, next }
-    }
-
-    /// The dead letters of a queue, oldest first, `max` at most.
-    pub(in crate::queues) fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
-        let owned = self.queues.get_active(name);
-        let tasks = owned.into_iter().flat_map(|it| it.store().dead_tasks());
-        tasks.take(max).map(dead_letter).collect()
+        (listed.map(|it| dead_letter(it, now)).collect(), count)
     }
 
     /// The dead letter with this id, if the queue has it.
-    pub(in crate::queues) fn dead_task(&self, name: &[u8], id: TaskId) -> Option<DeadTask> {
+    pub(in crate::queues) fn dead_task(
+        &self,
+        name: &[u8],
+        id: TaskId,
+        now: Time,
+    ) -> Option<DeadTask> {
         let task = self.queues.get_active(name)?.store().get(id)?;
-        (task.state() == State::Dead).then(|| dead_letter((id, task)))
+        (task.state() == State::Dead).then(|| dead_letter((id, task), now))
     }
 
     /// The queues that this node owns, sorted by name, `max` at most.
@@ -281,11 +275,12 @@ impl QueueOwner {
     }
 }
 
-fn dead_letter((id, task): (TaskId, &Task)) -> DeadTask {
+fn dead_letter((id, task): (TaskId, &Task), now: Time) -> DeadTask {
     DeadTask {
         id,
         attempts: task.attempt.failures(),
         body: task.body.clone(),
         reason: task.reason(),
+        age: task.age(now),
     }
 }

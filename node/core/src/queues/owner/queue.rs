@@ -48,7 +48,7 @@ use self::consumers::{Consumers, Lost};
 use self::feed::Feeds;
 use self::handoff::Handoff;
 use self::max_age::Sweep;
-pub(super) use self::operations::{Selection, running, waiting};
+pub(super) use self::operations::{awaits_retry, running, waiting};
 pub(super) use self::redelivery::FailureReport;
 use self::redelivery::Redelivery;
 use self::renewal::Renewal;

@@ -23,6 +23,11 @@ impl Store {
         self.rules.rule_of(name)?.keep_for
     }
 
+    /// The time since a topic's last message.
+    pub(in crate::values) fn age(&self, name: &[u8], now: Time) -> Option<Time> {
+        Some(clock(now).saturating_sub(self.topic(name)?.touched()))
+    }
+
     /// Plans a search of the partitions in which a value with `notify-expiry` may have expired.
     pub(crate) fn plan_notifying(&mut self, now: Time) {
         let is_due = |it: &PartitionCopy| it.expires_at.is_some_and(|at| at <= clock(now));

@@ -213,6 +213,8 @@ pub(crate) struct PauseCommand {
 }
 
 impl PauseCommand {
+    /// No real task has this origin.
+    pub(crate) const ORIGIN: u64 = 0;
     pub(crate) const MAX_STEP: u64 = u64::MAX / 2;
 }
 

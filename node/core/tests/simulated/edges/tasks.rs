@@ -140,3 +140,23 @@ fn an_edge_names_and_cancels_only_the_tasks_of_its_local_queues() {
     let answer = world.ask(A, &format!("$zmesh.cancel 4 jobs {id}"));
     super::assert_error(&answer, "bad_request");
 }
+
+#[test]
+fn an_edge_cancels_a_message_of_a_local_group() {
+    let mut world = World::apart(&[1, 1]);
+    let member = world.dealer(A, "$zmesh.subscribe local. billing 1");
+    world.ask(A, "$zmesh.publish 1 local.a first");
+    world.ask(A, "$zmesh.publish 2 local.a second");
+    let queue = "$group.billing local.";
+    let now = world.mesh(A).now;
+    let waiting = world
+        .core(A)
+        .queues()
+        .waiting_tasks(queue.as_bytes(), 9, now);
+    let id = waiting[0].id.shown(0);
+    world.receive(member);
+
+    let frames = ["$zmesh.cancel", "3", queue, &id].map(str::as_bytes);
+    world.mesh(A).send_frames(member.0, member.1, &frames);
+    assert_eq!(world.receive(member), ["$zmesh.cancellation 3 cancelled"]);
+}

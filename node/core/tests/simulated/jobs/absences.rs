@@ -123,6 +123,24 @@ impl Jobs {
 }
 
 #[test]
+fn a_group_without_acks_collects_for_its_own_kind_of_absence() {
+    for depart in &DEPARTURES[..3] {
+        let mut jobs = Jobs::new();
+        jobs.set_rules(&[WorkQueueRule {
+            absence: Some(Time::from_secs(3600)),
+            absence_without_acks: Some(Time::from_secs(100)),
+            ..WorkQueueRule::named("$group.billing")
+        }]);
+        let member = jobs.member(1, SOME, false);
+        depart(&mut jobs, member);
+        jobs.pass(80);
+        assert_eq!(jobs.collected(), [0, 3]);
+        jobs.pass(60);
+        assert_eq!(jobs.collected(), [0, 0]);
+    }
+}
+
+#[test]
 fn a_group_whose_members_have_a_credit_collects_for_30_seconds() {
     for depart in DEPARTURES {
         let mut jobs = Jobs::new();

@@ -63,6 +63,20 @@ fn a_group_whose_members_ack_keeps_its_backlog_for_a_day() {
 }
 
 #[test]
+fn a_backlog_stays_for_an_absence_of_more_than_a_day() {
+    let mut jobs = Jobs::new();
+    jobs.leave_one_node();
+    jobs.set_rules(&[WorkQueueRule {
+        absence: Some(Time::from_secs(26 * 3600)),
+        ..WorkQueueRule::named("$group.billing")
+    }]);
+    jobs.abandon(&WITH_CREDIT);
+    jobs.mesh.tick = Time::from_millis(900);
+    assert_eq!(jobs.backlog_after(26 * 3600 - 60), [1, 0, 0]);
+    assert_eq!(jobs.backlog_after(120), [0, 1, 1]);
+}
+
+#[test]
 fn the_next_owner_keeps_the_backlog() {
     for node in 1..=3 {
         let mut jobs = Jobs::new();

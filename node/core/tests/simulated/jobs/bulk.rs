@@ -1,6 +1,7 @@
 //! A backlog holds up no other task, whether it moves or is retried.
 
 use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::queues::BulkAction;
 use zmesh_core::queues::Operation;
 use zmesh_core::wire::queues::Message;
 use zmesh_core::wire::{Carried, Trailing};
@@ -138,7 +139,9 @@ fn large_dead_letters_are_retried_in_small_steps() {
     let (mut steps, mut next) = (Vec::new(), Some(0));
     while let Some(after) = next {
         let queue = QUEUE.into();
-        let retried = (jobs.mesh).at(jobs.owner, |it, now| it.retry_dead(&queue, after, now));
+        let retried = (jobs.mesh).at(jobs.owner, |it, now| {
+            it.bulk_step(&queue, &BulkAction::RetryDead.into(), after, now)
+        });
         steps.push(retried.tasks);
         next = retried.next;
     }

@@ -1,6 +1,7 @@
 //! Delays between attempts, time limits, tasks in flight, and paused queues.
 
 use zmesh_core::mesh::{ClientId, Instance, Time};
+use zmesh_core::queues::BulkAction;
 use zmesh_core::queues::Operation;
 use zmesh_core::settings::JobRule;
 
@@ -138,8 +139,9 @@ fn each_expired_job_counts_once() {
         }
         let counts = jobs.stats().unwrap().counts;
         assert_eq!([counts.expired, counts.dead], [5, 1]);
-        jobs.mesh
-            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
+        jobs.mesh.at(jobs.owner, |it, now| {
+            it.bulk_step(&QUEUE.into(), &BulkAction::RetryDead.into(), 0, now)
+        });
         jobs.mesh.carry_all();
         let id = jobs.ids(worker).remove(0);
         assert!(jobs.hang(worker, &id, 19).is_empty());
@@ -179,8 +181,9 @@ fn a_repeated_rejection_does_not_undo_a_retry_under_any_owner() {
         let (worker, id) = jobs.begin_job("1");
         jobs.send(worker, &["$zmesh.reject", &id, "no"]);
         jobs.close(worker);
-        jobs.mesh
-            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
+        jobs.mesh.at(jobs.owner, |it, now| {
+            it.bulk_step(&QUEUE.into(), &BulkAction::RetryDead.into(), 0, now)
+        });
         jobs.mesh.carry_all();
         change(&mut jobs);
         let returned = jobs.dealer(jobs.third);
@@ -247,8 +250,9 @@ fn a_rejection_that_is_repeated_during_a_failover_does_not_undo_a_retry() {
         let rejection = ["$zmesh.reject", &format!("{id}{mark}"), "no"];
         jobs.send(worker, &rejection);
         jobs.close(worker);
-        jobs.mesh
-            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
+        jobs.mesh.at(jobs.owner, |it, now| {
+            it.bulk_step(&QUEUE.into(), &BulkAction::RetryDead.into(), 0, now)
+        });
         jobs.mesh.carry_all();
         // The worker notices the owner's death before the replica does.
         jobs.mesh.separated.insert((jobs.third, jobs.owner));

@@ -1,6 +1,7 @@
 //! What operators remove stays removed.
 
 use zmesh_core::mesh::Time;
+use zmesh_core::queues::BulkAction;
 use zmesh_core::queues::{Operated, Operation};
 
 use super::{Jobs, QUEUE};
@@ -123,8 +124,9 @@ fn a_retried_task_that_is_rejected_again_stays_dead_when_an_older_copy_returns()
     jobs.push(QUEUE, &["bad"]);
     reject(&mut jobs, "first");
     let owner = jobs.owner;
-    jobs.mesh
-        .at(owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
+    jobs.mesh.at(owner, |it, now| {
+        it.bulk_step(&QUEUE.into(), &BulkAction::RetryDead.into(), 0, now)
+    });
     jobs.mesh.carry_all();
     for other in [jobs.replica, jobs.third] {
         jobs.mesh.separated.extend([(owner, other), (other, owner)]);

@@ -1,6 +1,7 @@
 //! Workers that fail every task, and tasks that fail at every worker.
 
 use zmesh_core::mesh::Time;
+use zmesh_core::queues::BulkAction;
 use zmesh_core::queues::Operation;
 use zmesh_core::settings::JobRule;
 
@@ -151,8 +152,9 @@ fn dead_letters_that_are_retried_in_an_outage_survive_it() {
     for id in jobs.ids(worker) {
         jobs.send(worker, &["$zmesh.reject", &id, "no"]);
     }
-    jobs.mesh
-        .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
+    jobs.mesh.at(jobs.owner, |it, now| {
+        it.bulk_step(&QUEUE.into(), &BulkAction::RetryDead.into(), 0, now)
+    });
     jobs.serve(worker, 5, true);
     assert_eq!(jobs.serve(worker, 2, false), 12);
 }

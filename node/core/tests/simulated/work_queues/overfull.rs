@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use zmesh_core::mesh::{Instance, LinkEvent, Time};
 use zmesh_core::output::Output;
-use zmesh_core::queues::{Limits, Retried};
+use zmesh_core::queues::BulkAction;
+use zmesh_core::queues::{BulkStep, Limits};
 
 use super::net::{Net, nodes, owners};
 
@@ -107,7 +108,7 @@ fn a_backlog_that_dies_keeps_its_room_until_new_tasks_need_it() {
 
 #[test]
 fn dead_letters_beyond_the_allowance_have_short_reasons_and_are_retried_in_parts() {
-    let (mut net, count) = (Net::new(1, Limits::default()), Retried::MAX_TASKS + 1);
+    let (mut net, count) = (Net::new(1, Limits::default()), BulkStep::MAX_TASKS + 1);
     net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
     for _ in 0..count {
         net.push(1, 1, "jobs", b"a");
@@ -120,7 +121,8 @@ fn dead_letters_beyond_the_allowance_have_short_reasons_and_are_retried_in_parts
     let (mut after, mut parts) = (Some(0), Vec::new());
     while let Some(position) = after {
         net.at(1, |it, now| {
-            let retried = it.handle_retry(&"jobs".into(), position, now);
+            let retried =
+                it.bulk_step(&"jobs".into(), &BulkAction::RetryDead.into(), position, now);
             after = retried.next;
             parts.push(retried.tasks);
         });

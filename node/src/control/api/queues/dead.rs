@@ -46,9 +46,16 @@ pub(in crate::control) async fn list(
     let others = ask_all::<report::DeadTasks>(shared.others(), Method::GET, path);
     let (own, others) = tokio::join!(list_at(&shared, &query), others);
     let mut all = own.ok_or(Stopping)?;
+    let is_partial = !query.reason.is_empty() || query.offset > 0;
     for (name, answer) in others {
         match answer {
+            // A node of 0.2.2 ignores the reason and the offset.
+            Ok(answer) if answer.matching.is_none() && is_partial && !answer.tasks.is_empty() => {
+                all.silent.push(name);
+            }
             Ok(answer) => {
+                let listed = answer.tasks.len() as u64 + answer.unlisted;
+                *all.matching.get_or_insert_default() += answer.matching.unwrap_or(listed);
                 all.tasks.extend(answer.tasks);
                 all.unlisted += answer.unlisted;
                 all.unlisted_ids.extend(answer.unlisted_ids);
@@ -66,10 +73,14 @@ pub(in crate::control) async fn list(
 async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks> {
     let name = text::bytes(&query.queue);
     let max = if query.ids { usize::MAX } else { query.limit() };
+    let (reason, range) = (
+        query.reason.clone(),
+        query.offset..query.offset.saturating_add(max),
+    );
     let ask = move |driver: &Driver| {
-        driver.read(|core| {
-            let count = core.queues().queue(&name).map_or(0, |it| it.dead);
-            (core.queues().dead_tasks(&name, max), count)
+        driver.read(|it| {
+            it.queues()
+                .find_dead_tasks(&name, &reason, range, driver.now())
         })
     };
     let (tasks, count) = shared.data.ask(ask).await?;
@@ -80,6 +91,7 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
             id: task.id.shown(0),
             attempts: task.attempts,
             reason: String::from_utf8_lossy(&task.reason).into(),
+            age_seconds: Some(task.age.as_secs_f64()),
             frames: preview.frames,
             payload: preview.payload,
             bytes: preview.bytes,
@@ -90,7 +102,8 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
     Some(report::DeadTasks {
         tasks: listed.iter().map(shape).collect(),
         silent: Vec::new(),
-        unlisted: (count - listed.len()) as u64,
+        matching: Some(count as u64),
+        unlisted: (count.saturating_sub(query.offset) - listed.len()) as u64,
         unlisted_ids: ids.map(|it| it.id.shown(0)).collect(),
     })
 }

@@ -36,6 +36,12 @@ pub(in crate::control) struct ListQuery {
     without_delayed: bool,
     #[serde(default)]
     pub(super) ids: bool,
+    /// Lists only the dead letters whose reason contains this text.
+    #[serde(default)]
+    pub(super) reason: String,
+    /// How many of these are skipped.
+    #[serde(default)]
+    pub(super) offset: usize,
 }
 
 impl ListQuery {
@@ -51,6 +57,8 @@ impl ListQuery {
             ("delayed", self.delayed.to_string()),
             ("without_delayed", self.without_delayed.to_string()),
             ("ids", self.ids.to_string()),
+            ("reason", self.reason.clone()),
+            ("offset", self.offset.to_string()),
         ];
         with_query(path, &parts)
     }
@@ -99,6 +107,7 @@ async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::Waitin
             id: task.id.shown(0),
             attempts: task.attempts,
             reason: String::from_utf8_lossy(&task.reason).into(),
+            age_seconds: Some(task.age.as_secs_f64()),
             delay_seconds: task.delay.as_secs_f64(),
             frames: preview.frames,
             payload: preview.payload,

@@ -1,6 +1,7 @@
 //! A page of last values. Its messages stay in the form of ZMTP until they are written, because
 //! their JSON is up to eleven times as large.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -20,12 +21,17 @@ use crate::zmtp::local::unread::{Account, Charge};
 /// The name of a topic, and its messages.
 pub(super) type Topic = (Bytes, Vec<Bytes>);
 
+/// For each topic, the seconds since its last message.
+type Ages = BTreeMap<String, f64>;
+
 /// Invariant: the topics are sorted, and none up to `next` is left out.
 #[derive(Default)]
 pub(super) struct Page {
     topics: Vec<Topic>,
     next: Option<Bytes>,
     charges: Vec<Charge>,
+    /// Empty, unless the reader has asked for them.
+    ages: Ages,
 }
 
 /// The first line of a node's answer. Earlier releases send only this line.
@@ -37,6 +43,8 @@ struct Head {
     /// The topics whose messages follow this line, with the length of each.
     #[serde(default)]
     lengths: Vec<(String, Vec<usize>)>,
+    #[serde(default, skip_serializing_if = "Ages::is_empty")]
+    ages: Ages,
 }
 
 impl Page {
@@ -79,7 +87,12 @@ impl Page {
             topics.push((raw(&name), messages));
         }
         let next = head.values.next.as_ref().map(raw);
-        Some((Self::charged(topics, next, bytes, account), head.partitions))
+        let page = Self::charged(topics, next, bytes, account);
+        Some((page.with_ages(head.ages), head.partitions))
+    }
+
+    pub(super) fn with_ages(self, ages: Ages) -> Self {
+        Self { ages, ..self }
     }
 
     fn charged(topics: Vec<Topic>, next: Option<Bytes>, bytes: usize, to: &Arc<Account>) -> Self {
@@ -89,6 +102,7 @@ impl Page {
             topics,
             next,
             charges,
+            ages: Ages::new(),
         }
     }
 
@@ -97,7 +111,9 @@ impl Page {
         // A node that has more topics has listed all of its own up to here.
         let mut next = pages.iter().filter_map(|it| it.next.clone()).min();
         let (mut topics, mut charges) = (Vec::new(), Vec::new());
+        let mut ages = Ages::new();
         for page in pages {
+            ages.extend(page.ages);
             topics.extend(page.topics);
             charges.extend(page.charges);
         }
@@ -113,6 +129,7 @@ impl Page {
             topics,
             next,
             charges,
+            ages,
         }
     }
 
@@ -151,6 +168,7 @@ impl Page {
             },
             partitions,
             lengths: self.topics.iter().map(lengths).collect(),
+            ages: self.ages,
         };
         let mut encoder = Encoder::default();
         encoder.raw(format!("{}\n", json!(head)));
@@ -173,7 +191,12 @@ impl Page {
         encoder.into_body(self.charges, move |encoder| {
             if let Some((index, (name, messages))) = topics.next() {
                 encoder.raw(if index > 0 { "," } else { "" });
+                let age = self.ages.first_key_value();
+                let age = age.and_then(|_| self.ages.get(&text::of(&name)));
                 encoder.raw(r#"{"topic":"#).escaped(name);
+                if let Some(seconds) = age {
+                    encoder.raw(format!(r#","age_seconds":{seconds}"#));
+                }
                 let encoder = encoder.raw(r#","messages":"#);
                 encoder.list(&messages, |to, it| to.list(split(it), Encoder::escaped));
                 if has_payloads {

@@ -1,5 +1,5 @@
-//! Holds back the acks of a node that knows nothing of its mesh, as after the loss of its disk
-//! while its seeds are down or starting.
+//! Holds back the acks of a node that may not know the groups of its mesh, as after the loss of its
+//! disk while its seeds are down or starting.
 //!
 //! Such a node cannot tell whether a group wants a message. With `min-copies = 2`, it therefore
 //! acks none until the members have told it their groups. Its own subscribers get the messages
@@ -20,7 +20,7 @@ use crate::pubsub::context::Context;
 /// Invariant: each held message counts towards the budget of its publisher.
 #[derive(Debug, Default)]
 pub(crate) struct Newcomer {
-    /// Whether this node has joined without any memory of the mesh, and has not met its running
+    /// Whether this node has joined without trusted memory of the mesh, and has not met its running
     /// members yet.
     is_new: bool,
     held: VecDeque<Held>,

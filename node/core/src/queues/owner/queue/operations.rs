@@ -21,17 +21,14 @@ const MAX_REMOVED: Amount = Amount {
 
 /// The tasks for one step of a command.
 #[derive(Default)]
-pub(in crate::queues::owner) struct Selection {
-    pub(in crate::queues::owner) ids: Vec<TaskId>,
-    pub(in crate::queues::owner) has_more: bool,
+struct Selection {
+    ids: Vec<TaskId>,
+    has_more: bool,
 }
 
 impl Selection {
     /// The first of `tasks`, until they reach the number or the bytes of `most`.
-    pub(in crate::queues::owner) fn of<'a>(
-        tasks: impl Iterator<Item = (TaskId, &'a Task)>,
-        most: Amount,
-    ) -> Self {
+    fn of<'a>(tasks: impl Iterator<Item = (TaskId, &'a Task)>, most: Amount) -> Self {
         let (mut selection, mut bytes) = (Self::default(), 0);
         for (id, task) in tasks {
             if selection.ids.len() >= most.items || bytes >= most.bytes {
@@ -53,11 +50,12 @@ impl OwnedQueue {
     ) -> Operated {
         let Selection { ids, has_more } = select(self.store(), operation);
         let (count, exists) = (ids.len(), !self.activity.is_dormant());
-        if matches!(operation, Operation::Retry(_)) {
-            self.revive(context, &ids);
-        } else {
-            self.counts.purged += count as u64;
-            self.copy.remove_for_good(context, ids);
+        match operation {
+            Operation::Retry(id) if awaits_retry(self.store(), id) => {
+                self.end_delays(context, &ids);
+            }
+            Operation::Retry(_) => self.revive(context, &ids),
+            _ => self.remove(context, ids),
         }
         match operation {
             Operation::Pause(wall) if exists => self.switch(context, true, wall),
@@ -97,8 +95,7 @@ impl OwnedQueue {
             false => Selection::default(),
         };
         let tasks = ids.len();
-        self.counts.purged += tasks as u64;
-        self.copy.remove_for_good(context, ids);
+        self.remove(context, ids);
 
         let is_partial = match operation {
             Operation::Pause(_) | Operation::Resume(_) => false,
@@ -126,6 +123,22 @@ impl OwnedQueue {
         self.give(context);
     }
 
+    /// Makes these failed tasks due now. They keep the attempts that they have left.
+    pub(in crate::queues::owner) fn end_delays(&mut self, context: &mut Context, ids: &[TaskId]) {
+        for id in ids {
+            self.copy.note_delay(context, *id, None);
+            self.copy.states().set(*id, State::Ready);
+            self.copy.states().note_due(*id, context.now);
+        }
+        self.give(context);
+    }
+
+    /// Removes these tasks for an operator.
+    pub(in crate::queues::owner) fn remove(&mut self, context: &mut Context, ids: Vec<TaskId>) {
+        self.counts.purged += ids.len() as u64;
+        self.copy.remove_for_good(context, ids);
+    }
+
     fn switch(&mut self, context: &mut Context, pauses: bool, wall: Time) {
         // An operator repeats a command until it is confirmed, which must not begin again.
         let is_recent = |at: Time| context.now < at + COMMAND_REPEATED_WITHIN;
@@ -140,13 +153,26 @@ impl OwnedQueue {
 
 /// The tasks that an operator's `operation` removes or retries, up to [`MAX_REMOVED`].
 fn select(store: &Store, operation: Operation) -> Selection {
-    match operation {
-        Operation::Discard(id) | Operation::Retry(id) => Selection {
-            ids: Vec::from_iter((store.state(id) == Some(State::Dead)).then_some(id)),
-            has_more: false,
-        },
-        _ => select_removed(store.iter(), operation),
+    let is_dead = |id| store.state(id) == Some(State::Dead);
+    let one = match operation {
+        Operation::Discard(id) => is_dead(id).then_some(id),
+        Operation::Retry(id) => (is_dead(id) || awaits_retry(store, id)).then_some(id),
+        _ => return select_removed(store.iter(), operation),
+    };
+    Selection {
+        ids: Vec::from_iter(one),
+        has_more: false,
     }
+}
+
+/// Whether a task has failed, and waits for its next attempt. A delay that its pusher has asked for
+/// does not count.
+pub(in crate::queues::owner) fn awaits_retry(store: &Store, id: TaskId) -> bool {
+    store.get(id).is_some_and(|task| match task.state() {
+        State::Later(_) => true,
+        State::Delayed(_) => task.attempt.failures() > 0 || store.notes().of(id).free_mark > 0,
+        _ => false,
+    })
 }
 
 /// Those of `tasks` that a purge or a deletion removes, up to [`MAX_REMOVED`].
@@ -222,6 +248,7 @@ pub(in crate::queues::owner) fn waiting<'a>(
             State::Later(at) | State::Delayed(at) => at.saturating_sub(now),
             _ => Time::ZERO,
         },
+        age: task.age(now),
         body: task.body.clone(),
     })
 }

@@ -1,0 +1,61 @@
+//! The settings that apply to a queue, group or service, each with the rule that it comes from.
+
+use anyhow::{Result, bail};
+use zmesh_node::report::current::{EffectiveSettings, Owner};
+
+use super::AskArgs;
+use crate::address::Address;
+use crate::exit::Outcome;
+use crate::http::{self, Answer};
+use crate::output::Align::*;
+use crate::output::{self, Table, printable};
+
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    /// A work queue or a group.
+    Queue(&'a str),
+    Service(&'a str),
+}
+
+pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
+    let node = args.target.node();
+    let (Subject::Queue(name) | Subject::Service(name)) = subject;
+    let Owner { owner, .. } = get(node, "owner", &[("topic", name)])?;
+    let settings = at(node, &owner, subject)?;
+    output::print(&match args.json {
+        true => serde_json::to_string(&settings)?,
+        false => table(&settings),
+    })?;
+    Ok(Outcome::Done)
+}
+
+/// Asks the `owner`, because its rules apply while those of the nodes differ.
+pub(super) fn at(node: &Address, owner: &str, subject: Subject<'_>) -> Result<EffectiveSettings> {
+    let (name, is_service) = match subject {
+        Subject::Queue(name) => (name, "false"),
+        Subject::Service(name) => (name, "true"),
+    };
+    let query = [("name", name), ("service", is_service), ("node", owner)];
+    get(node, "settings", &query)
+}
+
+pub(super) fn table(report: &EffectiveSettings) -> String {
+    let mut table = Table::new(&[("SETTING", Left), ("VALUE", Left), ("FROM", Left)]);
+    for it in &report.settings {
+        let origin = it.rule.clone().unwrap_or("default".into());
+        table.row([it.key.clone(), it.value.clone(), origin]);
+    }
+    let (edition, node) = (report.edition, printable(&report.node));
+    format!("{table}\nedition {edition} at {node}")
+}
+
+fn get<T: serde::de::DeserializeOwned>(
+    node: &Address,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Result<T> {
+    match http::get(node, path, query)? {
+        Answer::Yes(body) => http::read(node, &body),
+        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+    }
+}

@@ -1,0 +1,63 @@
+//! Which queues of a backup a restore concerns.
+
+use anyhow::{Result, ensure};
+use zmesh_core::disk::Rows;
+use zmesh_core::names::groups::GROUP;
+use zmesh_core::text;
+
+use crate::output::printable_bytes;
+
+/// How many queues a message names.
+const SHOWN: usize = 10;
+
+/// Removes all but the `wanted` queues, if there are any. Fails if the backup lacks one.
+pub(super) fn restrict(rows: &mut Rows, wanted: &[String]) -> Result<()> {
+    for name in wanted {
+        ensure!(
+            rows.queues().any(|it| selects(name, it.0)),
+            "the backup has no tasks of {name:?}. Its queues are: {}",
+            list(rows.queues().map(|it| it.0))
+        );
+    }
+    if !wanted.is_empty() {
+        rows.retain_queues(|queue| wanted.iter().any(|it| selects(it, queue)));
+    }
+    Ok(())
+}
+
+/// What an operator may not expect. `repeats_all` is `--again` for the whole backup.
+pub(super) fn notes(rows: &Rows, repeats_all: bool) -> Vec<String> {
+    let mut notes = Vec::new();
+    if repeats_all && rows.queues().count() > 1 {
+        notes.push(format!(
+            "warning: --again repeats the finished tasks of all queues ({}). To restore one, add \
+             --queue QUEUE",
+            list(rows.queues().map(|it| it.0))
+        ));
+    }
+    if rows.queues().any(|it| it.1) {
+        notes.push(format!(
+            "paused in this backup: {}. `zmesh queue resume QUEUE` ends a pause",
+            list(rows.queues().filter(|it| it.1).map(|it| it.0))
+        ));
+    }
+    notes
+}
+
+/// The name of a group selects all its queues.
+fn selects(wanted: &str, queue: &[u8]) -> bool {
+    let wanted = text::bytes(wanted);
+    let is_group = wanted.starts_with(GROUP) && !wanted.contains(&b' ');
+    let rest = queue.strip_prefix(&wanted[..]);
+    rest.is_some_and(|it| it.is_empty() || is_group && it.starts_with(b" "))
+}
+
+fn list<'a>(mut queues: impl Iterator<Item = &'a [u8]>) -> String {
+    let first = queues.by_ref().take(SHOWN);
+    let names = Vec::from_iter(first.map(|it| format!("'{}'", printable_bytes(it)))).join(", ");
+    match queues.count() {
+        0 if names.is_empty() => "none".into(),
+        0 => names,
+        more => format!("{names} and {more} more"),
+    }
+}

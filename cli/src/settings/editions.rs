@@ -1,0 +1,178 @@
+//! Turns the rules for services and work queues, as the user has written them, into the complete
+//! rules of a node. This is all that an edition means, so the node itself knows none.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use zmesh_core::names::groups::GROUP;
+use zmesh_core::settings::OUTAGE;
+use zmesh_node::settings::{
+    IncompleteRule, KeyOrigins, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule,
+};
+
+use super::given::Given;
+use super::named::{self, Named, Written};
+
+/// The edition in which rules inherit from wider ones.
+pub(super) const LATEST: u8 = 2;
+
+/// The default of `absence` in edition 2. It covers a deployment, and is short enough for a group
+/// that was only a trial.
+pub(super) const ABSENCE: Duration = Duration::from_secs(600);
+
+/// The rules of the settings, before they are resolved.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct WrittenRules {
+    pub(super) services: Vec<Written<ServiceRule>>,
+    pub(super) work_queues: Vec<Written<WorkQueueRule>>,
+}
+
+/// Complete rules in their written order, and the origins of their values.
+struct Resolved<R> {
+    rules: Vec<R>,
+    origins: BTreeMap<String, KeyOrigins>,
+}
+
+impl WrittenRules {
+    /// Gives a node its rules, and all else that follows from its edition.
+    pub(super) fn resolve(&self, node: &mut NodeConfig) -> Result<()> {
+        let is_latest = node.edition == LATEST;
+        let services = resolve(&self.services, is_latest)?;
+        let mut work_queues = resolve(&self.work_queues, is_latest)?;
+        if is_latest {
+            work_queues.add_defaults();
+        } else {
+            let all = incomplete(&self.services).chain(incomplete(&self.work_queues));
+            node.rule_origins.incomplete = all.collect();
+        }
+
+        node.doubts_disk = is_latest;
+        node.service_rules = services.rules;
+        node.rule_origins.services = services.origins;
+        node.work_queue_rules = work_queues.rules;
+        node.rule_origins.work_queues = work_queues.origins;
+        Ok(())
+    }
+}
+
+impl Resolved<WorkQueueRule> {
+    /// Fills in the defaults in which edition 2 differs.
+    fn add_defaults(&mut self) {
+        let all_groups = RuleSubject::Prefix(&String::from_utf8_lossy(GROUP)).rule_name();
+        if !self.origins.contains_key(&all_groups) {
+            self.rules.push(WorkQueueRule::named(&all_groups));
+            self.origins.insert(all_groups, KeyOrigins::new());
+        }
+
+        for rule in &mut self.rules {
+            if rule.own_attempts().is_some() {
+                rule.jobs.outage.get_or_insert(OUTAGE);
+            }
+            let subject = RuleSubject::of(&rule.name);
+            if subject.is_for_groups() {
+                let is_own = matches!(subject, RuleSubject::Group(_))
+                    && self.origins[&rule.name].get("absence") == Some(&rule.name);
+                let own = rule.absence.filter(|_| is_own);
+                rule.absence_without_acks = own.or(Some(ABSENCE));
+                rule.absence.get_or_insert(ABSENCE);
+            }
+        }
+    }
+}
+
+fn resolve<R: Named>(all: &[Written<R>], inherits: bool) -> Result<Resolved<R>> {
+    let (mut rules, mut origins) = (Vec::new(), BTreeMap::new());
+    for written in all {
+        let (rule, keys) = match inherits {
+            true => inherit(written, all),
+            false => (written.rule.clone(), own_origins(written)),
+        };
+        if let Some(problem) = rule.problem() {
+            bail!("{}: {problem}", R::NAME);
+        }
+        origins.insert(rule.name().to_owned(), keys);
+        rules.push(rule);
+    }
+    Ok(Resolved { rules, origins })
+}
+
+fn own_origins<R: Named>(written: &Written<R>) -> KeyOrigins {
+    let origin = |key: &&'static str| (*key, written.rule.name().to_owned());
+    written.own.iter().map(origin).collect()
+}
+
+/// Takes each key that a rule leaves out from the next wider rule, which has done the same.
+fn inherit<R: Named>(written: &Written<R>, all: &[Written<R>]) -> (R, KeyOrigins) {
+    let (mut rule, mut origins) = (written.rule.clone(), own_origins(written));
+    if let Some(wider) = next_wider(written, all) {
+        let (wider, wider_origins) = inherit(wider, all);
+        for key in left_out(written) {
+            if let Some((value, origin)) = wider.value(key).zip(wider_origins.get(key)) {
+                let result = rule.set(key, &Given::Text(value));
+                assert_eq!(result, Some(Ok(())), "a rule can read its own values");
+                origins.insert(key, origin.clone());
+            }
+        }
+    }
+    for key in rule.yield_to(&written.own) {
+        origins.insert(key, rule.name().to_owned());
+    }
+    (rule, origins)
+}
+
+/// The keys that a rule could inherit.
+fn left_out<R: Named>(written: &Written<R>) -> impl Iterator<Item = &'static str> {
+    let is_written = |key: &&str| written.own.contains(key) || written.unset.contains(key);
+    R::INHERITED
+        .iter()
+        .copied()
+        .filter(move |it| !is_written(it))
+}
+
+/// The rule that the queues, groups or services of a rule would follow without it.
+fn next_wider<'a, R: Named>(written: &Written<R>, all: &'a [Written<R>]) -> Option<&'a Written<R>> {
+    let name = written.rule.name();
+    let (key, text) = RuleSubject::of(name).setting();
+    let covers = |other: &&Written<R>| {
+        let (other_key, prefix) = RuleSubject::of(other.rule.name()).setting();
+        other.rule.name() != name && other_key == prefix_key(key) && text.starts_with(prefix)
+    };
+    let wider = all.iter().filter(covers);
+    wider.max_by_key(|it| it.rule.name().len())
+}
+
+/// The setting that selects several subjects of the kind that `key` selects, such as `group`.
+pub(super) fn prefix_key(key: &str) -> &'static str {
+    match key.starts_with("group") {
+        true => "group-prefix",
+        false => "prefix",
+    }
+}
+
+/// The rules that use defaults in edition 1, where the next wider rule has other values.
+fn incomplete<R: Named>(all: &[Written<R>]) -> impl Iterator<Item = IncompleteRule> {
+    all.iter().filter_map(|written| {
+        let (rule, wider) = (&written.rule, next_wider(written, all)?);
+        let is_dropped =
+            |key: &&str| wider.own.contains(key) && wider.rule.value(key) != rule.value(key);
+        let dropped = Vec::from_iter(left_out(written).filter(is_dropped));
+        if dropped.is_empty() {
+            return None;
+        }
+
+        let subject = format!("{} {}", R::NAME, named::shown(rule.name()));
+        let text = format!(
+            "the [[{}]] rule for {} does not inherit {} from the rule for {}, and uses the \
+             defaults",
+            R::NAME,
+            RuleSubject::of(rule.name()),
+            dropped.join(", "),
+            RuleSubject::of(wider.rule.name())
+        );
+        Some(IncompleteRule::new(subject, text))
+    })
+}
+
+#[cfg(test)]
+mod tests;

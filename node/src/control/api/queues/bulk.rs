@@ -1,0 +1,234 @@
+//! Retries or discards many dead letters of a queue, or retries its failed tasks now.
+//!
+//! The disks write each retried task anew. So the owner works in small steps, and waits for the
+//! disks between two steps. A request that runs out of time names the place at which to continue.
+
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use zmesh_core::queues::{Bulk, BulkAction, Queues};
+use zmesh_core::text;
+
+use crate::control::Shared;
+use crate::control::api::elsewhere::{ask_all, with_query};
+use crate::control::api::{Answer, Asked, Stopping};
+use crate::driver::Driver;
+
+/// After this time, a request begins no further round. Commands wait for 15 s.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long one node works in a round. The node that has asked waits longer.
+const NODE_TIME: Duration = Duration::from_millis(1500);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The position behind all tasks. Only their confirmation is then missing.
+const END: u64 = u64::MAX;
+
+/// Makes a request that names one task fail, instead of changing all.
+const TAKES_NO_ID: &str =
+    "this changes many tasks, and takes no id: use /api/v1/dead-task for one\n";
+
+#[derive(Deserialize)]
+pub(in crate::control) struct BulkQuery {
+    queue: String,
+    #[serde(default)]
+    reason: String,
+    after: Option<String>,
+    id: Option<String>,
+    /// Only nodes send it. Those of 0.2.2 leave it out.
+    #[serde(default)]
+    action: Action,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    #[default]
+    RetryDead,
+    DiscardDead,
+    RetryFailed,
+}
+
+/// The released `Retried`, with the place at which an unfinished command continues.
+#[derive(Default, Serialize, Deserialize)]
+struct Retried {
+    tasks: u64,
+    #[serde(default)]
+    silent: Vec<String>,
+    /// The process and its position, because positions differ between copies of the queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+/// Runs a command at this node, for the node that an operator has asked.
+pub(in crate::control) async fn here(
+    State(shared): Asked,
+    Query(query): Query<BulkQuery>,
+) -> Answer {
+    Ok(Json(run_at(&shared, &query).await.ok_or(Stopping)?).into_response())
+}
+
+/// Gives dead letters to workers again.
+pub(in crate::control) async fn retry_dead(
+    State(shared): Asked,
+    Query(query): Query<BulkQuery>,
+) -> Answer {
+    everywhere(&shared, query, Action::RetryDead).await
+}
+
+/// Removes dead letters.
+pub(in crate::control) async fn discard(
+    State(shared): Asked,
+    Query(query): Query<BulkQuery>,
+) -> Answer {
+    everywhere(&shared, query, Action::DiscardDead).await
+}
+
+/// Ends the delays of failed tasks.
+pub(in crate::control) async fn retry_failed(
+    State(shared): Asked,
+    Query(query): Query<BulkQuery>,
+) -> Answer {
+    everywhere(&shared, query, Action::RetryFailed).await
+}
+
+async fn everywhere(shared: &Shared, mut query: BulkQuery, action: Action) -> Answer {
+    if query.id.is_some() && action != Action::RetryDead {
+        return Ok((StatusCode::BAD_REQUEST, TAKES_NO_ID).into_response());
+    }
+    query.action = action;
+    let (end, mut tasks) = (Instant::now() + TIMEOUT, 0);
+    loop {
+        let round = round(shared, &query).await.ok_or(Stopping)?;
+        tasks += round.tasks;
+        if round.next.is_none() || Instant::now() >= end {
+            return Ok(Json(Retried { tasks, ..round }).into_response());
+        }
+        query.after = round.next;
+    }
+}
+
+async fn round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
+    let others = ask_all::<Retried>(shared.others(), Method::POST, query.for_others());
+    let (own, others) = tokio::join!(run_at(shared, query), others);
+
+    let mut all = own?;
+    for (name, answer) in others {
+        match answer {
+            Ok(answer) => {
+                all.tasks += answer.tasks;
+                all.silent.extend(answer.silent);
+                all.next = all.next.or(answer.next);
+            }
+            Err(_) => all.silent.push(name),
+        }
+    }
+    Some(all)
+}
+
+/// This node counts as silent unless it has changed all tasks, and the change survives a crash.
+async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
+    let (queue, end) = (
+        Bytes::from(text::bytes(&query.queue)),
+        Instant::now() + NODE_TIME,
+    );
+    let me = |driver: &Driver| driver.read(|core| core.mesh().me().0);
+    let process = format!("{:x}-", shared.data.ask(me).await?);
+    let position = |text: &String| text.strip_prefix(&process)?.parse().ok();
+    let (mut after, mut tasks) = (query.after.as_ref().and_then(position).unwrap_or(0), 0);
+
+    while after != END && (after == 0 || is_stored(shared, &queue, Queues::is_acked, end).await?) {
+        let (name, bulk) = (queue.clone(), query.bulk());
+        let step = move |driver: &Driver| {
+            driver.input(|core, now| core.bulk_step(&name, &bulk, after, now))
+        };
+        let step = shared.data.ask(step).await?;
+        tasks += step.tasks as u64;
+        if step.next == Some(after) {
+            // The queue is moving.
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        after = step.next.unwrap_or(END);
+        if Instant::now() >= end {
+            break;
+        }
+    }
+    if tasks > 0 {
+        let (queue, reason) = (&query.queue, &query.reason);
+        let text = match query.action {
+            Action::RetryDead => "dead letters are given to workers again",
+            Action::DiscardDead => "dead letters are discarded",
+            Action::RetryFailed => "failed tasks are retried now",
+        };
+        tracing::info!(queue, reason, tasks, "{text}");
+    }
+
+    let test = match query.action {
+        Action::DiscardDead => Queues::is_confirmed,
+        Action::RetryDead | Action::RetryFailed => Queues::is_replicated,
+    };
+    let is_complete = after == END && is_stored(shared, &queue, test, end).await?;
+    Some(Retried {
+        tasks,
+        silent: Vec::from_iter((!is_complete).then(|| shared.name.clone())),
+        next: (!is_complete).then(|| format!("{process}{after}")),
+    })
+}
+
+impl BulkQuery {
+    fn bulk(&self) -> Bulk {
+        let action = match self.action {
+            Action::RetryDead => BulkAction::RetryDead,
+            Action::DiscardDead => BulkAction::DiscardDead,
+            Action::RetryFailed => BulkAction::RetryFailed,
+        };
+        let reason = self.reason.clone();
+        Bulk { action, reason }
+    }
+
+    /// The request to the other nodes. One of 0.2.2 would ignore the action and the reason, so it
+    /// gets these under a path that it refuses.
+    fn for_others(&self) -> String {
+        let mut parts = vec![("queue", &self.queue[..])];
+        parts.extend(self.after.as_deref().map(|it| ("after", it)));
+        let action = match self.action {
+            Action::RetryDead if self.reason.is_empty() => {
+                return with_query("/api/v1/dead-tasks-here", &parts);
+            }
+            Action::RetryDead => "retry_dead",
+            Action::DiscardDead => "discard_dead",
+            Action::RetryFailed => "retry_failed",
+        };
+        parts.extend([("action", action), ("reason", &self.reason)]);
+        with_query("/api/v1/bulk-here", &parts)
+    }
+}
+
+/// Whether the queue's changes so far pass `test` before the `end`.
+async fn is_stored(
+    shared: &Shared,
+    queue: &Bytes,
+    test: fn(&Queues, &[u8], u64) -> bool,
+    end: Instant,
+) -> Option<bool> {
+    let name = queue.clone();
+    let last = move |driver: &Driver| driver.read(|core| core.queues().last_change(&name));
+    let Some(change) = shared.data.ask(last).await? else {
+        return Some(true);
+    };
+    while Instant::now() < end {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let name = queue.clone();
+        let ask = move |driver: &Driver| driver.read(|core| test(core.queues(), &name, change));
+        if shared.data.ask(ask).await? {
+            return Some(true);
+        }
+    }
+    Some(false)
+}

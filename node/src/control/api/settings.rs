@@ -1,0 +1,181 @@
+//! `/api/v1/settings`: the values that apply to a queue, group or service, and their rules.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use serde::Deserialize;
+use zmesh_core::names::groups::{ABSENCE, GROUP};
+use zmesh_core::queues::Limits;
+use zmesh_core::settings::{RETRY_DELAY, RuleSet};
+use zmesh_core::text;
+
+use super::Asked;
+use crate::report::current::{EffectiveSetting, EffectiveSettings};
+use crate::settings::{KeyOrigins, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule, units};
+
+/// Not a key of the file: `absence`, as it applies to consumers that do not ack.
+const ABSENCE_WITHOUT_ACKS: &str = "absence without acks";
+
+type Values = Vec<(&'static str, String)>;
+
+#[derive(Deserialize)]
+pub(super) struct SettingsQuery {
+    name: String,
+    /// The name is that of a service, and not of a queue or group.
+    #[serde(default)]
+    service: bool,
+}
+
+/// The rules of this node.
+#[derive(Debug)]
+pub(crate) struct AppliedRules {
+    edition: u8,
+    services: RuleSet<Applied<ServiceRule>>,
+    work_queues: RuleSet<Applied<WorkQueueRule>>,
+}
+
+#[derive(Debug)]
+struct Applied<R> {
+    rule: R,
+    /// `None` if the program that embeds this node has made the rule.
+    origins: Option<KeyOrigins>,
+}
+
+pub(super) async fn effective(
+    State(shared): Asked,
+    Query(query): Query<SettingsQuery>,
+) -> Json<EffectiveSettings> {
+    let rules = shared.rules.lock().unwrap_or_else(PoisonError::into_inner);
+    let name = text::bytes(&query.name);
+    Json(EffectiveSettings {
+        node: shared.name.clone(),
+        edition: rules.edition,
+        settings: match query.service {
+            true => rules.of_service(&name),
+            false => rules.of_queue(name),
+        },
+    })
+}
+
+impl AppliedRules {
+    pub(crate) fn of(config: &NodeConfig) -> Self {
+        let origins = &config.rule_origins;
+        let services = config.service_rules.iter().map(|it| (&it.name, it));
+        let work_queues = config.work_queue_rules.iter().map(|it| (&it.name, it));
+        Self {
+            edition: config.edition,
+            services: index(services, &origins.services, ServiceRule::named("")),
+            work_queues: index(work_queues, &origins.work_queues, WorkQueueRule::named("")),
+        }
+    }
+
+    fn of_service(&self, name: &[u8]) -> Vec<EffectiveSetting> {
+        let applied = self.services.get(name);
+        let defaults = service_values(&ServiceRule::named(""));
+        applied.describe(&applied.rule.name, service_values(&applied.rule), defaults)
+    }
+
+    fn of_queue(&self, mut name: Vec<u8>) -> Vec<EffectiveSetting> {
+        let is_group = name.starts_with(GROUP);
+        // All queues of a group have the same rule, so its name is enough.
+        name.extend(is_group.then_some(b' '));
+
+        let applied = self.work_queues.get(&name);
+        let values = queue_values(&applied.rule, is_group);
+        let defaults = queue_values(&WorkQueueRule::named(""), is_group);
+        applied.describe(&applied.rule.name, values, defaults)
+    }
+}
+
+impl<R> Applied<R> {
+    fn describe(&self, name: &str, values: Values, defaults: Values) -> Vec<EffectiveSetting> {
+        let is_of_one_group = matches!(RuleSubject::of(name), RuleSubject::Group(_));
+        let describe = |((key, value), (_, default)): ((&str, String), (&str, String))| {
+            let origin = match (&self.origins, key) {
+                (None, _) => (value != default).then_some(name),
+                (Some(origins), ABSENCE_WITHOUT_ACKS) => {
+                    let origin = origins.get("absence").map(String::as_str);
+                    origin.filter(|it| is_of_one_group && *it == name)
+                }
+                (Some(origins), _) => origins.get(key).map(String::as_str),
+            };
+            let rule = origin.map(|it| {
+                let (key, text) = RuleSubject::of(it).setting();
+                format!("{key} = {text:?}")
+            });
+            let key = key.into();
+            EffectiveSetting { key, value, rule }
+        };
+        values.into_iter().zip(defaults).map(describe).collect()
+    }
+}
+
+fn index<'a, R: Clone + 'a>(
+    rules: impl Iterator<Item = (&'a String, &'a R)>,
+    origins: &BTreeMap<String, KeyOrigins>,
+    default: R,
+) -> RuleSet<Applied<R>> {
+    let rules = rules.map(|(name, rule)| {
+        let applied = Applied {
+            rule: rule.clone(),
+            origins: origins.get(name).cloned(),
+        };
+        (name.as_str(), applied)
+    });
+    let default = Applied {
+        rule: default,
+        origins: None,
+    };
+    RuleSet::new(rules, default)
+}
+
+fn service_values(rule: &ServiceRule) -> Values {
+    let max_deadline = rule.max_deadline.unwrap_or(rule.deadline);
+    vec![
+        ("deadline", time(rule.deadline)),
+        ("max-deadline", time(max_deadline)),
+        ("in-flight", rule.in_flight.to_string()),
+        ("idempotent", rule.idempotent.to_string()),
+        ("breaker", rule.breaker.to_string()),
+    ]
+}
+
+fn queue_values(rule: &WorkQueueRule, is_group: bool) -> Values {
+    let (jobs, limits) = (&rule.jobs, Limits::default());
+    let optional = |it: Option<Duration>| it.map_or("none".into(), time);
+    let retry_delay = jobs.retry_delay.unwrap_or(RETRY_DELAY);
+    let size = rule.bytes.unwrap_or(limits.queue_bytes);
+    let mut values = vec![
+        ("time", time(rule.time)),
+        ("time-limit", optional(jobs.time_limit)),
+        ("attempts", rule.attempts.to_string()),
+        ("retry-delay", time(retry_delay)),
+        ("max-retry-delay", time(jobs.longest_delay())),
+        ("outage", time(rule.max_outage())),
+        ("warn-after", time(rule.warn_after())),
+        ("max-age", optional(jobs.max_age)),
+        (
+            "tasks",
+            rule.tasks.unwrap_or(limits.queue_tasks).to_string(),
+        ),
+        ("size", units::show_size(size as u64)),
+    ];
+    if is_group {
+        let absence = |has_credit| time(rule.absence_for(has_credit).unwrap_or(ABSENCE));
+        values.push(("absence", absence(true)));
+        values.push((ABSENCE_WITHOUT_ACKS, absence(false)));
+    }
+    values
+}
+
+fn time(time: Duration) -> String {
+    const DAY_MS: u128 = 24 * 3600 * 1000;
+    match time.as_millis() {
+        0 => "0s".into(),
+        ms if ms > DAY_MS && ms.is_multiple_of(DAY_MS) => format!("{}d", ms / DAY_MS),
+        _ => units::show_duration(time),
+    }
+}
