@@ -1,4 +1,4 @@
-//! The question before a command removes data.
+//! The question before a command removes or repeats data.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -9,7 +9,7 @@ use crate::stderr;
 /// The flag that skips the question.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Confirm {
-    /// Do not ask before removing something. Without a terminal, there is no question either
+    /// Do not ask for confirmation. Without a terminal, there is no question either
     #[arg(long, short)]
     yes: bool,
 }
@@ -25,7 +25,7 @@ impl Confirm {
         io::stdin().read_line(&mut answer)?;
         let agrees = matches!(&*answer.trim().to_lowercase(), "y" | "yes");
         if !agrees {
-            stderr::print("nothing was removed");
+            stderr::print("nothing was changed");
         }
         Ok(agrees)
     }

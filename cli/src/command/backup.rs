@@ -20,6 +20,7 @@ use zmesh_node::report::current::{BackupPage, BackupPlan};
 use self::clock::Clock;
 use super::ask::AskArgs;
 use crate::address::Address;
+use crate::confirm::Confirm;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::{self, counted, printable, thousands};
@@ -76,6 +77,8 @@ pub(crate) struct BackupArgs {
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     ask: AskArgs,
+    #[command(flatten)]
+    confirm: Confirm,
     /// Bring back finished tasks and deleted values under new ids, as after a mistaken purge
     #[arg(long)]
     again: bool,
@@ -206,17 +209,23 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
     })
 }
 
-/// Renames the backup at `path` if the `new` one is much smaller, and returns its new name.
+/// Keeps the backup at `path` under another name if the `new` one is much smaller, and returns that
+/// name. For the same reason, it replaces no much larger backup of that name.
 fn keep_if_larger(path: &Path, new: &DataFile) -> Result<Option<String>> {
+    let is_much_larger = |one: u64, other: u64| {
+        let [one, other] = [one, other].map(|it| it.saturating_sub(FIXED_ROWS));
+        one > other.saturating_mul(SUSPICIOUS_SHRINKING)
+    };
     let Ok(before) = DataFile::count_rows(path) else {
         return Ok(None);
     };
-    let [before, now] = [before, new.row_count()?].map(|it| it.saturating_sub(FIXED_ROWS));
-    if before <= now.saturating_mul(SUSPICIOUS_SHRINKING) {
-        return Ok(None);
-    }
     let mut previous = path.to_path_buf();
     previous.as_mut_os_string().push(".previous");
+    if !is_much_larger(before, new.row_count()?)
+        || DataFile::count_rows(&previous).is_ok_and(|it| is_much_larger(it, before))
+    {
+        return Ok(None);
+    }
     let name = previous.display().to_string();
     std::fs::rename(path, previous).with_context(|| format!("cannot write {name}"))?;
     Ok(Some(name))
@@ -244,8 +253,14 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     let rows = DataFile::load(path);
     let mut rows = rows.with_context(|| format!("cannot read {}", path.display()))?;
     scope::restrict(&mut rows, &args.queue)?;
-    for note in scope::notes(&rows, args.again && args.queue.is_empty()) {
+    if let Some(note) = scope::pauses(&rows) {
         stderr::print(&note);
+    }
+    if let Some(warning) = scope::repeats(&rows).filter(|_| args.again && args.queue.is_empty()) {
+        stderr::print(&warning);
+        if !args.confirm.ask("Repeat them all?")? {
+            return Ok(Outcome::Negative);
+        }
     }
     let bar = progress_bar((rows.tasks() + rows.topics()) as u64);
     let query = [("again", if args.again { "true" } else { "false" })];

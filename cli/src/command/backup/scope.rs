@@ -25,23 +25,25 @@ pub(super) fn restrict(rows: &mut Rows, wanted: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// What an operator may not expect. `repeats_all` is `--again` for the whole backup.
-pub(super) fn notes(rows: &Rows, repeats_all: bool) -> Vec<String> {
-    let mut notes = Vec::new();
-    if repeats_all && rows.queues().count() > 1 {
-        notes.push(format!(
+/// The warning before `--again` for a whole backup with several queues.
+pub(super) fn repeats(rows: &Rows) -> Option<String> {
+    (rows.queues().count() > 1).then(|| {
+        format!(
             "warning: --again repeats the finished tasks of all queues ({}). To restore one, add \
              --queue QUEUE",
             list(rows.queues().map(|it| it.0))
-        ));
-    }
-    if rows.queues().any(|it| it.1) {
-        notes.push(format!(
+        )
+    })
+}
+
+/// Names the queues that a restore may pause.
+pub(super) fn pauses(rows: &Rows) -> Option<String> {
+    rows.queues().any(|it| it.1).then(|| {
+        format!(
             "paused in this backup: {}. `zmesh queue resume QUEUE` ends a pause",
             list(rows.queues().filter(|it| it.1).map(|it| it.0))
-        ));
-    }
-    notes
+        )
+    })
 }
 
 /// The name of a group selects all its queues.
