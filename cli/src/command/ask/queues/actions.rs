@@ -1,6 +1,6 @@
 //! The command line of `zmesh queue`.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, Parser};
 
@@ -38,6 +38,9 @@ const SAVE: &str = "\
 Examples:
   zmesh queue save thumbs > FILE       all dead letters, each as a line of JSON
   zmesh queue save thumbs ID --raw     the bytes of this one, without anything between its frames";
+
+const WRONG_ORDER: &str = "it is `zmesh queue QUEUE` or `zmesh queue ACTION QUEUE`: \
+                           `zmesh queue --help` lists the actions";
 
 /// `zmesh queue`
 #[derive(Debug, clap::Args)]
@@ -93,8 +96,8 @@ pub(super) enum Action {
     Retry {
         #[command(flatten)]
         task: Task,
-        /// Also retry the tasks that have failed, and wait for their next attempt
-        #[arg(long, conflicts_with = "id")]
+        /// Also retry the failed tasks that wait for their next attempt
+        #[arg(long, conflicts_with = "id", display_order = 0)]
         failed: bool,
         #[command(flatten)]
         reason: Reason,
@@ -105,7 +108,7 @@ pub(super) enum Action {
         #[command(flatten)]
         task: Task,
         /// Remove all dead letters
-        #[arg(long, conflicts_with_all = ["id", "reason"])]
+        #[arg(long, conflicts_with_all = ["id", "reason"], display_order = 0)]
         all: bool,
         #[command(flatten)]
         reason: Reason,
@@ -139,7 +142,8 @@ pub(super) struct Task {
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Reason {
     /// Only those whose last failure contains this text
-    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "TEXT", display_order = 0)]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(super) reason: Option<String>,
 }
 
@@ -153,19 +157,14 @@ impl QueueArgs {
     /// The name of the queue, and what to do unless it is only shown.
     pub(super) fn request(&self) -> Result<(String, Option<Action>)> {
         let action = match (&self.action, &self.words[..]) {
-            (Some(action), _) => action.clone(),
+            (Some(action), []) => action.clone(),
+            (Some(_), _) => bail!(WRONG_ORDER),
             (None, [name]) => return Ok((name.clone(), None)),
             // After `--`, the action counts as an ordinary word.
             (None, words) => {
                 let (first, rest) = words.split_first().expect("a queue is required");
                 let line = ["zmesh queue", first, "--"].map(String::from);
-                let Ok(action) = Action::try_parse_from(line.iter().chain(rest)) else {
-                    bail!(
-                        "it is `zmesh queue QUEUE` or `zmesh queue ACTION QUEUE`: \
-                         `zmesh queue --help` lists the actions"
-                    );
-                };
-                action
+                Action::try_parse_from(line.iter().chain(rest)).map_err(|_| anyhow!(WRONG_ORDER))?
             }
         };
         let (word, Name { queue }) = action.parts();
@@ -262,6 +261,13 @@ mod tests {
         ] {
             let (name, found) = parse(line).request().expect(line);
             assert_eq!((&*name, found.map(|it| it.parts().0)), (queue, action));
+        }
+    }
+
+    #[test]
+    fn a_word_before_the_action_is_refused() {
+        for line in ["mails --yes purge other", "mails purge"] {
+            assert!(parse(line).request().is_err(), "{line}");
         }
     }
 
