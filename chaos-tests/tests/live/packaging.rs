@@ -134,13 +134,13 @@ fn a_node_reports_when_it_is_ready_reloads_and_stops() {
     let mut node = start(&settings, &socket);
     let ready = report(&manager);
     assert!(ready.starts_with("READY=1\nSTATUS=Ready for clients at 127.0.0.1:"));
-    let reload = value("ExecReload").replace("$MAINPID", &node.pid().to_string());
+    let script = value("ExecReload")
+        .replace("/usr/bin/zmesh", zmesh().get_program().to_str().unwrap())
+        .replace("${MAINPID}", &node.pid().to_string())
+        .replace("$$", "$");
     let reload = |is_accepted| {
-        let arguments = reload.strip_prefix("/usr/bin/zmesh ").expect("the program");
-        let output = zmesh()
-            .args(arguments.split(' '))
-            .output()
-            .expect("it runs");
+        let mut shell = std::process::Command::new("/bin/sh");
+        let output = shell.args(["-c", &script]).output().expect("it runs");
         assert_eq!(output.status.success(), is_accepted, "{output:?}");
         let begin = report(&manager);
         assert!(begin.starts_with("RELOADING=1\nMONOTONIC_USEC="), "{begin}");
