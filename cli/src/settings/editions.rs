@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use zmesh_core::names::groups::GROUP;
 use zmesh_core::settings::OUTAGE;
 use zmesh_node::settings::{
-    IncompleteRule, KeyOrigins, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule,
+    IncompleteRule, KeyOrigins, MAX_RULES, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule,
 };
 
 use super::given::Given;
@@ -41,7 +41,7 @@ impl WrittenRules {
         let services = resolve(&self.services, is_latest)?;
         let mut work_queues = resolve(&self.work_queues, is_latest)?;
         if is_latest {
-            work_queues.add_defaults();
+            work_queues.add_defaults()?;
         } else {
             let all = incomplete(&self.services).chain(incomplete(&self.work_queues));
             node.rule_origins.incomplete = all.collect();
@@ -58,9 +58,14 @@ impl WrittenRules {
 
 impl Resolved<WorkQueueRule> {
     /// Fills in the defaults in which edition 2 differs.
-    fn add_defaults(&mut self) {
+    fn add_defaults(&mut self) -> Result<()> {
         let all_groups = RuleSubject::Prefix(&String::from_utf8_lossy(GROUP)).rule_name();
         if !self.origins.contains_key(&all_groups) {
+            ensure!(
+                self.rules.len() < MAX_RULES,
+                "work-queue: one of the {MAX_RULES} rules must be for group-prefix = \"\" in \
+                 edition 2: remove a rule, or merge several under a prefix"
+            );
             self.rules.push(WorkQueueRule::named(&all_groups));
             self.origins.insert(all_groups, KeyOrigins::new());
         }
@@ -78,6 +83,7 @@ impl Resolved<WorkQueueRule> {
                 rule.absence.get_or_insert(ABSENCE);
             }
         }
+        Ok(())
     }
 }
 

@@ -26,7 +26,7 @@ max-retry-delay = "1h"
 outage = "6h"
 "#;
 
-/// Rules from the manual of 0.2.2.
+/// The other rules in the manual of 0.2.2.
 const RELEASED_MANUAL: &str = r#"
 [[work-queue]]
 name = "thumbs"
@@ -44,7 +44,11 @@ outage = "6h"
 [[work-queue]]
 group = "billing"
 absence = "24h"
-warn-after = "1h"
+warn-after = "4h"
+
+[[work-queue]]
+group = "accounts"
+absence = "24h"
 
 [[service]]
 name = "prices"
@@ -52,8 +56,7 @@ deadline = "2s"
 idempotent = true
 
 [[service]]
-prefix = ""
-deadline = "9s"
+name = "resize"
 "#;
 
 fn config(text: &str) -> NodeConfig {
@@ -103,11 +106,13 @@ fn the_files_of_the_last_release_give_the_same_rules() {
     let mut videos = retries(RuleSubject::Name("videos"));
     videos.time = Duration::from_secs(600);
     let mut billing = WorkQueueRule::named("$group.billing");
-    (billing.absence, billing.jobs.warn_after) = (seconds(24 * 3600), seconds(3600));
+    (billing.absence, billing.jobs.warn_after) = (seconds(24 * 3600), seconds(4 * 3600));
+    let mut accounts = WorkQueueRule::named("$group.accounts");
+    accounts.absence = seconds(24 * 3600);
     let all = retries(RuleSubject::Prefix(""));
     assert_eq!(
         config.work_queue_rules,
-        [all, groups, thumbs, videos, billing]
+        [all, groups, thumbs, videos, billing, accounts]
     );
 
     assert_eq!(queue(&config, "thumbs").max_outage(), Duration::ZERO);
@@ -119,7 +124,7 @@ fn the_files_of_the_last_release_give_the_same_rules() {
         idempotent: true,
         ..ServiceRule::named("prices")
     };
-    assert_eq!(config.service_rules[0], prices);
+    assert_eq!(config.service_rules, [prices, ServiceRule::named("resize")]);
     assert!(!config.doubts_disk);
 }
 
