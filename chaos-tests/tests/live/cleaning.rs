@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::jobs::{printed, run};
 use crate::web::post;
+use chaos_tests::live::web::Call;
 
 pub(crate) fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into()
@@ -85,6 +86,9 @@ fn failed_tasks_are_retried_now_and_dead_letters_by_their_reason() {
     );
     assert_eq!(counts(), Some([4, 2, 1]));
 
+    // A node of 0.2.2 would ignore the reason at this route.
+    let line = format!("POST /api/v1/dead-tasks?queue={queue}&reason=bounced");
+    assert_eq!(Call::new(&node.client, &line).send().text().0, 400);
     let without_flag = run(node, &["queue", "discard", queue]);
     assert!(errors(&without_flag).contains("--all"), "{without_flag:?}");
     command(&["discard", "--all"]);

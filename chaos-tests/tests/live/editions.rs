@@ -77,6 +77,9 @@ fn a_mesh_changes_its_edition_node_by_node_and_loses_nothing() {
         write(&number.to_string());
         let expected = if number < 2 { &mixed[..] } else { &[] };
         wait::until_true("the findings", || findings(first) == expected);
+
+        let group = printed(first, &["queue", "settings", "$group.billing"]);
+        assert_eq!(group.contains("for consumers at"), number < 2, "{group}");
     }
 
     let mails = |key| setting(first, &["queue", "mails"], key);

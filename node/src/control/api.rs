@@ -106,7 +106,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .merge(of_any_node(&shared))
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
-                        trace, reach, drain, pause, resume, dead-tasks, dead-task, failed-tasks, \
+                        trace, reach, drain, pause, resume, dead-tasks, dead-task, retry, \
                         restore, accept-loss, forget), and DELETE for queues, tasks, dead-tasks, \
                         dead-task, values, edges and connections\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
@@ -137,7 +137,7 @@ fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/dead-tasks", get(dead::list))
         .route("/api/v1/dead-tasks", post(bulk::retry_dead))
         .route("/api/v1/dead-tasks", axum::routing::delete(bulk::discard))
-        .route("/api/v1/failed-tasks", post(bulk::retry_failed))
+        .route("/api/v1/retry", post(bulk::retry))
         .layer(from_fn_with_state(Arc::clone(shared), edges::fetch_values))
         .layer(from_fn_with_state(
             Arc::clone(shared),

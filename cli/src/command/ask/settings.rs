@@ -29,7 +29,7 @@ pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
     Ok(Outcome::Done)
 }
 
-/// Asks the `owner`, because its rules apply while those of the nodes differ.
+/// Asks the `owner`, because its rules apply to the tasks while those of the nodes differ.
 pub(super) fn at(node: &Address, owner: &str, subject: Subject<'_>) -> Result<EffectiveSettings> {
     let (name, is_service) = match subject {
         Subject::Queue(name) => (name, "false"),

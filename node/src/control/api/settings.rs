@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Query, State};
+use axum::http::Method;
 use serde::Deserialize;
 use zmesh_core::names::groups::{ABSENCE, GROUP};
 use zmesh_core::queues::Limits;
@@ -13,6 +14,8 @@ use zmesh_core::settings::{RETRY_DELAY, RuleSet};
 use zmesh_core::text;
 
 use super::Asked;
+use super::elsewhere::{ask_all, with_query};
+use crate::control::Shared;
 use crate::report::current::{EffectiveSetting, EffectiveSettings};
 use crate::settings::{KeyOrigins, NodeConfig, RuleSubject, ServiceRule, WorkQueueRule, units};
 
@@ -27,6 +30,9 @@ pub(super) struct SettingsQuery {
     /// The name is that of a service, and not of a queue or group.
     #[serde(default)]
     service: bool,
+    /// Leave the other nodes out. Only nodes send it.
+    #[serde(default)]
+    here: bool,
 }
 
 /// The rules of this node.
@@ -48,16 +54,48 @@ pub(super) async fn effective(
     State(shared): Asked,
     Query(query): Query<SettingsQuery>,
 ) -> Json<EffectiveSettings> {
-    let rules = shared.rules.lock().unwrap_or_else(PoisonError::into_inner);
     let name = text::bytes(&query.name);
+    let is_group = !query.service && name.starts_with(GROUP);
+    let (edition, mut settings) = {
+        let rules = shared.rules.lock().unwrap_or_else(PoisonError::into_inner);
+        match query.service {
+            true => (rules.edition, rules.of_service(&name)),
+            false => (rules.edition, rules.of_queue(name)),
+        }
+    };
+    if is_group && !query.here {
+        let others = other_absences(&shared, &query.name, &settings).await;
+        settings.extend(others);
+    }
     Json(EffectiveSettings {
         node: shared.name.clone(),
-        edition: rules.edition,
-        settings: match query.service {
-            true => rules.of_service(&name),
-            false => rules.of_queue(name),
-        },
+        edition,
+        settings,
     })
+}
+
+/// The absences that differ from this node's `own`. A group collects for as long as the node of its
+/// last consumer says, and that can be any node.
+async fn other_absences(
+    shared: &Shared,
+    group: &str,
+    own: &[EffectiveSetting],
+) -> Vec<EffectiveSetting> {
+    let path = with_query("/api/v1/settings", &[("name", group), ("here", "true")]);
+    let answers = ask_all::<EffectiveSettings>(shared.others(), Method::GET, path).await;
+    let differs = |it: &EffectiveSetting| {
+        let is_same = |own: &EffectiveSetting| own.key == it.key && own.value == it.value;
+        it.key.starts_with("absence") && !own.iter().any(is_same)
+    };
+    let mut all = Vec::new();
+    // A node of 0.2.2 does not show its settings.
+    for answer in answers.into_iter().flat_map(|it| it.1) {
+        for mut setting in answer.settings.into_iter().filter(differs) {
+            setting.key = format!("{} for consumers at {}", setting.key, answer.node);
+            all.push(setting);
+        }
+    }
+    all
 }
 
 impl AppliedRules {

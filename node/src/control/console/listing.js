@@ -72,8 +72,9 @@ export class DeadLetters extends Listing {
     return [wanted, await call(api("dead-tasks", { queue, limit: LISTED, ...wanted }))];
   }
 
-  list([asked, { tasks, matching }], cells) {
+  list([asked, { tasks, matching, silent }], cells) {
     this.shown = asked;
+    this.silent = silent ?? [];
     this.matching = matching;
     const { offset, reason } = asked;
     this.show(tasks, matching, (it) => it.id, cells);
@@ -88,7 +89,8 @@ export class DeadLetters extends Listing {
   range(shown, all) {
     const { offset, reason } = this.shown;
     const total = reason ? `${count(all)} with this reason` : count(all);
-    return shown && all > shown ? `${offset + 1} to ${offset + shown} of ${total}` : total;
+    const range = shown && all > shown ? `${offset + 1} to ${offset + shown} of ${total}` : total;
+    return this.silent.length ? `${range}, without those of ${this.silent.join(", ")}` : range;
   }
 }
 
@@ -101,7 +103,7 @@ export class Settings {
     this.element = make("section", { id: "settings", hidden: "" }, this.heading, this.table.frame);
   }
 
-  /// The rules of the owner apply. An older one does not show them.
+  /// Asks the owner, whose rules apply to the tasks. An older one does not show them.
   ask(owner) {
     return call(api("settings", { ...this.query, ...(owner && { node: owner }) })).catch(() => null);
   }

@@ -29,10 +29,10 @@ export class QueuePage {
     this.facts = make("dl");
     this.outcome = outcome();
     const reason = () => ({ reason: this.dead.shown.reason });
-    const retry = this.action("Retry all", "POST", "dead-tasks", "retried", reason);
+    const retry = this.action("Retry all", "POST", "retry", "retried", reason);
     const discard = this.action("Discard all", "DELETE", "dead-tasks", "discarded", reason, () =>
       `Remove ${plural(this.dead.matching, "dead letter", "dead letters")} of ${name}?`);
-    this.hurry = this.action("Retry failed tasks now", "POST", "failed-tasks", "retried");
+    this.hurry = this.action("Retry failed tasks now", "POST", "retry", "retried", () => ({ failed: true }));
     this.purge = this.action("Purge", "DELETE", "tasks", "purged", undefined, () => `Remove all waiting and delayed tasks of ${name}?`);
     this.dead = new DeadLetters(refresh, retry, discard);
     this.waiting = new Listing("waiting", "Waiting tasks", WAITING);

@@ -65,7 +65,7 @@ pub(in crate::control) async fn refuse_foreign(
     }
     let verb = match request.uri().path().rsplit('/').next().unwrap_or_default() {
         "reach" => "doctor",
-        "dead-tasks" => "queue retry",
+        "dead-tasks" | "retry" => "queue retry",
         "dead-task" | "tasks" | "tasks-here" | "queues" => "queue",
         "values" => "delete",
         verb => verb,

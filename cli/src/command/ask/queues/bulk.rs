@@ -40,13 +40,18 @@ pub(super) fn retry(
     also_failed: bool,
 ) -> Result<Outcome> {
     let (node, query) = (args.target.node(), query(name, reason));
-    if reason.is_some() {
+    // Nodes of 0.2.2 can only retry all dead letters.
+    let is_new = reason.is_some() || also_failed;
+    if is_new {
         count_dead(args, name, reason)?;
     }
+    let path = if is_new { "retry" } else { "dead-tasks" };
+    let of_failed = [&query[..], &[("failed", "true")]].concat();
+
     // These come first. A revived dead letter could fail again, and would be retried twice.
-    let failed = also_failed.then(|| repeat(node, http::post, "failed-tasks", &query));
+    let failed = also_failed.then(|| repeat(node, http::post, path, &of_failed));
     let failed = failed.transpose()?;
-    let mut changed = repeat(node, http::post, "dead-tasks", &query)?;
+    let mut changed = repeat(node, http::post, path, &query)?;
 
     let letters = thousands(changed.tasks);
     let mut text = format!("dead letters put back into the queue: {letters}");

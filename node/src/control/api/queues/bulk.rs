@@ -34,6 +34,9 @@ const END: u64 = u64::MAX;
 const TAKES_NO_ID: &str =
     "this changes many tasks, and takes no id: use /api/v1/dead-task for one\n";
 
+/// A node of 0.2.2 would ignore the reason and retry all, so reasons have a route that it refuses.
+const TAKES_NO_REASON: &str = "this retries all dead letters: use /api/v1/retry for a reason\n";
+
 #[derive(Deserialize)]
 pub(in crate::control) struct BulkQuery {
     queue: String,
@@ -41,6 +44,9 @@ pub(in crate::control) struct BulkQuery {
     reason: String,
     after: Option<String>,
     id: Option<String>,
+    /// Retry the tasks that wait for their next attempt, instead of dead letters.
+    #[serde(default)]
+    failed: bool,
     /// Only nodes send it. Those of 0.2.2 leave it out.
     #[serde(default)]
     action: Action,
@@ -74,11 +80,14 @@ pub(in crate::control) async fn here(
     Ok(Json(run_at(&shared, &query).await.ok_or(Stopping)?).into_response())
 }
 
-/// Gives dead letters to workers again.
+/// Gives all dead letters to workers again.
 pub(in crate::control) async fn retry_dead(
     State(shared): Asked,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
+    if !query.reason.is_empty() {
+        return Ok((StatusCode::BAD_REQUEST, TAKES_NO_REASON).into_response());
+    }
     everywhere(&shared, query, Action::RetryDead).await
 }
 
@@ -87,21 +96,29 @@ pub(in crate::control) async fn discard(
     State(shared): Asked,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
-    everywhere(&shared, query, Action::DiscardDead).await
+    without_id(&shared, query, Action::DiscardDead).await
 }
 
-/// Ends the delays of failed tasks.
-pub(in crate::control) async fn retry_failed(
+/// Gives dead letters to workers again, or ends the delays of failed tasks.
+pub(in crate::control) async fn retry(
     State(shared): Asked,
     Query(query): Query<BulkQuery>,
 ) -> Answer {
-    everywhere(&shared, query, Action::RetryFailed).await
+    let action = match query.failed {
+        true => Action::RetryFailed,
+        false => Action::RetryDead,
+    };
+    without_id(&shared, query, action).await
+}
+
+async fn without_id(shared: &Shared, query: BulkQuery, action: Action) -> Answer {
+    match query.id {
+        Some(_) => Ok((StatusCode::BAD_REQUEST, TAKES_NO_ID).into_response()),
+        None => everywhere(shared, query, action).await,
+    }
 }
 
 async fn everywhere(shared: &Shared, mut query: BulkQuery, action: Action) -> Answer {
-    if query.id.is_some() && action != Action::RetryDead {
-        return Ok((StatusCode::BAD_REQUEST, TAKES_NO_ID).into_response());
-    }
     query.action = action;
     let (end, mut tasks) = (Instant::now() + TIMEOUT, 0);
     loop {
