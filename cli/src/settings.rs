@@ -156,6 +156,11 @@ impl Settings {
         let from_flags = flags(&sources.flags)?;
         let mut overridden = warnings::replaced_rules(&from_file, &variables.settings, &from_flags);
         overridden.extend(warnings::overridden_folder(&from_file, &variables.settings));
+        overridden.extend(warnings::overridden_edition(
+            &from_file,
+            &variables.settings,
+            &from_flags,
+        ));
         let given = from_file
             .into_iter()
             .chain(variables.settings)

@@ -139,21 +139,9 @@ fn left_out<R: Named>(written: &Written<R>) -> impl Iterator<Item = &'static str
 /// The rule that the queues, groups or services of a rule would follow without it.
 fn next_wider<'a, R: Named>(written: &Written<R>, all: &'a [Written<R>]) -> Option<&'a Written<R>> {
     let name = written.rule.name();
-    let (key, text) = RuleSubject::of(name).setting();
-    let covers = |other: &&Written<R>| {
-        let (other_key, prefix) = RuleSubject::of(other.rule.name()).setting();
-        other.rule.name() != name && other_key == prefix_key(key) && text.starts_with(prefix)
-    };
-    let wider = all.iter().filter(covers);
+    let others = all.iter().filter(|it| it.rule.name() != name);
+    let wider = others.filter(|it| RuleSubject::of(it.rule.name()).covers(RuleSubject::of(name)));
     wider.max_by_key(|it| it.rule.name().len())
-}
-
-/// The setting that selects several subjects of the kind that `key` selects, such as `group`.
-pub(super) fn prefix_key(key: &str) -> &'static str {
-    match key.starts_with("group") {
-        true => "group-prefix",
-        false => "prefix",
-    }
 }
 
 /// The rules that use defaults in edition 1, where the next wider rule has other values.

@@ -11,7 +11,6 @@ use zmesh_node::settings::{
     client_prefix,
 };
 
-use super::editions::prefix_key;
 use super::{DATA_DIR, Origin, units};
 
 /// The prefix of the subscriptions with which clients name themselves.
@@ -43,22 +42,38 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
     let patterns = names.filter(|(_, name)| wildcard_hint(name.as_bytes()).is_some());
     let patterns = patterns.map(|(setting, name)| {
         let (key, text) = RuleSubject::of(name).setting();
-        let prefix = prefix_key(key);
+        let prefix = match key.starts_with("group") {
+            true => "group-prefix",
+            false => "prefix",
+        };
         format!(
             "{setting}: there are no wildcards, so this rule applies only to the {key} {text:?}; \
              a `{prefix}` without * matches several"
         )
     });
+    let doubled = config.work_queue_rules.iter();
+    let doubled = doubled.filter_map(|it| doubled_group_mark(&it.name));
     let incomplete = config.rule_origins.incomplete.iter();
     let incomplete = incomplete.map(|it| format!("{}: {}", it.text, RULE_INCOMPLETE.remedy));
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let hidden = config.endpoints.iter();
     hints
         .chain(patterns)
+        .chain(doubled)
         .chain(incomplete)
         .chain(hidden.filter_map(|it| private_folder(it, &mounts)))
         .chain(open.flatten())
         .collect()
+}
+
+/// Commands list a group as `$group.GROUP`, which is easily copied into a rule.
+fn doubled_group_mark(rule_name: &str) -> Option<String> {
+    let (key, text) = RuleSubject::of(rule_name).setting();
+    let group = text.strip_prefix("$group.")?;
+    Some(format!(
+        "work-queue: the rule for {key} {text:?} does not apply to the group {group:?}: write \
+         {key} = {group:?}"
+    ))
 }
 
 /// Under systemd's `PrivateTmp`, the node listens in a folder that no other program sees.
@@ -111,6 +126,24 @@ pub(super) fn replaced_rules(
         ))
     };
     RULES.iter().filter_map(replaced).collect()
+}
+
+/// Adding `edition = 2` to the file must not fail in silence.
+pub(super) fn overridden_edition(
+    file: &[Origin],
+    variables: &[Origin],
+    flags: &[Origin],
+) -> Option<String> {
+    let is_edition = |it: &&Origin| it.setting.name == "edition";
+    let written = file.iter().find(is_edition)?;
+    let winner = flags.iter().chain(variables).find(is_edition)?;
+    let [one, other] = [written, winner].map(|it| it.given.number(0..=u64::MAX).ok());
+    (one != other).then(|| {
+        format!(
+            "{} has no effect, because {} overrides it: remove one of them",
+            written.location, winner.location
+        )
+    })
 }
 
 /// The package sets this variable, so the author of the file may not know of it.
@@ -238,6 +271,16 @@ mod tests {
             "C=keep=1",
         ];
         assert_eq!(before.map(|it| count(it).len()), [1, 1, 0, 0]);
+    }
+
+    #[test]
+    fn a_group_with_the_name_of_its_queue_is_named() {
+        let warnings = |group| {
+            let text = format!("[[work-queue]]\ngroup = '{group}'");
+            of(&Settings::of_file(&text, "n").unwrap().node)
+        };
+        assert!(warnings("$group.live")[0].ends_with("write group = \"live\""));
+        assert!(warnings("live").is_empty());
     }
 
     #[cfg(unix)]

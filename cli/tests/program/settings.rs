@@ -78,6 +78,18 @@ fn common_mistakes_are_refused_with_the_line_and_the_remedy() {
 }
 
 #[test]
+fn a_flag_that_overrides_the_edition_is_named() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("zmesh.toml");
+    std::fs::write(&file, "edition = 2").expect("room for settings");
+    let file = file.to_str().expect("a plain path");
+    for (flag, is_named) in [("--edition=1", true), ("--edition=2", false)] {
+        let errors = run(&["node", "--print-config", "--config", file, flag]).stderr;
+        assert_eq!(errors.contains("has no effect"), is_named, "{errors}");
+    }
+}
+
+#[test]
 fn a_variable_that_overrides_the_data_folder_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
     for (text, is_named) in [("data-dir = 'data'", true), ("", false)] {

@@ -107,11 +107,10 @@ fn of_queues(members: &[Compared<'_>]) -> impl Iterator<Item = Difference> {
     let names: BTreeSet<&str> = rules.map(|it| &*it.name).collect();
     names.into_iter().flat_map(move |name| {
         let default = Queue::of(&WorkQueueRule::named(name));
+        let rules = members.iter().map(|it| rule_for(&it.settings.queues, name));
+        let rules = Vec::from_iter(rules.map(|it| it.unwrap_or(&default)));
         let setting = |setting, value: fn(&Queue) -> Value| {
-            let values = members.iter().map(|member| {
-                let rule = member.settings.queues.iter().find(|it| it.name == name);
-                (member, value(rule.unwrap_or(&default)))
-            });
+            let values = members.iter().zip(rules.iter().map(|it| value(it)));
             compare(Subject::Queue(name), setting, values)
         };
         let found = [
@@ -122,6 +121,13 @@ fn of_queues(members: &[Compared<'_>]) -> impl Iterator<Item = Difference> {
         ];
         found.into_iter().flatten()
     })
+}
+
+/// The rule of this name, or else the wider one that applies in its place.
+fn rule_for<'a>(rules: &'a [Queue], name: &str) -> Option<&'a Queue> {
+    let covers = |it: &&Queue| RuleSubject::of(&it.name).covers(RuleSubject::of(name));
+    let wider = || rules.iter().filter(covers).max_by_key(|it| it.name.len());
+    rules.iter().find(|it| it.name == name).or_else(wider)
 }
 
 /// The difference between the members' values of one setting, if there is one.

@@ -85,6 +85,14 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
+    /// Whether this is a prefix that matches everything which `other` matches. A prefix of queues
+    /// matches no groups.
+    pub fn covers(self, other: RuleSubject<'_>) -> bool {
+        matches!(self, Self::Prefix(_))
+            && self.is_for_groups() == other.is_for_groups()
+            && other.setting().1.starts_with(self.setting().1)
+    }
+
     /// Whether this is a group, or a prefix of groups.
     pub fn is_for_groups(self) -> bool {
         match self {

@@ -237,7 +237,7 @@ impl WorkQueueRule {
     /// For how long a consumer group still collects messages after its last client has gone, if
     /// this rule sets that. `has_credit` says whether the clients joined with a credit, and so ack
     /// their messages. If they did not, the `absence` of a rule for a prefix does not apply. Such a
-    /// group tolerates missed messages, and would fill up for days after a mere trial.
+    /// group tolerates missed messages, and would fill up for days unnoticed.
     pub fn absence_for(&self, has_credit: bool) -> Option<Duration> {
         if has_credit {
             return self.absence;

@@ -1,7 +1,7 @@
 //! Nodes name the settings that differ, and the members that have each value.
 
 use zmesh_core::core::{Input, Rules};
-use zmesh_core::settings::{TopicOrder, TopicRule, WorkQueueRule};
+use zmesh_core::settings::{RuleSubject, TopicOrder, TopicRule, WorkQueueRule};
 
 use super::MINUTE;
 use super::world::{World, keep};
@@ -76,4 +76,26 @@ fn kept_size_and_the_rules_of_work_queues_are_compared_without_ports() {
         "attempts differs for the work queue \"jobs\": 5 at a, 1 at b",
     ];
     assert_eq!(texts(&world, "a"), expected);
+}
+
+#[test]
+fn a_rule_that_a_member_lacks_is_compared_with_its_wider_rule() {
+    let rule = |name: &str, attempts| WorkQueueRule {
+        attempts,
+        ..WorkQueueRule::named(name)
+    };
+    let all = rule(&RuleSubject::Prefix("").rule_name(), 20);
+    let own = [rule("same", 20), rule("few", 5), rule("$group.g", 5)];
+    let mut world = World::of(&[("a", &[]), ("b", &[])]);
+    for (node, count) in [("a", 0), ("b", own.len())] {
+        let queues = [std::slice::from_ref(&all), &own[..count]].concat();
+        let rules = Rules {
+            queues: &queues,
+            ..plain_rules(&wide_limits())
+        };
+        world.mesh.input(world.process(node), Input::Rules(rules));
+    }
+    world.settle();
+    let expected = "attempts differs for the work queue \"few\": 20 at a, 5 at b";
+    assert_eq!(texts(&world, "a"), [expected]);
 }
