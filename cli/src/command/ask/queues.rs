@@ -122,8 +122,8 @@ fn act_on_queue(args: &QueueArgs, name: &str, action: &Action) -> Result<Outcome
             list(ask, "running-tasks", &query, running_table)
         }
         Action::Dead { .. } => {
-            if reason.is_some() {
-                bulk::count_dead(ask, name, reason)?;
+            if reason.is_some() && bulk::count_dead(ask, name, reason)? == 0 {
+                stderr::print("no reason contains this text. The search is case-sensitive");
             }
             list(ask, "dead-tasks", &query, dead_table)
         }

@@ -99,6 +99,9 @@ pub(super) enum Action {
         /// Also retry the failed tasks that wait for their next attempt
         #[arg(long, conflicts_with = "id", display_order = 0)]
         failed: bool,
+        /// The default. `discard` needs this flag, so people also type it here
+        #[arg(long, hide = true, conflicts_with_all = ["id", "reason"])]
+        all: bool,
         #[command(flatten)]
         reason: Reason,
     },

@@ -17,6 +17,9 @@ use crate::{output, stderr};
 /// Enough for a million dead letters. It ends the command if they die as fast as they are retried.
 const MAX_ROUNDS: u32 = 100;
 
+const NO_REASON: &str = "no failed task has this reason. A restart can erase the reasons of \
+                         failed tasks: then leave --reason out";
+
 type Method = fn(&Address, &str, &[(&str, &str)]) -> Result<Answer>;
 
 #[derive(Deserialize)]
@@ -57,6 +60,9 @@ pub(super) fn retry(
     let mut text = format!("dead letters put back into the queue: {letters}");
     if let Some(failed) = failed {
         text += &format!("\nfailed tasks retried now: {}", thousands(failed.tasks));
+        if failed.tasks == 0 && reason.is_some() {
+            stderr::print(NO_REASON);
+        }
         changed.tasks += failed.tasks;
         changed.silent.extend(failed.silent);
     } else if changed.tasks == 0 && !args.json {
