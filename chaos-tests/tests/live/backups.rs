@@ -98,9 +98,7 @@ fn the_backup_of_an_empty_mesh_keeps_a_good_one() {
     let (file, previous) = (folder.path().join("a"), folder.path().join("a.previous"));
     let backup = ["backup", file.to_str().unwrap()];
     let (full, empty) = (Mesh::start(1), Mesh::start(1));
-    for _ in 0..12 {
-        printed(&full.nodes[0], &["push", "jobs", "task", "--ack"]);
-    }
+    printed(&full.nodes[0], &["push", "jobs", "task", "--ack"]);
     for _ in 0..2 {
         printed(&full.nodes[0], &backup);
     }
@@ -109,13 +107,17 @@ fn the_backup_of_an_empty_mesh_keeps_a_good_one() {
     let good = fs::read(&file).unwrap();
     assert!(printed(&empty.nodes[0], &backup).contains("a.previous"));
     printed(&empty.nodes[0], &backup);
-
-    // The emptied mesh goes on working.
-    printed(&empty.nodes[0], &["push", "jobs", "task", "--ack"]);
-    printed(&empty.nodes[0], &backup);
-    printed(&empty.nodes[0], &["queue", "purge", "jobs"]);
-    printed(&empty.nodes[0], &backup);
     assert!(fs::read(&previous).unwrap() == good);
+
+    // The emptied mesh goes on working, and its backlogs come and go.
+    for age in 2..=6 {
+        printed(&empty.nodes[0], &["push", "jobs", "task", "--ack"]);
+        printed(&empty.nodes[0], &backup);
+        printed(&empty.nodes[0], &["queue", "purge", "jobs"]);
+        printed(&empty.nodes[0], &backup);
+        let kept = fs::read(folder.path().join(format!("a.previous.{age}")));
+        assert_eq!(kept.is_ok_and(|it| it == good), age <= 5);
+    }
 }
 
 #[test]

@@ -33,6 +33,7 @@ Examples:
 The file gets everything that exists from the start to the end of the command: tasks, dead letters,
 messages of groups and last values. The nodes need no --data-dir. An earlier backup of this name is
 replaced when the new one is complete. If it has over ten times as much, it stays as FILE.previous.
+The four before it stay as FILE.previous.2 to FILE.previous.5.
 
 Exit code 1 means that data may be missing: members are away, have lost it, or cannot hand it off.
 An earlier backup then stays, and the new one gets the name FILE.incomplete.";
@@ -57,6 +58,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// An earlier backup stays if it has more than this many times the rows of the new one. The mesh
 /// may have lost its data, and then that backup is the only copy.
 const SUSPICIOUS_SHRINKING: u64 = 10;
+
+/// How many of these stay. A backlog that workers have finished looks like a loss, too, so one name
+/// is not enough.
+const KEPT_BACKUPS: usize = 5;
 
 /// The rows that an empty backup has, too: its format, its header and its list of groups.
 const FIXED_ROWS: u64 = 3;
@@ -210,25 +215,33 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
 }
 
 /// Keeps the backup at `path` under another name if the `new` one is much smaller, and returns that
-/// name. For the same reason, it replaces no much larger backup of that name.
+/// name.
 fn keep_if_larger(path: &Path, new: &DataFile) -> Result<Option<String>> {
-    let is_much_larger = |one: u64, other: u64| {
-        let [one, other] = [one, other].map(|it| it.saturating_sub(FIXED_ROWS));
-        one > other.saturating_mul(SUSPICIOUS_SHRINKING)
-    };
     let Ok(before) = DataFile::count_rows(path) else {
         return Ok(None);
     };
-    let mut previous = path.to_path_buf();
-    previous.as_mut_os_string().push(".previous");
-    if !is_much_larger(before, new.row_count()?)
-        || DataFile::count_rows(&previous).is_ok_and(|it| is_much_larger(it, before))
-    {
+    let [before, now] = [before, new.row_count()?].map(|it| it.saturating_sub(FIXED_ROWS));
+    if before <= now.saturating_mul(SUSPICIOUS_SHRINKING) {
         return Ok(None);
     }
-    let name = previous.display().to_string();
-    std::fs::rename(path, previous).with_context(|| format!("cannot write {name}"))?;
-    Ok(Some(name))
+
+    let names = Vec::from_iter((0..=KEPT_BACKUPS).map(|age| kept_name(path, age)));
+    for pair in names.windows(2).rev().filter(|it| it[0].exists()) {
+        std::fs::rename(&pair[0], &pair[1])
+            .with_context(|| format!("cannot write {}", pair[1].display()))?;
+    }
+    Ok(Some(names[1].display().to_string()))
+}
+
+/// The name of a backup after `age` much smaller ones have taken its place.
+fn kept_name(path: &Path, age: usize) -> PathBuf {
+    let mut name = path.to_path_buf();
+    match age {
+        0 => {}
+        1 => name.as_mut_os_string().push(".previous"),
+        _ => name.as_mut_os_string().push(format!(".previous.{age}")),
+    }
+    name
 }
 
 /// The members whose data a backup may lack.
