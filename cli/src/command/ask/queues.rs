@@ -123,7 +123,7 @@ fn act_on_queue(args: &QueueArgs, name: &str, action: &Action) -> Result<Outcome
         }
         Action::Dead { .. } => {
             if reason.is_some() && bulk::count_dead(ask, name, reason)? == 0 {
-                stderr::print("no reason contains this text. The search is case-sensitive");
+                stderr::print("found no reason with this text. The search is case-sensitive");
             }
             list(ask, "dead-tasks", &query, dead_table)
         }

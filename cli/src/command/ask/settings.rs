@@ -1,6 +1,6 @@
 //! The settings that apply to a queue, group or service, each with the rule that it comes from.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use zmesh_node::report::current::{EffectiveSettings, Owner};
 
 use super::AskArgs;
@@ -21,7 +21,10 @@ pub(super) fn print(args: &AskArgs, subject: Subject<'_>) -> Result<Outcome> {
     let node = args.target.node();
     let (Subject::Queue(name) | Subject::Service(name)) = subject;
     let Owner { owner, .. } = get(node, "owner", &[("topic", name)])?;
-    let settings = at(node, &owner, subject)?;
+    let settings = at(node, &owner, subject).with_context(|| {
+        let owner = printable(&owner);
+        format!("the owner {owner} does not show its settings: it must be 0.2.3 or later")
+    })?;
     output::print(&match args.json {
         true => serde_json::to_string(&settings)?,
         false => table(&settings),
