@@ -1,10 +1,12 @@
 // Pushes each line of its input into the queue "downloads", and loses none when nodes fail.
 // It exits with 0 when all are acked. Run a mesh (`zmesh dev`) and job_worker, then:
 //   echo http://127.0.0.1:5555/metrics | node acked_pusher.js [tcp://HOST:PORT ...]
+// If the mesh has a key, set ZMESH_SERVER_KEY to the file of its public key.
 import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
-import { Dealer } from "zeromq";
+import { curveKeyPair, Dealer } from "zeromq";
 
 const QUEUE = "downloads";
 const WINDOW = 100; // the most unacked tasks
@@ -58,6 +60,16 @@ async function pushAt(node, socket) {
   }
 }
 
+// The options of a socket: the mesh's public key, and a new key pair for this program.
+function encryption(keyFile) {
+  if (!keyFile) return {};
+  const key = readFileSync(keyFile, "utf8").match(/public-key\s*=\s*"(.{40})"/);
+  if (!key) throw new Error(`${keyFile} contains no public key`);
+  const own = curveKeyPair();
+  return { curveServerKey: key[1], curvePublicKey: own.publicKey, curveSecretKey: own.secretKey };
+}
+
+const keys = encryption(process.env.ZMESH_SERVER_KEY); // the same for all nodes
 const given = process.argv.slice(2);
 const nodes = given.length > 0 ? given : [5555, 5565, 5575].map((it) => `tcp://127.0.0.1:${it}`);
 for (let turn = 0; !isFinished(); turn++) {
@@ -68,6 +80,7 @@ for (let turn = 0; !isFinished(); turn++) {
     linger: 0,
     sendTimeout: 0,
     receiveTimeout: 50,
+    ...keys,
   });
   console.error(`connecting to ${node}`);
   socket.connect(node);

@@ -1,7 +1,9 @@
 // Downloads the URLs in the queue "downloads". Its jobs can take any time, and go on when nodes
 // fail. After SIGTERM or Ctrl-C, it finishes them and exits. Run a mesh (`zmesh dev`), then:
 //   npm install && node job_worker.js [tcp://HOST:PORT ...]
-import { Dealer } from "zeromq";
+// If the mesh has a key, set ZMESH_SERVER_KEY to the file of its public key.
+import { readFileSync } from "node:fs";
+import { curveKeyPair, Dealer } from "zeromq";
 
 const QUEUE = "downloads";
 const CREDIT = 4; // jobs at a time
@@ -107,7 +109,17 @@ async function workAt(node, socket) {
   return false;
 }
 
+// The options of a socket: the mesh's public key, and a new key pair for this program.
+function encryption(keyFile) {
+  if (!keyFile) return {};
+  const key = readFileSync(keyFile, "utf8").match(/public-key\s*=\s*"(.{40})"/);
+  if (!key) throw new Error(`${keyFile} contains no public key`);
+  const own = curveKeyPair();
+  return { curveServerKey: key[1], curvePublicKey: own.publicKey, curveSecretKey: own.secretKey };
+}
+
 for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (isStopping = true));
+const keys = encryption(process.env.ZMESH_SERVER_KEY); // the same for all nodes
 const given = process.argv.slice(2);
 const nodes = given.length > 0 ? given : [5555, 5565, 5575].map((it) => `tcp://127.0.0.1:${it}`);
 for (let turn = 0, lastTries = 0; ; turn++) {
@@ -117,6 +129,7 @@ for (let turn = 0, lastTries = 0; ; turn++) {
     linger: 0,
     sendTimeout: 0,
     receiveTimeout: 50,
+    ...keys,
   });
   console.error(`connecting to ${node}`);
   socket.connect(node);

@@ -1,8 +1,10 @@
 // Pushes each line of its input into the queue "downloads", and loses none when nodes fail.
 // It exits with 0 when all are acked. Run a mesh (`zmesh dev`) and job_worker, then:
 //   echo http://127.0.0.1:5555/metrics | dotnet run --project acked_pusher [tcp://HOST:PORT ...]
+// If the mesh has a key, set ZMESH_SERVER_KEY to the file of its public key.
 using System.Collections.Concurrent;
 using System.Text;
+using System.Text.RegularExpressions;
 using NetMQ;
 using NetMQ.Sockets;
 
@@ -16,6 +18,8 @@ var name = Encoding.UTF8.GetBytes(Guid.NewGuid().ToString());
 var input = new BlockingCollection<string>(Window);
 var unacked = new SortedDictionary<long, string>();
 long lines = 0;
+var serverKey = ReadServerKey();
+var ownKeys = new NetMQCertificate(); // the same for all nodes
 
 new Thread(Read) { IsBackground = true }.Start();
 string[] nodes = args.Length > 0
@@ -95,6 +99,11 @@ DealerSocket Connect(string node)
     // A hidden reconnect would lose the notices and the open pushes.
     socket.Options.ReconnectInterval = TimeSpan.FromMilliseconds(-1);
     socket.Options.Linger = TimeSpan.Zero;
+    if (serverKey is not null)
+    {
+        socket.Options.CurveServerCertificate = serverKey;
+        socket.Options.CurveCertificate = ownKeys;
+    }
     try
     {
         socket.Connect(node);
@@ -104,6 +113,27 @@ DealerSocket Connect(string node)
         Console.Error.WriteLine(error.Message); // the name of a host that is down can be unknown
     }
     return socket;
+}
+
+// Returns null if the mesh has no key.
+static NetMQCertificate? ReadServerKey()
+{
+    var file = Environment.GetEnvironmentVariable("ZMESH_SERVER_KEY");
+    if (string.IsNullOrEmpty(file))
+        return null;
+    try
+    {
+        var key = Regex.Match(File.ReadAllText(file), @"public-key\s*=\s*""(.{40})""");
+        if (key.Success)
+            return NetMQCertificate.FromPublicKey(key.Groups[1].Value);
+        Console.Error.WriteLine($"{file} contains no public key");
+    }
+    catch (Exception error)
+    {
+        Console.Error.WriteLine($"{file}: {error.Message}");
+    }
+    Environment.Exit(1);
+    return null;
 }
 
 // A send fails only if the connection has ended. The silence then leads to the next node.

@@ -1,9 +1,11 @@
 // Downloads the URLs in the queue "downloads". Its jobs can take any time, and go on when nodes
 // fail. After SIGTERM or Ctrl-C, it finishes them and exits. Run a mesh (`zmesh dev`), then:
 //   dotnet run --project job_worker [tcp://HOST:PORT ...]
+// If the mesh has a key, set ZMESH_SERVER_KEY to the file of its public key.
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
 using System.Text;
+using System.Text.RegularExpressions;
 using NetMQ;
 using NetMQ.Sockets;
 
@@ -26,6 +28,8 @@ var jobs = new Dictionary<string, Job>(); // by the id without its redelivery ma
 var outcomes = new ConcurrentQueue<Outcome>();
 var acks = new Queue<string>();
 var stop = new CancellationTokenSource();
+var serverKey = ReadServerKey();
+var ownKeys = new NetMQCertificate(); // the same for all nodes
 
 using var sigterm = PosixSignalRegistration.Create(PosixSignal.SIGTERM, HandleSignal);
 using var sigint = PosixSignalRegistration.Create(PosixSignal.SIGINT, HandleSignal);
@@ -179,13 +183,18 @@ void HandleError(DealerSocket socket, string code, string text, string id)
 
 static string WithoutMark(string id) => id.Split('.')[0];
 
-static DealerSocket Connect(string node)
+DealerSocket Connect(string node)
 {
     Console.Error.WriteLine($"connecting to {node}");
     var socket = new DealerSocket();
     // A hidden reconnect would lose the notices and the last acks.
     socket.Options.ReconnectInterval = TimeSpan.FromMilliseconds(-1);
     socket.Options.Linger = TimeSpan.Zero;
+    if (serverKey is not null)
+    {
+        socket.Options.CurveServerCertificate = serverKey;
+        socket.Options.CurveCertificate = ownKeys;
+    }
     try
     {
         socket.Connect(node);
@@ -195,6 +204,27 @@ static DealerSocket Connect(string node)
         Console.Error.WriteLine(error.Message); // the name of a host that is down can be unknown
     }
     return socket;
+}
+
+// Returns null if the mesh has no key.
+static NetMQCertificate? ReadServerKey()
+{
+    var file = Environment.GetEnvironmentVariable("ZMESH_SERVER_KEY");
+    if (string.IsNullOrEmpty(file))
+        return null;
+    try
+    {
+        var key = Regex.Match(File.ReadAllText(file), @"public-key\s*=\s*""(.{40})""");
+        if (key.Success)
+            return NetMQCertificate.FromPublicKey(key.Groups[1].Value);
+        Console.Error.WriteLine($"{file} contains no public key");
+    }
+    catch (Exception error)
+    {
+        Console.Error.WriteLine($"{file}: {error.Message}");
+    }
+    Environment.Exit(1);
+    return null;
 }
 
 // A send fails only if the connection has ended. The silence then leads to the next node.
