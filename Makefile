@@ -222,10 +222,11 @@ test-java: build ## Run the Java examples while their nodes fail, also with a ke
 	$(JOB_EXAMPLES) -- $(JAVA_EXAMPLE)
 	$(JOB_EXAMPLES) --key -- $(JAVA_EXAMPLE)
 
-test-csharp: build ## Run the C# examples while their nodes fail; needs the .NET SDK 8 or later
+test-csharp: build ## Run the C# examples while their nodes fail, also with a key; needs the .NET SDK 8 or later
 	set -e; for it in examples/csharp/*/; do dotnet build --disable-build-servers -v q $$it; done
 	python3 chaos-tests/clients/failover_examples.py target/release/zmesh target/csharp/bin/NAME/debug/NAME
 	$(JOB_EXAMPLES) -- $(CURDIR)/target/csharp/bin/NAME/debug/NAME
+	$(JOB_EXAMPLES) --key --worker=failover_worker -- $(CURDIR)/target/csharp/bin/NAME/debug/NAME
 
 ##@ Simulation and fuzzing
 .PHONY: sim sim-edges test-planted fuzz fuzz-go

@@ -34,6 +34,14 @@ class Examples:
 
     command: list[str]
     has_key: bool
+    other_workers: list[str]
+
+    def start(self, place: Lab, name: str, addresses: list[str], key_file: str | None) -> Process:
+        variables = {key: it for key, it in os.environ.items() if key.startswith("DOTNET_")}
+        if key_file:
+            variables["ZMESH_SERVER_KEY"] = key_file
+        command = [it.replace("NAME", name) for it in self.command]
+        return place.start(name, command + [f"tcp://{it}" for it in addresses], variables)
 
 
 class Site(ThreadingHTTPServer):
@@ -86,19 +94,17 @@ class Scene:
     def __init__(
         self, place: Lab, examples: Examples, names: str, rule: Mapping[str, object]
     ) -> None:
-        self.lab, self.command, self.site = place, examples.command, Site()
+        self.lab, self.examples, self.site = place, examples, Site()
         settings = {
             "cluster": f"jobs-{os.environ.get('TEST_SEED', 0)}",
             "max-message": f"{MAX_MESSAGE_KIB}KiB",
             "work-queue": [{"name": QUEUE, **rule}],
         }
-        self.variables = {key: it for key, it in os.environ.items() if key.startswith("DOTNET_")}
         password = ""
         if examples.has_key:
             place.run("key", "mesh")
             password = place.run("key", "--http-password", "mesh.key_secret")
             settings["key"] = ["mesh.key_secret"]
-            self.variables["ZMESH_SERVER_KEY"] = "mesh.key"
 
         self.nodes: list[Node] = []
         for name in names:
@@ -113,9 +119,9 @@ class Scene:
         self.repeatable: set[str] = set()
 
     def start(self, name: str, first: int) -> Process:
-        nodes = [f"tcp://{it.address}" for it in self.nodes[first:] + self.nodes[:first]]
-        command = [it.replace("NAME", name) for it in self.command]
-        return self.lab.start(name, command + nodes, self.variables)
+        addresses = [it.address for it in self.nodes[first:] + self.nodes[:first]]
+        key_file = "mesh.key" if self.examples.has_key else None
+        return self.examples.start(self.lab, name, addresses, key_file)
 
     def node_of(self, program: Process) -> Node:
         def find() -> Node | None:
@@ -276,15 +282,46 @@ def report_failures(place: Lab, examples: Examples) -> None:
     print("a failed job, a time limit, Ctrl-C, and a task that is too large")
 
 
+def register_other_workers(place: Lab, examples: Examples) -> None:
+    scene = Scene(place, examples, "a", {})
+    [node] = scene.nodes
+
+    def is_registered() -> bool:
+        return any(it["workers"] for kind in ["services", "queues"] for it in node.list(kind))
+
+    for name in examples.other_workers:
+        worker = scene.start(name, 0)
+        until(f"the registration of {name}", is_registered)
+        worker.kill()
+        until(f"the end of the registration of {name}", lambda: not is_registered())
+        print(f"{name} has registered")
+
+
+def refuse_bad_key_files(place: Lab, examples: Examples) -> None:
+    (place.folder / "short.key").write_text('curve\n    public-key = "short"\n')
+    for name in ["acked_pusher", "job_worker", *examples.other_workers]:
+        for file in ["missing.key", "short.key"]:
+            address = f"127.0.0.1:{place.new_port('127.0.0.1')}"
+            program = examples.start(place, name, [address], file)
+            assert program.wait() == 1 and file in program.errors(), program.errors()
+    print("a missing key file, and a damaged one")
+
+
 def main() -> None:
     parser = lab.parser(__doc__)
     parser.add_argument("command", nargs="+", help="runs an example, with NAME for its name")
     parser.add_argument("--key", action="store_true", help="give the mesh a key")
+    parser.add_argument(
+        "--worker", action="append", default=[], help="another example that must register"
+    )
     options = parser.parse_args()
-    for trial in [survive_faults, report_failures]:
+    trials = [survive_faults, report_failures]
+    trials += [register_other_workers] if options.worker else []
+    trials += [refuse_bad_key_files] if options.key else []
+    for trial in trials:
         place, has_failed = Lab(options), True
         try:
-            trial(place, Examples(options.command, options.key))
+            trial(place, Examples(options.command, options.key, options.worker))
             has_failed = False
         finally:
             place.close(keeps_logs=has_failed)

@@ -131,11 +131,26 @@ fn every_task_is_done_by_every_worker() {
 
 #[test]
 fn the_pusher_and_the_job_worker_in_node_js_survive_faults() {
+    check_job_examples(&[]);
+}
+
+#[test]
+fn the_pusher_and_the_workers_in_node_js_take_a_key() {
+    check_job_examples(&[
+        "--key",
+        "--worker=worker",
+        "--worker=task_worker",
+        "--worker=failover_worker",
+    ]);
+}
+
+/// Runs `job_examples.py` with these flags on the examples in Node.js.
+fn check_job_examples(flags: &[&str]) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/job_examples.py");
     let folder = tempfile::tempdir().unwrap();
     let example = Language::Node.example("NAME", folder.path());
     let mut python = Command::new(language::python());
-    python.arg("-B").arg(script);
+    python.arg("-B").arg(script).args(flags);
     python.arg("--zmesh").arg(options::program());
     python.arg(example.get_program()).args(example.get_args());
     let output = python.output().unwrap();
