@@ -13,7 +13,18 @@ from .stage import CLIENTS, SCENARIOS, Company, Scenario, Stage, start_mesh
 
 # Most of them wait for nodes. The slowest are listed first.
 SCENARIOS_AT_ONCE = 5
-MODULES = ["watchers", "moving", "followers", "senders", "workers", "values"]
+MODULES = [
+    "watchers",
+    "outages",
+    "moving",
+    "followers",
+    "senders",
+    "workers",
+    "deadlines",
+    "endings",
+    "order",
+    "values",
+]
 
 
 def numbers(version: str) -> list[int]:

@@ -6,8 +6,10 @@ It passes only the arguments that a scenario gives, so it also runs with pyzmesh
 import asyncio
 import inspect
 import itertools
+import logging
 import os
 import sys
+import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -24,8 +26,22 @@ ARGUMENTS: dict[str, tuple[str, Callable[[str], object]]] = {
     "concurrency": ("concurrency", int),
     "group": ("group", str),
     "after": ("after", str),
+    "sticky": ("sticky", bool),
+    "cancels": ("cancel_at_deadline", bool),
+    "grace": ("grace", float),
 }
 RUNNING: dict[str, asyncio.Task[None]] = {}
+# The operations that report the client's events.
+LISTENERS: list["Operation"] = []
+
+
+def has_option(function: Callable[..., object], name: str) -> bool:
+    return name in inspect.signature(function).parameters
+
+
+def broadcast(event: str, text: object) -> None:
+    for listener in LISTENERS:
+        listener.tell(event, text)
 
 
 def is_gate_open() -> bool:
@@ -46,6 +62,7 @@ class Operation:
         self.mesh, self.number = mesh, number
         self.keys = dict(it.split("=", 1) for it in words)
         self.name = self.keys["name"]
+        self.names = self.name.split(",") if "," in self.name else self.name
         given = ((ARGUMENTS[key], value) for key, value in self.keys.items() if key in ARGUMENTS)
         self.arguments: dict[str, Any] = {name: kind(value) for (name, kind), value in given}
 
@@ -83,7 +100,20 @@ class Operation:
     async def unacked(self) -> None:
         for number in range(int(self.keys["count"])):
             await self.mesh.publish_unacked(self.name, self.body(number))
+        if "unflushed" not in self.keys:
+            await self.flush()
+
+    async def flush(self) -> None:
         await self.mesh.flush()
+
+    async def burst(self) -> None:
+        send: Callable[[str], Awaitable[object]] = getattr(self, self.keys["of"])
+        bodies = map(self.body, range(int(self.keys["count"])))
+        sent = asyncio.gather(*map(send, bodies), return_exceptions=True)
+        try:
+            await self.mesh.close()
+        finally:
+            await sent
 
     async def series(self) -> int:
         send: Callable[[str], Awaitable[object]] = getattr(self, self.keys["of"])
@@ -113,7 +143,7 @@ class Operation:
         await self.mesh.delete(self.name)
 
     async def subscribe(self) -> None:
-        subscription = await self.mesh.subscribe(self.name)
+        subscription = await self.mesh.subscribe(self.names)
         self.tell("ready")
         if "drain" in self.keys:
             await gate()
@@ -140,33 +170,68 @@ class Operation:
             else:
                 self.tell("entry", f"{cursor} {text(message[-1])}")
 
-    async def handle(self, frames: list[bytes]) -> bytes:
+    async def handle(self, frames: list[bytes], delivery: int = 1) -> bytes:
         self.tell("begin", body := text(frames[-1]))
         if body.startswith("hold"):
-            await gate()
-        elif body == "fail":
+            try:
+                await gate()
+            except asyncio.CancelledError:
+                self.tell("cancelled", body)
+                raise
+        elif body == "fail" or (body == "flaky" and delivery == 1):
             raise RuntimeError("as the body asks")
         self.tell("end", body)
         return bytes(2_000_000) if body == "large" else frames[-1]
 
     async def serve(self) -> None:
-        await self.mesh.serve(self.name, self.handle, **self.arguments)
+        async def handle(frames: list[bytes]) -> bytes:
+            deadline = pyzmesh.deadline() if hasattr(pyzmesh, "deadline") else None
+            self.tell("deadline", "none" if deadline is None else deadline - time.monotonic())
+            return await self.handle(frames)
+
+        await self.mesh.serve(self.name, handle, **self.arguments)
 
     async def work(self) -> None:
         async def handle(task: pyzmesh.Task) -> None:
             self.tell("delivery", getattr(task, "delivery", ""))
-            await self.handle(task.body)
+            await self.handle(task.body, getattr(task, "delivery", 1))
 
-        if "group" in self.keys and "on_ready" in inspect.signature(self.mesh.work).parameters:
+        if "group" in self.keys and has_option(self.mesh.work, "on_ready"):
             self.arguments["on_ready"] = lambda: self.tell("joined")
-        if "group" in self.keys and "on_join" in inspect.signature(self.mesh.work).parameters:
+        if "group" in self.keys and has_option(self.mesh.work, "on_join"):
             states = {True: "new", False: "continued"}
             self.arguments["on_join"] = lambda _, is_new: self.tell("group", states[is_new])
-        source = self.name.split(",") if "," in self.name else self.name
-        await self.mesh.work(source, handle, **self.arguments)
+        await self.mesh.work(self.names, handle, **self.arguments)
 
     async def stop(self) -> None:
-        self.mesh.stop()
+        self.mesh.stop(**self.arguments)
+
+    async def status(self) -> str:
+        status = self.mesh.status
+        return f"{status.state} {status.reason}"
+
+    async def events(self) -> None:
+        LISTENERS.append(self)
+        await asyncio.Event().wait()
+
+    async def fixture(self) -> str:
+        return await asyncio.to_thread(self.pass_restarts)
+
+    def pass_restarts(self) -> str:
+        from pyzmesh.testing import Mesh
+
+        bodies: list[str] = []
+
+        def take(task: pyzmesh.Task) -> None:
+            bodies.append(text(task.body[-1]))
+            client.stop()
+
+        with Mesh(3, init=True) as mesh, mesh.client(nodes=mesh.nodes[0].address) as client:
+            client.push(self.name, self.keys["body"])
+            for node in mesh.nodes:
+                node.restart()
+            client.work(self.name, take)
+        return bodies[0]
 
     async def cancel(self) -> None:
         RUNNING[self.keys["number"]].cancel()
@@ -176,7 +241,13 @@ async def main() -> None:
     lines = asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(lines)
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
-    mesh = pyzmesh.AsyncClient(name=os.environ.get("CLIENT_NAME"))
+    logging.basicConfig(level=logging.INFO)
+    options: dict[str, Any] = {"name": os.environ.get("CLIENT_NAME")}
+    if has_option(pyzmesh.AsyncClient, "on_status"):
+        options["on_status"] = lambda status: broadcast("status", status.state)
+        options["on_gap"] = lambda prefix: broadcast("gap", text(prefix))
+        options["publish_buffer"] = int(os.environ.get("PUBLISH_BUFFER", 0))
+    mesh = pyzmesh.AsyncClient(**options)
     async for line in lines:
         number, verb, *words = line.decode().split()
         RUNNING[number] = asyncio.create_task(Operation(mesh, number, words).run(verb))

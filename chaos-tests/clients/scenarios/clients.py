@@ -10,15 +10,21 @@ A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` 
 | push, publish   | body, id, key, timeout          | for publish, the number of receivers      |
 | track           | body, id, key, timeout          | pushes, and returns the id of the task    |
 | revoke          | body: the id of a task          | cancels it, and returns the outcome       |
-| unacked         | count, size                     | ends when a node has read the messages    |
+| unacked         | count, size, unflushed          | ends when a node has read the messages    |
+| flush           |                                 | waits for the `unflushed` messages        |
 | series          | of, count, size, timeout        | the number of messages                    |
+| burst           | of, count                       | begins to send, and closes at once        |
 | get, value      |                                 | `TOPIC=VALUE…`; the value or `none`       |
 | delete          |                                 |                                           |
 | subscribe       | drain                           | `ready`, `message BODY`, `dropped COUNT`  |
 | watch           |                                 | `value TOPIC=VALUE`, `deleted`, `current` |
 | follow          | after, timeout                  | `ready`, `entry CURSOR BODY`, `gap`       |
-| serve, work     | concurrency, group              | `joined`, `begin BODY`, `delivery`, `end` |
-| stop            |                                 | stops all workers                         |
+| serve           | concurrency, cancels            | `deadline SECONDS`, `begin BODY`, `end`   |
+| work            | concurrency, group, sticky      | `joined`, `begin BODY`, `delivery`, `end` |
+| stop            | grace                           | stops all workers                         |
+| status          |                                 | `STATE REASON`                            |
+| events          |                                 | `status STATE`, `gap PREFIX`; never ends  |
+| fixture         | body                            | the body, after a restart of a test mesh  |
 | cancel          | number                          | cancels that operation                    |
 
 A series sends the numbers from 0 with `call`, `push` or `publish`, and none waits for an earlier
@@ -28,8 +34,18 @@ until the gate opens. The gate is the file that the variable GATE names.
 
 The events `ready` and `gap` of a follower have its cursor as their text.
 
+The name of a subscription or a group can have several prefixes, with commas between them.
+
 A handler returns its body. It waits for the gate if the body begins with `hold`, fails for `fail`,
-and returns 2 MB for `large`.
+fails only in the first delivery of `flaky`, and returns 2 MB for `large`. If it is cancelled at the
+gate, the event is `cancelled`. With `cancels`, a service cancels its handlers at their deadlines.
+The event `deadline` has the time that is left, or `none`.
+
+`fixture` starts three nodes with the library's test fixture and the settings of `zmesh init`. It
+pushes a task at the first node, restarts each node in turn, and takes the task with the same
+client. TEST_ZMESH names the program.
+
+A library logs to stderr, at its level for information.
 """
 
 import itertools
@@ -88,7 +104,7 @@ class Operation:
 
 
 class Client(ABC):
-    """`variables` configure it. CLIENT_NAME is the name of a library's client."""
+    """`variables` configure it. Libraries also read CLIENT_NAME and PUBLISH_BUFFER, in bytes."""
 
     def __init__(self, lab: Lab, title: str, variables: Mapping[str, str]) -> None:
         self.lab, self.title, self.variables = lab, title, variables
@@ -107,6 +123,10 @@ class Client(ABC):
 
     @abstractmethod
     def kill(self) -> None: ...
+
+    def log(self) -> list[str]:
+        """The lines that a library has logged."""
+        raise NotImplementedError
 
 
 class Library(Client):
@@ -129,6 +149,9 @@ class Library(Client):
 
     def kill(self) -> None:
         self._process.popen.kill()
+
+    def log(self) -> list[str]:
+        return self._process.errors().splitlines()
 
 
 class Pyzmesh(Library):

@@ -20,6 +20,8 @@ CLIENTS: dict[str, type[Client]] = {
 }
 QUEUE_ROOM = 5
 HISTORY = 20
+# The properties of a scenario for abilities that only the libraries have.
+LIBRARIES: dict[str, Any] = {"since": "0.2.3", "lacks": {"commands": "it is for libraries"}}
 
 
 @dataclass(frozen=True)
