@@ -40,7 +40,7 @@ func (c *Client) Publish(ctx context.Context, topic string, body ...[]byte) (int
 func (c *Client) PublishWith(
 	ctx context.Context, topic string, options PublishOptions, body ...[]byte,
 ) (int, error) {
-	answer, err := c.PublishAsync(ctx, topic, options, body...).op.wait()
+	answer, err := c.preparePublish(ctx, topic, options, body).begin().wait()
 	return int(answer.number(0)), err
 }
 
@@ -52,12 +52,18 @@ func (c *Client) PublishWith(
 func (c *Client) PublishAsync(
 	ctx context.Context, topic string, options PublishOptions, body ...[]byte,
 ) Pending {
+	return c.preparePublish(ctx, topic, options, body).beginAsync()
+}
+
+func (c *Client) preparePublish(
+	ctx context.Context, topic string, options PublishOptions, body Body,
+) *operation {
 	id := c.messageID("publish", topic, options)
 	head := []string{"$zmesh.publish", id, topic}
 	if options.IdempotencyKey != "" {
 		head = []string{"$zmesh.publish-keyed", id, options.IdempotencyKey, topic}
 	}
-	return Pending{c.acks.prepare(ctx, orEmpty(body), head...).begin()}
+	return c.acks.prepare(ctx, orEmpty(body), head...)
 }
 
 // Push adds a task to a queue, and returns when the task is committed. It resends the task without
@@ -70,7 +76,8 @@ func (c *Client) Push(ctx context.Context, queue string, body ...[]byte) error {
 func (c *Client) PushWith(
 	ctx context.Context, queue string, options PushOptions, body ...[]byte,
 ) error {
-	return c.PushAsync(ctx, queue, options, body...).Wait()
+	_, err := c.preparePush(ctx, queue, options, body, false).begin().wait()
+	return err
 }
 
 // PushAsync is like [Client.PushWith], but does not wait for the ack. The tasks of a queue are sent
@@ -81,7 +88,7 @@ func (c *Client) PushWith(
 func (c *Client) PushAsync(
 	ctx context.Context, queue string, options PushOptions, body ...[]byte,
 ) Pending {
-	return Pending{c.push(ctx, queue, options, body, false)}
+	return c.preparePush(ctx, queue, options, body, false).beginAsync()
 }
 
 // PushTracked is like [Client.PushWith], but returns the id of the task, for [Client.Cancel].
@@ -89,11 +96,11 @@ func (c *Client) PushAsync(
 func (c *Client) PushTracked(
 	ctx context.Context, queue string, options PushOptions, body ...[]byte,
 ) (string, error) {
-	answer, err := c.push(ctx, queue, options, body, true).wait()
+	answer, err := c.preparePush(ctx, queue, options, body, true).begin().wait()
 	return string(answer.Frame(0)), err
 }
 
-func (c *Client) push(
+func (c *Client) preparePush(
 	ctx context.Context, queue string, options PushOptions, body Body, isTracked bool,
 ) *operation {
 	key, delay := options.IdempotencyKey, milliseconds(options.Delay)
@@ -109,7 +116,7 @@ func (c *Client) push(
 	}
 	op := c.acks.prepare(ctx, orEmpty(body), head...)
 	op.queue = queue
-	return op.begin()
+	return op
 }
 
 func (c *Client) messageID(kind, name string, options PublishOptions) string {
@@ -129,11 +136,17 @@ func milliseconds(duration time.Duration) string {
 }
 
 // Pending is a message or task whose ack may still be on its way. Wait for it before you cancel its
-// context or close the client, because both end its sending.
+// context, which ends its sending. A failure that nobody waits for becomes an [EventWarning].
 type Pending struct{ op *operation }
+
+func (op *operation) beginAsync() Pending {
+	op.isAsync = true
+	return Pending{op.begin()}
+}
 
 // Wait returns nil after the ack, or the reason why there is none.
 func (p Pending) Wait() error {
+	p.op.isAwaited.Store(true)
 	_, err := p.op.wait()
 	return err
 }

@@ -20,7 +20,8 @@ type CallOptions struct {
 	Retry bool
 }
 
-// Call sends a request, which is executed at most once, and returns the reply.
+// Call sends a request, which is executed at most once, and returns the reply. No worker begins the
+// request after the context has ended.
 func (c *Client) Call(ctx context.Context, service string, body ...[]byte) (Body, error) {
 	return c.CallWith(ctx, service, CallOptions{}, body...)
 }

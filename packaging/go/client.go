@@ -1,4 +1,4 @@
-// The client, and its life from the first connection to the last.
+// The client, and its start.
 
 package zmesh
 
@@ -14,9 +14,6 @@ import (
 	"zmesh/internal/zmtp"
 )
 
-// How long the last messages of a publisher or a worker may take to reach a node.
-const lingerTime = 10 * time.Second
-
 // A Client uses a mesh, and fails over between its nodes. One client is enough for a program.
 type Client struct {
 	addresses []address
@@ -24,6 +21,8 @@ type Client struct {
 	name      string
 	program   map[string]string
 	timeout   time.Duration
+	// Whether subscriptions, watchers and followers outlast a refusal of the keys.
+	waitsForKeys bool
 	// The index of the address that was found last. New links begin there.
 	preferred atomic.Int32
 	random    [8]byte
@@ -34,8 +33,16 @@ type Client struct {
 	calls, acks, gets, reads *lane
 	publisher                *publisher
 
-	events     chan *Event
+	health     *health
+	events     chan *news
 	eventsDone chan struct{}
+
+	// The calls of Serve and Work that have not returned, and the goroutines of their handlers.
+	workers, runners tally
+	abortedJobs      atomic.Int64
+	// The first context ends when Shutdown begins, the second when it gives up on handlers.
+	working, patience            context.Context
+	stopWorkers, abandonHandlers context.CancelFunc
 
 	// The context ends when Close begins. The mutex orders this with new goroutines.
 	ctx        context.Context
@@ -87,6 +94,9 @@ func New(nodes string, options ...Option) (*Client, error) {
 	if c.timeout <= 0 {
 		return nil, newError(ErrBadOption, "the timeout must be positive, not %v", c.timeout)
 	}
+	if o.publishBuffer < 0 {
+		return nil, newError(ErrBadOption, "the publish buffer cannot be %d bytes", o.publishBuffer)
+	}
 	if c.addresses, err = parseAddresses(nodes); err != nil {
 		return nil, err
 	}
@@ -94,11 +104,15 @@ func New(nodes string, options ...Option) (*Client, error) {
 		return nil, err
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.working, c.stopWorkers = context.WithCancel(context.Background())
+	c.patience, c.abandonHandlers = context.WithCancel(context.Background())
+	c.health = newHealth(c)
 	c.calls, c.acks = newLane(c, callLane), newLane(c, ackLane)
 	c.gets, c.reads = newLane(c, getLane), newLane(c, readLane)
-	c.publisher = newPublisher(c)
-	c.events, c.eventsDone = make(chan *Event, maxWaitingEvents), make(chan struct{})
-	go c.deliverEvents(o.onEvent)
+	c.waitsForKeys, c.reads.waitsForKeys = o.waitsForKeys, o.waitsForKeys
+	c.publisher = newPublisher(c, o.publishBuffer)
+	c.events, c.eventsDone = make(chan *news, maxWaitingEvents), make(chan struct{})
+	go c.deliverEvents(o.onEvent, o.chosenLogger())
 	return c, nil
 }
 
@@ -111,24 +125,6 @@ func (c *Client) Node() string {
 		return ""
 	}
 	return link.current.node
-}
-
-// Close ends all operations and subscriptions, and returns when the client has no goroutine left.
-// It waits up to 10 s for the messages of [Client.PublishUnacked], and fails if some may be lost.
-//
-// Close cancels the contexts of running handlers and waits for them, so a handler must not call it.
-// To let jobs finish instead, first cancel the context of their worker, and wait for its return.
-func (c *Client) Close() error {
-	c.closing.Do(func() {
-		c.mu.Lock()
-		c.cancel()
-		c.mu.Unlock()
-		c.closeErr = c.publisher.close()
-		c.goroutines.Wait()
-		c.events <- nil
-		<-c.eventsDone
-	})
-	return c.closeErr
 }
 
 // spawnUnlessClosed starts a goroutine that Close waits for.

@@ -24,32 +24,22 @@ func echo(_ context.Context, request zmesh.Body) (zmesh.Body, error) { return re
 
 // It is not parallel, because it looks at all goroutines.
 func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
-	mesh := zmeshtest.Start(t, 2, "--topic=kept.=keep=1", "--work-queue=full:tasks=1")
+	mesh := zmeshtest.Start(t, 2, "--topic=kept.=keep=1")
 	client, begun := mesh.Client(), make(chan bool, 1)
 	subscription, watcher := must(client.Subscribe(ctx, "a")), must(client.Watch(ctx, "kept."))
 	follower := must(client.Follow(ctx, "kept.a", zmesh.Now))
 	equal(t, must(watcher.Next(ctx)).Kind, zmesh.CaughtUp)
-	is(t, client.Push(ctx, "full"), nil)
 	is(t, client.PublishUnacked(ctx, "b"), nil)
 	hold := func(ctx context.Context, _ zmesh.Task) error {
 		begun <- true
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	// A full queue can take a further task while it moves to the node that has just joined.
-	fill := func() error {
-		for {
-			if err := client.Push(ctx, "full"); err != nil {
-				return err
-			}
-		}
-	}
 	operations := []func() error{
 		func() error { return errorOf(subscription.Next(ctx)) },
 		func() error { return errorOf(watcher.Next(ctx)) },
 		func() error { return errorOf(follower.Next(ctx)) },
 		func() error { return errorOf(client.CallWith(ctx, "nobody", retry)) },
-		fill,
 		func() error { return client.Serve(ctx, "echo", 4, echo) },
 		func() error { return client.Work(ctx, "held", 4, hold) },
 	}
@@ -74,7 +64,9 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 		is(t, receive(t, results[i]), zmesh.ErrClosed)
 		is(t, operation(), zmesh.ErrClosed)
 	}
+	is(t, client.Push(ctx, "b"), zmesh.ErrClosed)
 	is(t, client.PublishUnacked(ctx, "b"), zmesh.ErrClosed)
+	equal(t, client.Status().State, zmesh.StateClosed)
 	is(t, errorOf(client.Subscribe(ctx, "b")), zmesh.ErrClosed)
 }
 
@@ -114,7 +106,9 @@ func TestErrorsMatchTheirKindAndTheirContext(t *testing.T) {
 	is(t, client.Serve(ctx, "s", 0, echo), zmesh.ErrBadRequest)
 	is(t, client.Serve(ctx, "", 1, echo), zmesh.ErrBadRequest)
 	is(t, errorOf(client.SubscribeGroup(ctx, zmesh.Group{Name: "g"})), zmesh.ErrBadRequest)
+	is(t, errorOf(client.SubscribeMany(ctx)), zmesh.ErrBadRequest)
 	is(t, errorOf(zmesh.New("5555")), zmesh.ErrBadOption)
+	is(t, errorOf(zmesh.New("127.0.0.1", zmesh.WithPublishBuffer(-1))), zmesh.ErrBadOption)
 	is(t, errorOf(zmesh.New("a", zmesh.WithKeyFile("missing"))), os.ErrNotExist)
 
 	absent := must(zmesh.New("ipc://"+t.TempDir()+"/none", zmesh.WithTimeout(time.Millisecond),
@@ -132,13 +126,12 @@ func TestKeysAndPermissions(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
 	is(t, os.Mkdir(folder+"/clients", 0o700), nil)
-	for _, name := range []string{"/mesh", "/other", "/clients/shop", "/clients/blind"} {
+	for _, name := range []string{"/mesh", "/other", "/clients/shop"} {
 		is(t, zmeshtest.Command("key", folder+name).Run(), nil)
 	}
 	mesh := zmeshtest.Start(t, 1, "--key="+folder+"/mesh.key_secret",
 		"--clients="+folder+"/clients",
-		"--unlisted-rights=deny", "--client=shop:publish=a.b:subscribe=a.b $zmesh.ready",
-		"--client=blind:subscribe=a.b")
+		"--unlisted-rights=deny", "--client=shop:publish=a.b:subscribe=a.b")
 	server := zmesh.WithServerKeyFile(folder + "/mesh.key")
 	for _, wrong := range []zmesh.Option{
 		zmesh.WithKeyFile(""), zmesh.WithServerKeyFile(folder + "/other.key"), server,
@@ -146,9 +139,7 @@ func TestKeysAndPermissions(t *testing.T) {
 		_, err := zmesh.Connect(ctx, mesh.Addresses(), wrong, zmesh.WithEventHandler(nil))
 		is(t, err, zmesh.ErrWrongKey)
 	}
-	// A subscriber needs the permission for $zmesh.ready, and at two addresses also for its name.
-	blind := mesh.Client(server, zmesh.WithKeyFile(folder+"/clients/blind.key_secret"))
-	is(t, errorOf(blind.Subscribe(ctx, "a.b")), zmesh.ErrDenied)
+	// At two addresses, a subscriber needs the permission for its name.
 	key := zmesh.WithKeyFile(folder + "/clients/shop.key_secret")
 	nameless := must(zmesh.New(mesh.Addresses()+",ipc://"+folder, server, key))
 	defer nameless.Close()
@@ -160,6 +151,7 @@ func TestKeysAndPermissions(t *testing.T) {
 	is(t, errorOf(client.Call(ctx, "s")), zmesh.ErrDenied)
 	is(t, errorOf(client.Values(ctx, "b")), zmesh.ErrDenied)
 	is(t, errorOf(client.Subscribe(ctx, "b")), zmesh.ErrDenied)
+	is(t, errorOf(client.SubscribeMany(ctx, "a.b", "b")), zmesh.ErrDenied)
 	subscription := must(client.Subscribe(ctx, "a."))
 	for _, size := range []int{0, 222, 223, 255, 256, 5 << 20, 1} {
 		frame := bytes.Repeat([]byte{byte(size + 1)}, size)

@@ -40,12 +40,18 @@ type conn struct {
 	cipher   *zmtp.Cipher
 	limits   zmtp.Limits
 	instance string
+	// The features of the node.
+	hasDeadlines, hasSerial bool
+	// Whether the client knows another host.
+	hasChoice bool
 	// A DEALER connection to the same node, for the notices that a publisher does not get.
 	monitor *conn
 
 	state      nodeState
 	hasEnded   bool
 	quietTicks int
+	// The last $zmesh.timeout, or 0.
+	timeout time.Duration
 	// Counts of messages: confirmed <= asked <= sent. A PING carries a count, and its PONG confirms
 	// that the node has read so many.
 	sent, asked, confirmed uint64
@@ -66,12 +72,14 @@ func (c *conn) isFull() bool { return len(c.queued) >= batchBytes }
 func (c *conn) hasRoom() bool { return c != nil && !c.isFull() && !c.isSilent() }
 
 // check fails if the node would drop such a message.
-func (c *conn) check(bytes, frames int) *Error {
+func (c *conn) check(bytes, frames int) *Error { return checkLimits(c.limits, bytes, frames) }
+
+func checkLimits(limits zmtp.Limits, bytes, frames int) *Error {
 	const text = "a message of %d %s, and the node takes %d (%s)"
-	if bytes > c.limits.Bytes {
-		return newError(ErrBadRequest, text, bytes, "bytes", c.limits.Bytes, "--max-message")
-	} else if frames > c.limits.Frames {
-		return newError(ErrBadRequest, text, frames, "frames", c.limits.Frames, "--max-frames")
+	if bytes > limits.Bytes {
+		return newError(ErrBadRequest, text, bytes, "bytes", limits.Bytes, "--max-message")
+	} else if frames > limits.Frames {
+		return newError(ErrBadRequest, text, frames, "frames", limits.Frames, "--max-frames")
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"sort"
 	"strconv"
+	"strings"
 	"time"
 
 	"zmesh/internal/zmtp"
@@ -142,7 +143,7 @@ func (r round) attempt(ctx context.Context, to target, hasChoice bool) (*conn, *
 	if err != nil {
 		return nil, explainDial(to, err)
 	}
-	if r.is("XPUB") && hasChoice {
+	if c.hasChoice = hasChoice; r.is("XPUB") && hasChoice {
 		dealer := dialer{keys: r.keys, properties: map[string]string{"Socket-Type": "DEALER"}}
 		for _, name := range programProperties {
 			dealer.properties[name] = r.properties[name]
@@ -199,6 +200,10 @@ func (d *dialer) shakeHands(c *conn) error {
 	}
 	if frames, err := strconv.Atoi(session.Properties["x-max-frames"]); err == nil {
 		c.limits.Frames = frames
+	}
+	for _, feature := range strings.Fields(session.Properties["x-features"]) {
+		c.hasDeadlines = c.hasDeadlines || feature == "deadlines"
+		c.hasSerial = c.hasSerial || feature == "serial"
 	}
 	if d.is("SUB") {
 		return nil

@@ -10,7 +10,7 @@
 // # Patterns
 //
 //   - Publish/subscribe: [Client.Publish], [Client.PublishUnacked] and [Client.Subscribe].
-//   - Request/reply: [Client.Call] and [Client.Serve].
+//   - Request/reply: [Client.Call], [Client.Serve] and [Client.ServeWith].
 //   - Work queues and groups: [Client.Push], [Client.Work] and [Client.WorkGroup].
 //   - Last values and histories: [Client.Value], [Client.Watch] and [Client.Follow].
 //
@@ -26,7 +26,12 @@
 //
 // The client uses one of its nodes, and moves when that node stops, fails, or is silent for 4 s.
 // Acked messages are resent without duplicates, running jobs go on, and subscriptions miss nothing
-// while one of their connections stays.
+// while one of their connections stays. [Client.Status] says what the client can do at present.
+//
+// # The end of a program
+//
+// [Client.Shutdown] gives the running jobs a grace period, and [Client.Close] cancels them at once.
+// Both wait for the messages that were sent before, and fail if some may be lost.
 //
 // All methods are safe for concurrent use. The package zmeshtest starts nodes for tests.
 package zmesh

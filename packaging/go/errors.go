@@ -74,6 +74,21 @@ func (e Error) expired() *Error {
 	return &e
 }
 
+// textOf returns the text of an error without its kind.
+func textOf(err error) string {
+	if own, ok := err.(*Error); ok && own.Text != "" {
+		return own.Text
+	}
+	return err.Error()
+}
+
+func counted(count int, noun string) string {
+	if count == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", count, noun)
+}
+
 // parseError reads the code and the text after the first frame.
 func parseError(message Body) *Error {
 	const marker = " (request "

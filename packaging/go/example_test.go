@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
 	"os"
 	"os/signal"
 	"syscall"
@@ -18,7 +19,9 @@ import (
 
 var client *zmesh.Client
 
-func sendMail(context.Context, string) error { return nil }
+func sendMail(context.Context, string) error              { return nil }
+func resize(context.Context, zmesh.Task) error            { return nil }
+func lookUpPrice(context.Context, string) (string, error) { return "", nil }
 
 func ExampleConnect() {
 	client, err := zmesh.Connect(ctx, "10.0.0.5,10.0.0.6,10.0.0.7",
@@ -82,6 +85,44 @@ func ExampleClient_Work() {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+func ExampleClient_ServeWith() {
+	options := zmesh.ServeOptions{Concurrency: 10, CancelAtDeadline: true}
+	handler := func(ctx context.Context, request zmesh.Body) (zmesh.Body, error) {
+		price, err := lookUpPrice(ctx, request.String())
+		return zmesh.Text(price), err
+	}
+	if err := client.ServeWith(ctx, "price", options, handler); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleClient_Shutdown() {
+	running, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	result := make(chan error, 1)
+	go func() {
+		result <- client.Work(running, "thumbs", 4, resize)
+		stop()
+	}()
+	<-running.Done()
+
+	grace, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	if err := client.Shutdown(grace); err != nil {
+		log.Fatal(err)
+	}
+	if err := <-result; err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleClient_Status() {
+	http.HandleFunc("/ready", func(response http.ResponseWriter, _ *http.Request) {
+		if status := client.Status(); !status.Ready() {
+			http.Error(response, status.Reason, http.StatusServiceUnavailable)
+		}
+	})
 }
 
 func ExampleClient_WorkGroup() {

@@ -98,7 +98,10 @@ func (f *feed) advance() {
 			}
 		}
 	}
-	in.isReady = in.isReady || f.unreadBytes >= maxEarlyBytes || isSystem(in.prefix) && f.isKnown()
+	if (!in.isReady || in.hasGap()) && in.claims.areAllSystem() && f.isKnown() {
+		in.noteReady()
+	}
+	in.isReady = in.isReady || f.unreadBytes >= maxEarlyBytes
 	f.isPaused = f.isPaused || in.isReady && f.unreadBytes >= maxUnreadBytes
 	if in.isDraining && in.isDrained() {
 		in.end(ErrClosed)
@@ -140,6 +143,10 @@ func (f *feed) handleTick() {
 		// A full buffer at the node can drop the confirmation.
 		delete(f.parting, c)
 		f.part(c)
+	case f.inbox.hasGap() && !f.inbox.isDraining:
+		// It can also drop $zmesh.ready, and a node that was only silent sends none by itself.
+		c.command(unsubscribeFrom("$zmesh.ready")...)
+		c.command(subscribeTo("$zmesh.ready")...)
 	}
 }
 
@@ -172,6 +179,7 @@ func (f *feed) handleRetire(*conn) {}
 
 func (f *feed) handleLoss(c *conn, _ *Error) {
 	delete(f.parting, c)
+	f.inbox.noteLoss()
 	f.handleMessage(c, Text("$zmesh.term", ""))
 }
 

@@ -5,6 +5,7 @@ package zmesh_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -67,6 +68,23 @@ func background(run func() error) <-chan error {
 	return result
 }
 
+func contains(t *testing.T, value any, part string) {
+	t.Helper()
+	if !strings.Contains(fmt.Sprint(value), part) {
+		t.Fatalf("%q lacks %q", fmt.Sprint(value), part)
+	}
+}
+
+// events returns the option for a client, and the channel for its events of one kind.
+func events(kind zmesh.EventKind) (zmesh.Option, chan zmesh.Event) {
+	seen := make(chan zmesh.Event, 1000)
+	return zmesh.WithEventHandler(func(event zmesh.Event) {
+		if event.Kind == kind {
+			seen <- event
+		}
+	}), seen
+}
+
 // A fake is a connection of a scripted node. It answers only PINGs and $zmesh.notices by itself.
 type fake struct {
 	net.Conn
@@ -75,7 +93,16 @@ type fake struct {
 }
 
 // scripted returns a client of two nodes, and a function that waits for its next connection.
-func scripted(t *testing.T) (*zmesh.Client, func() *fake) {
+func scripted(t *testing.T, options ...zmesh.Option) (*zmesh.Client, func() *fake) {
+	return scriptedWith(t, nil, options...)
+}
+
+var withFeatures = map[string]string{"X-Features": "unknown deadlines serial"}
+
+// scriptedWith takes the properties of the nodes' handshake.
+func scriptedWith(
+	t *testing.T, properties map[string]string, options ...zmesh.Option,
+) (*zmesh.Client, func() *fake) {
 	t.Parallel()
 	var addresses []string
 	used := make(chan *fake, 100)
@@ -85,18 +112,20 @@ func scripted(t *testing.T) (*zmesh.Client, func() *fake) {
 		addresses = append(addresses, listener.Addr().String())
 		go func() {
 			for socket, err := listener.Accept(); err == nil; socket, err = listener.Accept() {
-				go (&fake{socket, t, make(chan string, 10_000)}).run(used)
+				go (&fake{socket, t, make(chan string, 10_000)}).run(properties, used)
 			}
 		}()
 	}
-	client := must(zmesh.New(strings.Join(addresses, ","), zmesh.WithEventHandler(nil)))
+	options = append([]zmesh.Option{zmesh.WithEventHandler(nil)}, options...)
+	client := must(zmesh.New(strings.Join(addresses, ","), options...))
 	t.Cleanup(func() { client.Close() })
 	return client, func() *fake { t.Helper(); return receive(t, used) }
 }
 
-func (f *fake) run(used chan<- *fake) {
+func (f *fake) run(properties map[string]string, used chan<- *fake) {
+	defer close(f.messages)
 	defer f.Close()
-	_, err := zmtp.Handshake(f, nil, nil)
+	_, err := zmtp.Handshake(f, properties, nil)
 	for reader := zmtp.NewReader(f, nil, zmtp.Widest); err == nil; {
 		var items []zmtp.Item
 		items, err = reader.Read()
@@ -131,8 +160,27 @@ func (f *fake) expect(pattern string) (id string) {
 		text := receive(f.t, f.messages)
 		if strings.HasPrefix(text, prefix) && strings.HasSuffix(text, suffix) {
 			return strings.Fields(text)[1]
-		} else if !strings.HasPrefix(text, "$zmesh.work") || time.Since(begin) > patience {
+		} else if !isRepeated(text) || time.Since(begin) > patience {
 			f.t.Fatalf("got %q instead of %q", text, pattern)
 		}
 	}
+}
+
+// expectEnd checks that the client closes the connection without another outcome.
+func (f *fake) expectEnd() {
+	f.t.Helper()
+	for text := receive(f.t, f.messages); text != ""; text = receive(f.t, f.messages) {
+		if !isRepeated(text) {
+			f.t.Fatalf("got %q instead of the end", text)
+		}
+	}
+}
+
+func isRepeated(message string) bool {
+	for _, command := range []string{"$zmesh.work", "$zmesh.serve", "$zmesh.subscribe"} {
+		if strings.HasPrefix(message, command) {
+			return true
+		}
+	}
+	return false
 }

@@ -4,14 +4,17 @@ package zmesh
 
 import (
 	"context"
-	"strings"
+	"time"
 )
 
 // An inbox shares its lock with the links of its feeds.
 type inbox struct {
 	guard
 	client *Client
-	prefix string
+	// The prefixes that the program has given, and those that the nodes get.
+	prefixes []string
+	claims   claims
+	group    string
 	// The topic that names the subscriber at several nodes, or "".
 	name       string
 	isConsumer bool
@@ -27,10 +30,11 @@ type inbox struct {
 	lastTopic string
 	slab      slab
 	dropped   uint64
+	// The gaps that have ended, and the beginning of one that has not.
+	gaps     uint64
+	gapSince time.Time
 
 	isReady, isNameDenied, isDraining bool
-	// The permitted parts of the prefix, until they are ready.
-	awaited map[string]bool
 	// A prefix that the client may subscribe to.
 	permitted string
 	// In a drain: a prefix of no topic, whose $zmesh.ready follows all earlier messages.
@@ -105,9 +109,10 @@ func (in *inbox) drain() {
 	if !in.isConsumer {
 		unique := "\x00" + in.client.newID()
 		last := in.permitted[:clamp(len(in.permitted), 0, maxPrefixBytes-len(unique))] + unique
-		in.farewell = [][]string{
-			unsubscribeFrom(in.prefix), unsubscribeFrom(last), subscribeTo(last),
+		for _, it := range in.claims {
+			in.farewell = append(in.farewell, unsubscribeFrom(it.prefix))
 		}
+		in.farewell = append(in.farewell, unsubscribeFrom(last), subscribeTo(last))
 		in.lastPrefix = last
 	}
 	in.isDraining, in.greeting = true, nil
@@ -140,8 +145,8 @@ func (in *inbox) handle(f *feed, c *conn, message Body) {
 	case in.reconciler != nil:
 		in.askForSnapshot(c, in.reconciler.handleValue(parseValue(message)))
 		if len(in.reconciler.topics) > maxTopics {
-			const text = "%q has over %d topics: watch a longer prefix"
-			in.end(newError(ErrBadRequest, text, in.prefix, maxTopics))
+			const text = "%s has over %d topics: watch a longer prefix"
+			in.end(newError(ErrBadRequest, text, in.title(), maxTopics))
 		}
 	default:
 		if in.lastTopic != string(topic) {
@@ -155,18 +160,20 @@ func (in *inbox) handle(f *feed, c *conn, message Body) {
 func (in *inbox) handleSystemTopic(c *conn, message Body) bool {
 	switch subject := string(message.Frame(1)); string(message[0]) {
 	case "$zmesh.ready":
-		in.handleReady(subject)
+		in.handleReady(c, subject)
 	case "$zmesh.denied":
 		in.handleDenied(subject, message.from(2))
 	case "$zmesh.current":
 		in.handleMark(c, subject)
 	case "$zmesh.dropped":
 		in.dropped += message.number(1)
-		const text = "%d messages for the subscriber of %q were dropped (%s)"
-		in.client.warn(newError(ErrBusy, text, message.number(1), in.prefix, message.Frame(2)))
+		const text = "%d messages for the subscriber of %s were dropped (%s)"
+		in.client.warn(newError(ErrBusy, text, message.number(1), in.title(), message.Frame(2)))
 	case "$zmesh.subscribed":
 		in.client.tellGroup(message)
-		in.isReady = true
+		if !c.hasEnded {
+			in.noteReady()
+		}
 		in.source.noteJoined(c)
 	case "$zmesh.synced":
 		in.source.noteParted(c)
@@ -181,24 +188,30 @@ func (in *inbox) handleSystemTopic(c *conn, message Body) bool {
 	return true
 }
 
-func (in *inbox) handleReady(prefix string) {
+func (in *inbox) handleReady(c *conn, prefix string) {
 	if in.isDraining && prefix == in.lastPrefix {
 		in.end(ErrClosed)
 		return
 	}
-	if strings.HasPrefix(prefix, in.prefix) {
-		delete(in.awaited, prefix)
-		in.isReady, in.permitted = in.isReady || len(in.awaited) == 0, prefix
+	// What a lost connection has confirmed does not end a gap.
+	if it := in.claims.find(prefix); it != nil && !(c.hasEnded && in.hasGap()) {
+		delete(it.awaited, prefix)
+		it.isReady, in.permitted = len(it.awaited) == 0, prefix
+		if in.claims.areReady() {
+			in.noteReady()
+		}
 	}
 	if in.reconciler != nil {
-		in.reconciler.handleReady(in.isReady && len(in.awaited) == 0)
+		in.reconciler.handleReady(in.isReady && len(in.claims[0].awaited) == 0)
 	}
 }
 
 // handleDenied gets the narrower prefixes that the client receives instead.
 func (in *inbox) handleDenied(prefix string, parts Body) {
 	isName := in.name != "" && prefix == in.name
-	if in.isDraining || !isName && prefix != in.prefix && prefix != "$zmesh.ready" {
+	denied := in.claims.find(prefix)
+	isClaim := denied != nil && denied.prefix == prefix
+	if in.isDraining || !isName && !isClaim && prefix != "$zmesh.ready" {
 		return
 	}
 	if len(parts) == 0 {
@@ -207,10 +220,13 @@ func (in *inbox) handleDenied(prefix string, parts Body) {
 			"this client may not subscribe to %q: add it to its rule", prefix))
 		return
 	}
-	in.awaited = map[string]bool{}
+	if !isClaim {
+		return
+	}
+	denied.awaited = map[string]bool{}
 	for _, part := range parts {
 		if !isSystem(string(part)) {
-			in.awaited[string(part)] = true
+			denied.awaited[string(part)] = true
 		}
 	}
 }
@@ -221,8 +237,8 @@ func (in *inbox) handleMark(c *conn, word string) {
 	}
 	if word == "no-rule" {
 		in.client.warn(newError(ErrBadRequest,
-			"no topic with the prefix %q has `keep`, so its watcher "+
-				"gets no last values: correct the prefix, or add a [[topic]] rule", in.prefix))
+			"no topic with the prefix %s has `keep`, so its watcher "+
+				"gets no last values: correct the prefix, or add a [[topic]] rule", in.title()))
 	}
 	in.askForSnapshot(c, in.reconciler.handleMark(word))
 }

@@ -5,11 +5,14 @@ package zmesh
 import (
 	"bytes"
 	"context"
+	"errors"
+	"log"
 	"net"
 	"os"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"zmesh/internal/zmtp"
 )
@@ -67,6 +70,7 @@ func connectToNothing(l *link) {
 	socket, _ := net.Pipe()
 	socket.Close()
 	c := &conn{socket: socket, direct: newDirectWriter(socket), limits: zmtp.Widest}
+	c.state, c.hasDeadlines = stateReady, true
 	l.isStarted, l.isSearching, l.current, l.conns = true, true, c, append(l.conns, c)
 	l.protocol.handleConnect(c)
 }
@@ -84,7 +88,7 @@ func play(l *link, line string) {
 }
 
 func newTestInbox(c *Client, isWatcher bool) *inbox {
-	in := c.newInbox("a", "name", isWatcher)
+	in := c.newInbox([]string{"a"}, "name", isWatcher)
 	in.addFeeds("SUB", 2)
 	connectToNothing(in.feeds[0].link)
 	connectToNothing(in.feeds[1].link)
@@ -111,7 +115,11 @@ func TestALaterTermWaitsForTheEndOfTheEarlierTermOrForItsSilence(t *testing.T) {
 
 func TestAStalledFollowerWarnsOnceAndAStandbyDoesNot(t *testing.T) {
 	var events []Event
-	c, _ := New("unused", WithEventHandler(func(event Event) { events = append(events, event) }))
+	c, _ := New("unused", WithEventHandler(func(event Event) {
+		if event.Kind == EventWarning {
+			events = append(events, event)
+		}
+	}))
 	standby := newTestInbox(c, false).feeds[1]
 	standby.fail([]*Error{newError(ErrTimeout, "refused")}, 0)
 	connectToNothing(c.reads.link)
@@ -122,6 +130,67 @@ func TestAStalledFollowerWarnsOnceAndAStandbyDoesNot(t *testing.T) {
 	}
 	if c.Close(); len(events) != 1 || !strings.Contains(events[0].String(), "busy: reason") {
 		t.Fatal(events)
+	}
+}
+
+func TestHandlersAreCancelledOnlyWhenAllOfThemHang(t *testing.T) {
+	c, _ := New("unused", WithEventHandler(nil))
+	defer c.Close()
+	service := role{subjects: [][]string{{"s"}}, credit: 2, isService: true}
+	w := newWorker(c.ctx, c, service, nil, func() {})
+	w.runners.isWaking = true
+	connectToNothing(w.link)
+	begin := func() *job {
+		w.accept(w.registrations[w.current], "1 600000 600000", nil)
+		return w.beginJob()
+	}
+	check := func(j *job, expected error, what string) {
+		if w.checkDeadlines(); j.ctx.Err() != expected {
+			t.Fatalf("%s, the context has %v", what, j.ctx.Err())
+		}
+	}
+	first := begin()
+	first.hungAt = time.Now()
+	check(first, nil, "with room for another handler")
+	second := begin()
+	check(first, nil, "beside a handler that is in time")
+	second.hungAt = time.Now()
+	check(first, context.Canceled, "when all hang")
+	w.removeJob(first)
+	check(begin(), nil, "for a later request")
+}
+
+func TestANodeThatStaysAwayAfterItsDrainIsLogged(t *testing.T) {
+	var lines strings.Builder
+	c, _ := New("unused", WithLogger(log.New(&lines, "", 0)))
+	for _, state := range []State{StateReady, StateLeaving, StateDisconnected} {
+		c.health.report(c.calls.link, Status{State: state, Reason: "why"})
+	}
+	c.health.tick()
+	c.log("a minute passes")
+	c.health.awaySince = time.Now().Add(-restartTime)
+	c.health.tick()
+	c.health.report(c.calls.link, Status{State: StateReady, Reason: "back"})
+	c.Close()
+	const expected = "zmesh: leaving: why\na minute passes\n" +
+		"zmesh: disconnected: why\nzmesh: ready: back\n"
+	if lines.String() != expected {
+		t.Fatal(lines.String())
+	}
+}
+
+func TestTheCallersTimeoutKeepsItsKindIfTheNodeAnswersFirst(t *testing.T) {
+	for _, answer := range []string{"$zmesh.error timeout text 1", "$zmesh.replied 1 0 1"} {
+		c, _ := New("unused", WithEventHandler(nil))
+		connectToNothing(c.calls.link)
+		op := c.calls.prepare(context.Background(), nil, "$zmesh.request-all", "1", "s")
+		op.parts = new(parts)
+		op.begin().deadline = time.Now().Add(-time.Second)
+		play(c.calls.link, answer)
+		c.calls.tick()
+		if c.Close(); !errors.Is(op.err, context.DeadlineExceeded) {
+			t.Errorf("after %q: %v", answer, op.err)
+		}
 	}
 }
 
@@ -164,7 +233,9 @@ func FuzzMessages(f *testing.F) {
 				play(l, line)
 			}
 			if w.canBegin() {
-				w.beginJob().task()
+				if j := w.beginJob(); j != nil {
+					j.task()
+				}
 			}
 			new(Follower).addPage(bytes.Split([]byte(line), []byte(" ")), nil)
 		}

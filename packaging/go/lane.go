@@ -42,12 +42,22 @@ type lane struct {
 	// The number of operations in flight on each retired connection that has some.
 	leftBehind map[*conn]int
 	slab       slab
+
+	// The operations that wait for room in their window.
+	entering  int
+	isClosing bool
+	unread    unreadFailures
 }
 
 func newLane(client *Client, kind laneKind) *lane {
 	l := &lane{kind: kind, open: map[string]*operation{}, windows: map[string]*window{}}
 	l.backlog, l.leftBehind = map[*window]bool{}, map[*conn]int{}
-	l.link = newLink(client.ctx, client, "DEALER", l)
+	ctx := client.ctx
+	if kind == ackLane {
+		// The link outlasts the client's context, for its last acks.
+		ctx = context.Background()
+	}
+	l.link = newLink(ctx, client, "DEALER", l)
 	l.dialer.properties["Identity"] = client.name
 	return l
 }
@@ -59,14 +69,18 @@ func (op *operation) begin() *operation {
 	defer l.Unlock()
 	l.start()
 	err, w := l.refusal(), l.window(op.queue)
-	if ended := op.ctx.Err(); err == nil && ended != nil {
+	if l.isClosing {
+		err = ErrClosed
+	} else if ended := op.ctx.Err(); err == nil && ended != nil {
 		err = l.explain(ended)
 	}
 	if err == nil && !w.hasRoom() {
+		l.entering++
 		err = l.await(op.ctx, func() bool {
 			w = l.window(op.queue)
 			return w.hasRoom() && !l.hasEnded
 		})
+		l.entering--
 	}
 	if err != nil {
 		op.complete(err)
@@ -100,6 +114,12 @@ func (l *lane) window(queue string) *window {
 	return w
 }
 
+// isFullAtNode reports whether the node has refused a push to this queue since its last ack.
+func (l *lane) isFullAtNode(queue string) bool {
+	w := l.windows[queue]
+	return w != nil && w.pause.length > 0
+}
+
 // isHandingOver reports whether a new message could overtake a message at a leaving node.
 func (l *lane) isHandingOver() bool { return l.kind == ackLane && len(l.leftBehind) > 0 }
 
@@ -110,6 +130,8 @@ func (l *lane) fill(w *window) {
 			l.finish(op, op.explain(err))
 		} else if err := c.check(len(op.encoded), op.frames); err != nil {
 			l.finish(op, err)
+		} else if l.kind == callLane && !op.introduce(c) {
+			l.finish(op, op.explain(context.DeadlineExceeded))
 		} else {
 			w.resume(c)
 			c.queued = append(c.queued, op.encoded...)
@@ -137,6 +159,7 @@ func (l *lane) resend(op *operation) {
 }
 
 func (l *lane) finish(op *operation, err error) {
+	op.noteEnd(err)
 	l.withdraw(op)
 	op.window.open--
 	op.window.openBytes -= len(op.encoded)
@@ -178,6 +201,10 @@ func (l *lane) each(visit func(*operation)) {
 func isEnvelope(frame []byte) bool { return len(frame) == 5 && frame[0] == 0 }
 
 func (l *lane) handleMessage(c *conn, message Body) {
+	if l.kind == callLane && isEnvelope(message[0]) && len(message) > 1 {
+		// The answer to a request has its id, too.
+		message = message[1:]
+	}
 	id := message.Frame(1)
 	if isEnvelope(message[0]) {
 		id, message = message[0], message[1:]
@@ -211,6 +238,7 @@ func (l *lane) handleAnswer(op *operation, message Body) {
 	isPart := message.has(0, "$zmesh.value") || message.has(0, "$zmesh.reply") ||
 		message.has(0, "$zmesh.no-reply")
 	switch {
+	case op.isOwnTimeout(message):
 	case message.has(0, lastAnswerTo(op.command)):
 		op.answer = l.slab.clone(message.from(2))
 		op.window.noteAck()
@@ -311,6 +339,9 @@ func (l *lane) handleTick() {
 			w.resume(l.current)
 			delete(l.windows, queue)
 		}
+	}
+	if l.isNewSecond() {
+		l.unread.warnOfOlder(l.client)
 	}
 }
 

@@ -55,6 +55,15 @@ type link struct {
 	connects int
 	last     target
 
+	// What the client's status knows of this link.
+	reported    sight
+	lonelyTicks int
+	// Whether there is another host to move to, and whether a search for a ready node has failed.
+	hasChoice, hasSearched bool
+
+	// Whether the link's operations outlast a refusal, once a node has accepted it.
+	waitsForKeys bool
+
 	isStarted, isSearching, hasEnded bool
 }
 
@@ -70,9 +79,20 @@ func newLink(ctx context.Context, client *Client, socketType string, protocol pr
 	return l
 }
 
+// connect takes the lock, and starts the link.
+func (l *link) connect() {
+	l.Lock()
+	defer l.Unlock()
+	l.start()
+}
+
 func (l *link) start() {
 	if l.isStarted {
 		return
+	}
+	if !l.dialer.is("DEALER") {
+		// The status needs a connection with notices.
+		l.client.calls.connect()
 	}
 	if l.isStarted = true; l.client.spawnUnlessClosed(l.run) {
 		l.step()
@@ -87,6 +107,7 @@ func (l *link) end() {
 		c.close()
 	}
 	l.current, l.conns, l.hasEnded = nil, nil, true
+	l.client.health.forget(l)
 	l.step()
 }
 
@@ -94,12 +115,13 @@ func (l *link) isConnected() bool { return l.current != nil && !l.current.isSile
 
 // refusal returns an error if waiting for a connection would not help.
 func (l *link) refusal() error {
-	if l.hasEnded {
+	switch {
+	case l.hasEnded:
 		return ErrClosed
-	} else if l.failure != nil && !l.failure.Is(ErrTimeout) {
-		return l.failure
+	case l.failure == nil, l.failure.Is(ErrTimeout), l.waitsForKeys && l.connects > 0:
+		return nil
 	}
-	return nil
+	return l.failure
 }
 
 // await waits for a condition, within the client's timeout.
@@ -123,6 +145,8 @@ func (l *link) explain(err error) error {
 		return err
 	case l.failure != nil:
 		return l.failure.expired()
+	case l.trouble() != "":
+		return newError(ErrTimeout, "no answer in time: %s", l.trouble()).expired()
 	case l.current != nil:
 		return newError(ErrTimeout, "%s has not answered in time", l.current.node).expired()
 	}
@@ -140,6 +164,7 @@ func (l *link) step() {
 			l.lose(c, nil)
 		}
 	}
+	l.reportStatus()
 	l.protocol.advance()
 	for _, c := range l.conns {
 		c.flush()
@@ -189,6 +214,8 @@ func (l *link) tick() {
 			l.lose(c, errSilent)
 		}
 	}
+	l.client.health.tick()
+	l.logLonelyFailure()
 	l.protocol.handleTick()
 	l.step()
 }
@@ -205,6 +232,7 @@ func (l *link) adopt(c *conn) {
 		l.lose(l.current, errSilent)
 	}
 	l.current, l.conns, l.last, l.ticks = c, append(l.conns, c), c.target, 0
+	l.hasChoice, l.hasSearched = c.hasChoice, c.state != stateReady
 	l.connects++
 	if l.drive(c, c); c.monitor != nil {
 		l.drive(c.monitor, c)
@@ -245,7 +273,11 @@ func (l *link) receive(c *conn, items []zmtp.Item, err error) {
 		case message.has(0, "$zmesh.notice"):
 			if c.note(message); c.state == stateClosed {
 				l.lose(c, nil)
+			} else if c == l.current && c.state == stateReady {
+				l.hasSearched = false
 			}
+			// The next notice can be in the same batch.
+			l.reportStatus()
 		default:
 			if c.state == stateLeaving && c == l.current && isRefusalOfDrain(message) {
 				l.retire()

@@ -4,6 +4,7 @@ package zmesh
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"zmesh/internal/zmtp"
@@ -26,6 +27,11 @@ type operation struct {
 	// The queue of a push.
 	queue   string
 	retries bool
+	// Whether the last attempt of a request was sent behind an envelope.
+	hasEnvelope bool
+	// Whether the program has got a Pending, and whether it has called Wait.
+	isAsync   bool
+	isAwaited atomic.Bool
 	// The parts of an answer that has several messages, or nil.
 	parts *parts
 	// It runs under the lock, and can be nil.
@@ -68,6 +74,9 @@ func (l *lane) prepare(ctx context.Context, body Body, head ...string) *operatio
 
 func (op *operation) complete(err error) {
 	op.isDone, op.err, op.encoded = true, err, nil
+	if err != nil && op.isAsync {
+		op.lane.unread.note(op)
+	}
 	close(op.done)
 }
 
@@ -96,21 +105,28 @@ func (op *operation) abandon(cause error) {
 
 // explain says why the operation has not succeeded in time.
 func (op *operation) explain(cause error) error {
+	if cause != context.DeadlineExceeded {
+		return cause
+	}
+	l, trouble := op.lane, op.lane.trouble()
 	last, hasFailed := op.err.(*Error)
 	switch {
-	case cause != context.DeadlineExceeded:
-		return cause
-	case hasFailed && op.pause.isPausing():
-		return last.expired()
 	case hasFailed:
-		// An open attempt may take effect, which the earlier error would deny.
-		return newError(ErrTimeout,
-			"no answer in time after %s: %s", last.Code, last.Text).expired()
-	case op.queue != "" && op.lane.isConnected():
+		err := last.expired()
+		if !op.pause.isPausing() {
+			// An open attempt may take effect, which the earlier error would deny.
+			const text = "no answer in time after %s: %s"
+			err = newError(ErrTimeout, text, last.Code, last.Text).expired()
+		}
+		if trouble != "" {
+			err.Text += "; " + trouble
+		}
+		return err
+	case op.queue != "" && l.isConnected() && (trouble == "" || l.isFullAtNode(op.queue)):
 		const text = "%s has not acked the task in time: is the queue full? `zmesh queues` shows it"
-		return newError(ErrTimeout, text, op.lane.current.node).expired()
+		return newError(ErrTimeout, text, l.current.node).expired()
 	}
-	return op.lane.explain(cause)
+	return l.explain(cause)
 }
 
 func (op *operation) isPartlyAnswered() bool { return op.parts != nil && op.parts.bytes > 0 }

@@ -3,6 +3,7 @@
 package zmesh
 
 import (
+	"log"
 	"net"
 	"net/netip"
 	"os"
@@ -25,14 +26,18 @@ const (
 type Option func(*options)
 
 type options struct {
-	key, serverKey keySource
-	name           string
-	timeout        time.Duration
-	onEvent        func(Event)
+	key, serverKey        keySource
+	name                  string
+	timeout               time.Duration
+	publishBuffer         int
+	waitsForKeys          bool
+	onEvent               func(Event)
+	logger                *log.Logger
+	hasHandler, hasLogger bool
 }
 
 func defaultOptions() options {
-	o := options{timeout: DefaultTimeout, onEvent: logWarning}
+	o := options{timeout: DefaultTimeout}
 	// A node reads the same variable, which can list several keys.
 	o.key.file, _, _ = strings.Cut(os.Getenv("ZMESH_KEY"), ",")
 	o.serverKey.file = os.Getenv("ZMESH_SERVER_KEY")
@@ -79,10 +84,36 @@ func WithTimeout(timeout time.Duration) Option {
 }
 
 // WithEventHandler passes all events to a function, one at a time. The function must not call
-// [Client.Close], and misses events while 1024 are waiting. By default, the package log prints the
-// warnings. A nil handler discards them.
+// [Client.Close], and misses events while 1024 are waiting. It replaces the log, unless the client
+// also has [WithLogger]. A nil handler discards the events.
 func WithEventHandler(handler func(Event)) Option {
-	return func(o *options) { o.onEvent = handler }
+	return func(o *options) { o.onEvent, o.hasHandler = handler, true }
+}
+
+// WithLogger says where the client logs its warnings, its outages and their ends. Nil discards
+// them. The default is [log.Default], or nil with [WithEventHandler].
+func WithLogger(logger *log.Logger) Option {
+	return func(o *options) { o.logger, o.hasLogger = logger, true }
+}
+
+func (o *options) chosenLogger() *log.Logger {
+	if o.hasLogger || o.hasHandler {
+		return o.logger
+	}
+	return log.Default()
+}
+
+// WithPublishBuffer keeps [Client.PublishUnacked] from waiting. Messages that cannot be written at
+// once wait in order in a buffer of this size. One that does not fit fails with [ErrBusy].
+// The default is 0, for no buffer.
+func WithPublishBuffer(bytes int) Option {
+	return func(o *options) { o.publishBuffer = bytes }
+}
+
+// WithWaitForKeys lets running subscriptions, watchers and followers wait while the nodes refuse
+// the client's keys, as workers do. By default, their Next and Each then return [ErrWrongKey].
+func WithWaitForKeys() Option {
+	return func(o *options) { o.waitsForKeys = true }
 }
 
 // An address is a host with a port, or the path of a Unix socket.

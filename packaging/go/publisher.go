@@ -2,11 +2,15 @@
 
 package zmesh
 
-import "context"
+import (
+	"context"
 
-// PublishUnacked publishes like a PUB socket, which is the fastest way. It waits only for a
-// connection, and for room in its buffer. Call [Client.Flush] or [Client.Close] before the program
-// ends.
+	"zmesh/internal/zmtp"
+)
+
+// PublishUnacked publishes like a PUB socket, which is the fastest way. It waits while there is no
+// connection, or while the node reads too slowly, unless the client has [WithPublishBuffer]. Call
+// [Client.Flush] or [Client.Close] before the program ends.
 //
 // A node that dies can lose such messages, and a node drops them silently if the client lacks the
 // permission. They can overtake the messages of [Client.Publish], or be overtaken.
@@ -21,7 +25,9 @@ func (c *Client) PublishUnacked(ctx context.Context, topic string, body ...[]byt
 		return p.explain(err)
 	}
 	if !p.canSend() {
-		p.start()
+		if p.start(); p.buffer.limit > 0 {
+			return p.hold([]string{topic}, orEmpty(body))
+		}
 		if err := p.await(ctx, p.canSend); err != nil {
 			return err
 		}
@@ -47,26 +53,59 @@ func (c *Client) Flush(ctx context.Context) error {
 type publisher struct {
 	*link
 	isClosing bool
-	// The number of connections that have lost messages, and how many of them a flush has reported.
-	losses, reported int
-	lastLoss         *Error
+	buffer    publishBuffer
+	// The limits of the last node, for the messages in the buffer.
+	limits zmtp.Limits
+	// How often messages were lost, and how many of these losses a flush has reported.
+	losses, reportedLosses int
+	lastLoss               *Error
 }
 
-func newPublisher(client *Client) *publisher {
-	p := new(publisher)
+func newPublisher(client *Client, bufferBytes int) *publisher {
+	p := &publisher{buffer: publishBuffer{limit: bufferBytes}, limits: zmtp.Widest}
 	// The link outlasts the client's context, for its last messages.
 	p.link = newLink(context.Background(), client, "XPUB", p)
 	return p
 }
 
-// canSend waits until a leaving node has read its messages, so that new ones follow them.
-func (p *publisher) canSend() bool {
-	return p.current.hasRoom() && !p.isClosing &&
-		(len(p.conns) == 1 || p.ticks >= handoverTicks)
+func (p *publisher) canSend() bool { return p.canWrite() && !p.isClosing && p.buffer.len() == 0 }
+
+// canWrite waits until a leaving node has read its messages, so that new ones follow them.
+func (p *publisher) canWrite() bool {
+	return p.current.hasRoom() && (len(p.conns) == 1 || p.ticks >= handoverTicks)
+}
+
+// hold puts a message into the buffer.
+func (p *publisher) hold(head []string, body Body) error {
+	size := zmtp.Size(head, body)
+	if p.isClosing {
+		return ErrClosed
+	} else if err := p.refusal(); err != nil {
+		return err
+	} else if err := checkLimits(p.limits, size, len(head)+len(body)); err != nil {
+		return err
+	}
+	if !p.buffer.hasRoomFor(size) {
+		reason := p.trouble()
+		if reason == "" {
+			reason = "the node has yet to read the earlier messages"
+		}
+		const text = "the publish buffer of %d bytes has no room for %d more (%s): " +
+			"publish later, or raise WithPublishBuffer"
+		return newError(ErrBusy, text, p.buffer.limit, size, reason)
+	}
+	p.buffer.add(head, body)
+	return nil
 }
 
 func (p *publisher) confirm(ctx context.Context) error {
-	known, goals := p.reported, map[*conn]uint64{}
+	ctx, cancel := p.client.limit(ctx)
+	defer cancel()
+	known, buffered := p.reportedLosses, p.buffer.taken+uint64(p.buffer.len())
+	if err := p.await(ctx, func() bool { return p.buffer.taken >= buffered }); err != nil {
+		return err
+	}
+	goals := map[*conn]uint64{}
 	for _, c := range p.conns {
 		goals[c] = c.sent
 	}
@@ -79,19 +118,24 @@ func (p *publisher) confirm(ctx context.Context) error {
 		return len(goals) == 0
 	})
 	if err == nil && p.losses > known {
-		p.reported, err = p.losses, p.lastLoss
+		p.reportedLosses, err = p.losses, p.lastLoss
 	}
 	return err
 }
 
-func (p *publisher) close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), lingerTime)
-	defer cancel()
+func (p *publisher) close(ctx context.Context) error {
 	p.Lock()
 	defer p.Unlock()
 	defer p.end()
 	p.isClosing = true
-	return p.confirm(ctx)
+	err := p.confirm(ctx)
+	if failure, ok := err.(*Error); ok && p.buffer.len() > 0 {
+		lost := *failure
+		lost.Text = "the client has closed with " + counted(p.buffer.len(), "unacked message") +
+			" in its buffer: " + failure.Text
+		return &lost
+	}
+	return err
 }
 
 // handleMessage gets the node's subscriptions. After this one, the node still confirms messages for
@@ -108,9 +152,17 @@ func (p *publisher) handleLoss(c *conn, err *Error) {
 	}
 }
 
-func (*publisher) handleConnect(*conn) {}
-func (*publisher) handleRetire(*conn)  {}
-func (*publisher) handleTick()         {}
-func (*publisher) advance()            {}
-func (*publisher) needs(*conn) bool    { return false }
-func (*publisher) isFull() bool        { return false }
+func (p *publisher) handleConnect(c *conn) { p.limits = c.limits }
+
+func (p *publisher) advance() {
+	for p.buffer.len() > 0 && p.canWrite() {
+		if err := p.buffer.sendNext(p.current); err != nil {
+			p.losses, p.lastLoss = p.losses+1, err
+		}
+	}
+}
+
+func (*publisher) handleRetire(*conn) {}
+func (*publisher) handleTick()        {}
+func (*publisher) needs(*conn) bool   { return false }
+func (*publisher) isFull() bool       { return false }

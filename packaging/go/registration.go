@@ -24,7 +24,11 @@ type role struct {
 	credit              int
 	group               string
 	isService, isSticky bool
+	cancelsAtDeadline   bool
 }
+
+// name returns the service, the queue, or the first prefix of the group.
+func (r *role) name() string { return r.subjects[0][0] }
 
 type standing int
 
@@ -43,6 +47,10 @@ type registration struct {
 	// The credit that the node knows.
 	offered     int
 	ticksOfSync int
+	// The number of the message that has completed the first registration, and whether the program
+	// has been told of it.
+	firstOffer  uint64
+	isAnnounced bool
 	// The number of subjects that the node has confirmed for a group.
 	subscribed int
 	// How many jobs from this node wait or run.
@@ -63,8 +71,13 @@ type sentOutcome struct {
 
 func (r *registration) register(credit int) *Error {
 	terms := Text(strconv.Itoa(credit))
-	if r.isSticky {
+	switch {
+	case r.isSticky && r.conn.hasSerial:
+		terms = append(terms, []byte("serial"))
+	case r.isSticky:
 		terms = append(terms, []byte("sticky"))
+	case r.isService && r.conn.hasDeadlines:
+		terms = append(terms, []byte("deadlines"))
 	}
 	for _, subject := range r.subjects {
 		if err := r.conn.send(append([]string{r.join}, subject...), terms); err != nil {
@@ -72,7 +85,21 @@ func (r *registration) register(credit int) *Error {
 		}
 		r.standing, r.offered = registered, credit
 	}
+	if r.firstOffer == 0 {
+		r.firstOffer = r.conn.sent
+	}
 	return nil
+}
+
+// announce tells the program when the node has read the registration.
+func (r *registration) announce(client *Client) {
+	if r.isAnnounced || r.standing != registered || !r.conn.confirm(r.firstOffer) {
+		return
+	}
+	r.isAnnounced = true
+	for _, it := range r.subjects {
+		client.tell(Event{Kind: EventRegistered, Node: r.conn.node, Group: r.group, Prefix: it[0]})
+	}
 }
 
 // unregister asks for no more jobs, and for a receipt behind the last job.

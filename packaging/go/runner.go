@@ -33,38 +33,50 @@ func (c *Client) runWorker(ctx context.Context, role role, handler func(*job) (B
 	} else if ctx.Err() != nil {
 		return nil
 	}
+	c.workers.add(1)
+	defer c.workers.add(-1)
+	if c.working.Err() != nil && c.ctx.Err() == nil {
+		return nil
+	}
 	c.prepareForJobs()
 	jobs, cancelJobs := context.WithCancel(withoutCancel{ctx})
 	defer cancelJobs()
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	w := newWorker(jobs, c, role, handler, stop)
-	w.Lock()
-	w.start()
-	w.Unlock()
+	w.connect()
 	select {
 	case <-running.Done():
+	case <-c.working.Done():
+		stop()
 	case <-c.ctx.Done():
 	}
 
 	w.Lock()
 	defer w.Unlock()
-	defer w.end()
 	w.isStopping = true
 	w.step()
-	if w.until(c.ctx, w.hasFinished) != nil || running.Err() == nil {
+	if w.until(c.ctx, w.hasFinished) != nil || running.Err() == nil || w.isAborted {
 		w.err, w.isAborted = ErrClosed, true
 		cancelJobs()
-		w.until(context.Background(), func() bool { return w.running == w.expired })
+		// A job that still succeeds needs the connection for its ack.
+		w.until(c.patience, w.areHandlersDone)
 	}
-	// Any job that still waits, or arrives late, goes to another worker.
+	return w.leave()
+}
+
+// leave closes the connections when the nodes have the outcomes so far. The nodes then count all
+// other jobs as those of a lost worker.
+func (w *worker) leave() error {
 	w.isAborted = true
 	linger, cancel := context.WithTimeout(context.Background(), lingerTime)
 	defer cancel()
 	if w.until(linger, w.isConfirmed) != nil && w.err == nil {
-		return newError(ErrTimeout,
+		w.err = newError(ErrTimeout,
 			"no node has confirmed the end of the last jobs: check the nodes")
 	}
+	w.client.abortedJobs.Add(int64(len(w.running) - w.expired))
+	w.end()
 	return w.err
 }
 
@@ -73,23 +85,23 @@ func (c *Client) runWorker(ctx context.Context, role role, handler func(*job) (B
 func (c *Client) prepareForJobs() {
 	if len(c.addresses) == 1 {
 		for _, lane := range []*lane{c.calls, c.acks, c.gets} {
-			lane.Lock()
-			lane.start()
-			lane.Unlock()
+			lane.connect()
 		}
 	}
 }
 
 // hasFinished reports whether a stopping worker has no job, and will get none. A job beyond its
-// time limit may hang for ever, and so do the jobs that wait for its runner.
+// time limit may hang for ever, and so do the jobs that wait for its runner or its topic.
 func (w *worker) hasFinished() bool {
 	for _, r := range w.registrations {
 		if !r.hasLeft() {
 			return false
 		}
 	}
-	return w.running == w.expired && (w.waiting.len() == 0 || w.expired == w.credit)
+	return w.areHandlersDone() && (w.waiting.len() == 0 || w.expired == w.credit)
 }
+
+func (w *worker) areHandlersDone() bool { return len(w.running) == w.expired }
 
 // isConfirmed reports whether the nodes have read all outcomes. Repeated acks do not wait for a
 // node to return.
@@ -116,7 +128,8 @@ func (w *worker) wakeRunner() {
 		r.wakeup.Signal()
 	case r.count < w.credit:
 		r.count, r.isWaking = r.count+1, true
-		w.client.spawn(w.runJobs)
+		w.client.runners.add(1)
+		go w.runJobs()
 	}
 }
 
@@ -128,10 +141,13 @@ func (w *worker) runJobs() {
 		w.runners.count--
 		w.wakeRunner()
 		w.Unlock()
+		w.client.runners.add(-1)
 	}()
 	for w.runners.isWaking = false; !w.hasEnded; {
 		if w.canBegin() {
-			w.runJob(w.beginJob())
+			if j := w.beginJob(); j != nil {
+				w.runJob(j)
+			}
 			continue
 		}
 		w.runners.idle++
@@ -145,19 +161,43 @@ func (w *worker) runJob(j *job) {
 	w.wakeRunner()
 	w.Unlock()
 	var result outcome
-	hasReturned := false
+	hasReturned, isCutShort := false, false
 	defer func() {
 		if cause := recover(); !hasReturned {
 			err := fmt.Errorf("the handler has panicked: %v", cause)
-			w.client.warn(newError(ErrFailed, "%s: %v\n%s", w.subjects[0][0], err, debug.Stack()))
-			result = w.outcome(nil, err)
+			w.client.warn(newError(ErrFailed, "%s: %v\n%s", w.title(j), err, debug.Stack()))
+			if result = w.outcome(nil, err); w.isGivenUp(j) {
+				result = expiredOutcome
+			}
 		}
 		w.Lock()
-		w.finishJob(j, result)
+		if isCutShort {
+			w.abortJob(j)
+		} else {
+			w.finishJob(j, result)
+		}
 	}()
 	reply, err := w.handler(j)
-	if err != nil && !errors.As(err, new(*TaskError)) {
-		w.client.warn(fmt.Errorf("zmesh: the handler of %s has failed: %w", w.subjects[0][0], err))
+	switch {
+	case err == nil:
+		result = w.outcome(reply, nil)
+	case w.client.ctx.Err() != nil:
+		// The handler's own context would not tell, because Close ends its operations earlier.
+		isCutShort = true
+	case w.isGivenUp(j):
+		result = expiredOutcome
+	default:
+		if result = w.outcome(nil, err); !errors.As(err, new(*TaskError)) {
+			w.client.warn(fmt.Errorf("zmesh: the handler of %s has failed: %w", w.title(j), err))
+		}
 	}
-	result, hasReturned = w.outcome(reply, err), true
+	hasReturned = true
+}
+
+// title names a job in a warning.
+func (w *worker) title(j *job) string {
+	if w.isService {
+		return w.name()
+	}
+	return fmt.Sprintf("%s (task %s)", w.name(), unmarked(j.firstID))
 }

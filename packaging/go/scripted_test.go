@@ -198,8 +198,32 @@ func TestAStopDoesNotWaitForAJobBeyondItsTimeLimit(t *testing.T) {
 	is(t, receive(t, result), nil)
 }
 
-func TestAStickyConsumerSaysSo(t *testing.T) {
+func TestAStickyConsumerKeepsTheOrderAtANodeWithoutSerial(t *testing.T) {
 	client, accept := scripted(t)
-	go client.WorkGroup(ctx, zmesh.Group{Name: "g", Prefixes: []string{"a"}, Sticky: true}, 2, nil)
-	accept().expect("$zmesh.subscribe a g 2 sticky")
+	group := zmesh.Group{Name: "g", Prefixes: []string{"a"}, Sticky: true}
+	release := make(chan error, 1)
+	defer close(release)
+	go client.WorkGroup(ctx, group, 3, func(_ context.Context, task zmesh.Task) error {
+		if task.Body.String() == "hold" {
+			return <-release
+		}
+		return nil
+	})
+	node := accept()
+	node.expect("$zmesh.subscribe a g 3 sticky")
+	node.send("1", "a.busy", "hold")
+	node.send("2", "a.busy", "later")
+	node.send("3", "a.other", "other")
+	node.expect("$zmesh.done 3")
+	release <- nil
+	node.expect("$zmesh.done 1")
+	node.expect("$zmesh.done 2")
+}
+
+func TestTheWarningOfAFailedHandlerNamesItsTask(t *testing.T) {
+	option, warnings := events(zmesh.EventWarning)
+	client, accept := scripted(t, option)
+	work(client)
+	accept().send("17.1", "fail")
+	contains(t, receive(t, warnings), "q (task 17) has failed: why")
 }

@@ -45,6 +45,8 @@ func (l *link) search() {
 		} else if !l.isConnected() && l.ctx.Err() == nil {
 			refusals = l.fail(failures, refusals)
 		}
+		l.hasSearched = l.wantsNode()
+		l.reportStatus()
 		switch {
 		case !l.wantsNode():
 		case l.isConnected():
@@ -84,8 +86,8 @@ func (l *link) fail(failures []*Error, refusals int) int {
 	} else {
 		failure = refused[0]
 	}
-	if (l.failure == nil || !l.failure.Is(failure)) && !l.hasConnectedRival() {
-		l.client.warn(failure)
+	if !l.hasConnectedRival() {
+		l.client.health.tellFailure(failure)
 	}
 	l.failure = failure
 	l.step()

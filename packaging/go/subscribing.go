@@ -5,7 +5,6 @@ package zmesh
 import (
 	"context"
 	"net"
-	"strings"
 	"time"
 )
 
@@ -21,24 +20,27 @@ const (
 func subscribeTo(prefix string) []string     { return []string{"\x01" + prefix} }
 func unsubscribeFrom(prefix string) []string { return []string{"\x00" + prefix} }
 
-// isSystem recognizes the topics of a node itself. Other nodes never learn of their subscriptions.
-func isSystem(prefix string) bool { return strings.HasPrefix(prefix, "$zmesh.") }
-
-func (c *Client) subscribe(ctx context.Context, prefix string, isWatcher bool) (*inbox, error) {
-	if len(prefix) > maxPrefixBytes {
-		return nil, newError(ErrBadRequest, "a prefix has at most 4096 bytes, not %d", len(prefix))
+func (c *Client) subscribe(ctx context.Context, prefixes []string, isWatcher bool) (*inbox, error) {
+	if len(prefixes) == 0 {
+		return nil, newError(ErrBadRequest, `a subscription needs a prefix: "" matches all topics`)
+	}
+	for _, prefix := range prefixes {
+		if len(prefix) > maxPrefixBytes {
+			const text = "a prefix has at most 4096 bytes, not %d"
+			return nil, newError(ErrBadRequest, text, len(prefix))
+		}
 	}
 	ctx, cancel := c.limit(ctx)
 	defer cancel()
-	if links := c.countNodes(ctx); links > 1 && !isSystem(prefix) {
-		in := c.newInbox(prefix, "$zmesh.client."+c.name+"."+c.newID(), isWatcher)
+	if links := c.countNodes(ctx); links > 1 && !claimsOf(prefixes).areAllSystem() {
+		in := c.newInbox(prefixes, "$zmesh.client."+c.name+"."+c.newID(), isWatcher)
 		err := in.open(ctx, "SUB", links)
 		// A program that lists one address needs no permission for a name.
 		if err == nil || !in.isNameDenied || len(c.addresses) > 1 {
 			return in, err
 		}
 	}
-	in := c.newInbox(prefix, "", isWatcher)
+	in := c.newInbox(prefixes, "", isWatcher)
 	return in, in.open(ctx, "SUB", 1)
 }
 
@@ -54,8 +56,8 @@ func (c *Client) countNodes(ctx context.Context) int {
 	return clamp(len(hosts), 1, maxHosts)
 }
 
-func (c *Client) newInbox(prefix, name string, isWatcher bool) *inbox {
-	in := &inbox{client: c, prefix: prefix, name: name}
+func (c *Client) newInbox(prefixes []string, name string, isWatcher bool) *inbox {
+	in := &inbox{client: c, prefixes: distinct(prefixes), claims: claimsOf(prefixes), name: name}
 	var topics []string
 	if name != "" {
 		topics = append(topics, name, "$zmesh.term")
@@ -64,12 +66,14 @@ func (c *Client) newInbox(prefix, name string, isWatcher bool) *inbox {
 		topics = append(topics, "$zmesh.current")
 		in.reconciler = newReconciler(name != "", in.add)
 	}
-	topics = append(topics, "$zmesh.denied", "$zmesh.ready", "$zmesh.dropped", prefix)
+	topics = append(topics, "$zmesh.denied", "$zmesh.ready", "$zmesh.dropped")
+	for _, it := range in.claims {
+		if topics = append(topics, it.prefix); !isSystem(it.prefix) {
+			in.permitted = it.prefix
+		}
+	}
 	for _, topic := range topics {
 		in.greeting = append(in.greeting, subscribeTo(topic))
-	}
-	if !isSystem(prefix) {
-		in.permitted = prefix
 	}
 	return in
 }
@@ -107,7 +111,7 @@ func (in *inbox) addFeeds(socketType string, count int) {
 	for i := 0; i < count; i++ {
 		f := &feed{inbox: in, parting: map[*conn]bool{}}
 		f.link = newLink(in.client.ctx, in.client, socketType, f)
-		f.guard = &in.guard
+		f.guard, f.waitsForKeys = &in.guard, in.client.waitsForKeys
 		if all := in.client.addresses; count > 1 {
 			f.dialer.addresses = []address{all[i%len(all)]}
 			// A node answers this property with its instance.

@@ -17,7 +17,13 @@ type Subscription struct{ inbox *inbox }
 // without loss, unless the program has read nothing for 30 s. After a crash, the messages of the
 // last 0.1 s can arrive twice, plus up to 400 KiB of earlier messages.
 func (c *Client) Subscribe(ctx context.Context, prefix string) (*Subscription, error) {
-	in, err := c.subscribe(ctx, prefix, false)
+	return c.SubscribeMany(ctx, prefix)
+}
+
+// SubscribeMany is like [Client.Subscribe] for one or more prefixes. It keeps each publisher's
+// order across them, and a message that matches several of them arrives once.
+func (c *Client) SubscribeMany(ctx context.Context, prefixes ...string) (*Subscription, error) {
+	in, err := c.subscribe(ctx, prefixes, false)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +38,8 @@ func (c *Client) SubscribeGroup(ctx context.Context, group Group) (*Subscription
 			"a consumer without acks has one prefix, and is not sticky: use WorkGroup")
 	}
 	prefix := group.Prefixes[0]
-	in := &inbox{client: c, prefix: prefix, isConsumer: true}
+	in := &inbox{client: c, prefixes: []string{prefix}, group: group.Name, isConsumer: true}
+	in.claims = claimsOf(in.prefixes)
 	in.greeting = [][]string{{"$zmesh.subscribe", prefix, group.Name}}
 	in.farewell = [][]string{{"$zmesh.unsubscribe", prefix, group.Name}, {"$zmesh.sync", "1"}}
 	if err := in.open(ctx, "DEALER", 1); err != nil {
@@ -42,14 +49,15 @@ func (c *Client) SubscribeGroup(ctx context.Context, group Group) (*Subscription
 }
 
 // Next waits for the next message. If the context ends first, no message is lost. Next returns
-// [ErrClosed] after Close, and at the end of a drain.
+// [ErrClosed] after Close, and at the end of a drain. It returns [ErrWrongKey] while the nodes
+// refuse the keys, unless the client has [WithWaitForKeys].
 func (s *Subscription) Next(ctx context.Context) (Message, error) {
 	change, err := s.inbox.next(ctx)
 	return Message{change.Topic, change.Value}, err
 }
 
 // Each calls the handler for one message after another. It returns the first error of the handler
-// or of Next, but nil when the subscription is closed or drained.
+// or of Next, such as that of the context, but nil when the subscription is closed or drained.
 func (s *Subscription) Each(ctx context.Context, handler func(Message) error) error {
 	return each(ctx, s.Next, handler)
 }
@@ -59,6 +67,14 @@ func (s *Subscription) Dropped() uint64 {
 	s.inbox.Lock()
 	defer s.inbox.Unlock()
 	return s.inbox.dropped
+}
+
+// Gaps returns how often the subscription was without a connection, and may have missed messages.
+// The count grows just before each [EventGap].
+func (s *Subscription) Gaps() uint64 {
+	s.inbox.Lock()
+	defer s.inbox.Unlock()
+	return s.inbox.gaps
 }
 
 // Drain unsubscribes, and returns at once. Next still returns the messages that were delivered or
@@ -94,7 +110,7 @@ type Watcher struct{ inbox *inbox }
 // Watch is like [Client.Subscribe] for a program that keeps a copy of last values. After a
 // reconnect, the watcher returns the changes that it has missed, also deletions.
 func (c *Client) Watch(ctx context.Context, prefix string) (*Watcher, error) {
-	in, err := c.subscribe(ctx, prefix, true)
+	in, err := c.subscribe(ctx, []string{prefix}, true)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-// A lock with waits that a context can end, and a queue.
+// A lock with waits that a context can end, a counter with such waits, and a queue.
 
 package zmesh
 
@@ -43,6 +43,25 @@ func (g *guard) broadcast() {
 		close(g.changed)
 		g.changed = nil
 	}
+}
+
+// A tally is a wait group whose wait a context can end.
+type tally struct {
+	guard
+	count int
+}
+
+func (t *tally) add(count int) {
+	t.Lock()
+	defer t.Unlock()
+	t.count += count
+	t.broadcast()
+}
+
+func (t *tally) waitForNone(ctx context.Context) error {
+	t.Lock()
+	defer t.Unlock()
+	return t.until(ctx, func() bool { return t.count == 0 })
 }
 
 // A fifo is a queue that reuses its memory.

@@ -19,14 +19,15 @@ const (
 )
 
 // A RequestHandler returns the reply to a request. An error or a panic gives the caller
-// [ErrFailed], with the text of the error.
+// [ErrFailed], with the text of the error. [Deadline] says how long the caller waits.
 type RequestHandler func(ctx context.Context, request Body) (Body, error)
 
 // A TaskHandler does a task, and can take any time. Nil acks the task. An error or a panic fails
 // the attempt: see also [Reject] and [RetryAfter].
 //
 // The context has the values of the worker's context, but does not end with it. It is cancelled at
-// the time-limit of the queue, and by [Client.Close].
+// the time-limit of the queue, by [Client.Close], and at the end of the grace period of
+// [Client.Shutdown].
 type TaskHandler func(ctx context.Context, task Task) error
 
 // A Task is a task of a queue, or a message of a group.
@@ -44,17 +45,48 @@ type Task struct {
 type Group struct {
 	Name     string
 	Prefixes []string
-	// Sticky gives all messages of a topic to the same consumer, in order.
+	// Sticky gives all messages of a topic to the same consumer, which runs them one at a time and
+	// in order. Different topics run side by side.
 	Sticky bool
+}
+
+// ServeOptions are the options of a service's worker.
+type ServeOptions struct {
+	// Concurrency is the most handlers that run at a time. The default is 1.
+	Concurrency int
+	// CancelAtDeadline gives the context of each handler the [Deadline] of its request. A handler
+	// that fails after it counts as a timeout, and not as a failure.
+	CancelAtDeadline bool
 }
 
 // Serve answers the requests of a service, with up to concurrency handlers at a time. It runs and
 // stops like [Client.Work].
+//
+// A request is not begun after its [Deadline], but a running handler can finish. The contexts of
+// the handlers have no deadline. They are cancelled if all handlers are busy, and each is 10 s past
+// the deadline of the service.
 func (c *Client) Serve(
 	ctx context.Context, service string, concurrency int, handler RequestHandler,
 ) error {
+	return c.serve(ctx, service, ServeOptions{Concurrency: concurrency}, handler)
+}
+
+// ServeWith is like [Client.Serve], with options.
+func (c *Client) ServeWith(
+	ctx context.Context, service string, options ServeOptions, handler RequestHandler,
+) error {
+	if options.Concurrency == 0 {
+		options.Concurrency = 1
+	}
+	return c.serve(ctx, service, options, handler)
+}
+
+func (c *Client) serve(
+	ctx context.Context, service string, options ServeOptions, handler RequestHandler,
+) error {
 	role := role{join: "$zmesh.serve", leave: "$zmesh.unserve", subjects: [][]string{{service}}}
-	role.isService, role.credit = true, concurrency
+	role.isService, role.credit = true, options.Concurrency
+	role.cancelsAtDeadline = options.CancelAtDeadline
 	return c.runWorker(ctx, role, func(j *job) (Body, error) { return handler(j.ctx, j.body) })
 }
 
@@ -64,7 +96,8 @@ func (c *Client) Serve(
 // When the context ends, Work asks for no more tasks. It finishes those that it has or that are on
 // their way, and returns nil when a node has their acks. It returns an error if a node refuses the
 // worker, if no node takes the acks within 10 s, or if the client is closed. It does not wait for
-// a handler that has exceeded the time-limit of its queue.
+// a handler that has exceeded the time-limit of its queue. [Client.Shutdown] stops it in the same
+// way, with a limit.
 func (c *Client) Work(
 	ctx context.Context, queue string, concurrency int, handler TaskHandler,
 ) error {

@@ -5,6 +5,7 @@ package zmesh
 import (
 	"context"
 	"strings"
+	"time"
 )
 
 // The waiting jobs at which a worker that has more than its credit stops reading.
@@ -12,19 +13,27 @@ const maxWaitingBytes = 16 << 20
 
 // A job is one run of a task or request.
 type job struct {
-	// The handler reads these three without the lock.
+	// The handler reads these four without the lock.
 	firstID string
 	body    Body
 	ctx     context.Context
+	request requestContext
 
 	// The id with the latest redelivery mark, and the connection that has brought it.
 	id   string
 	conn *conn
 	// The registration whose credit the job uses.
 	source *registration
-	// It is set when a task begins.
-	cancel    context.CancelFunc
-	isExpired bool
+	// It is set when a task begins, or a request that is cancelled at its deadline.
+	cancel context.CancelFunc
+	// The position among the running jobs.
+	slot int
+	// It is set only in a sticky group.
+	topic string
+	// When the handler of a request counts as hung, or zero.
+	hungAt time.Time
+	// Whether a task has exceeded its time limit, or a request its deadline.
+	isExpired, hasOverrun bool
 }
 
 type worker struct {
@@ -34,20 +43,29 @@ type worker struct {
 	jobCtx  context.Context
 	stop    context.CancelFunc
 	runners runners
+	// The context of new requests. It is replaced when it has freed hung handlers.
+	requestCtx     context.Context
+	cancelRequests context.CancelFunc
+	overruns       overruns
 
 	// Invariant: each connection of the link has a registration.
 	registrations map[*conn]*registration
-	waiting       fifo[*job]
-	waitingBytes  int
-	// The running jobs, and those of them that have exceeded their time limit.
-	running, expired int
+	// The jobs that wait for a runner, those that wait for their topic, and the memory of both.
+	waiting      fifo[*job]
+	topics       busyTopics
+	waitingBytes int
+	// The running jobs, and how many of them have exceeded their time limit.
+	running []*job
+	expired int
 	// The waiting and running tasks within their time limit, by their ids without a mark.
 	tasks map[string]*job
 	// Outcomes that wait for a connection. A lost node has already read the repeats.
 	unsent, repeats []outcome
 	slab            slab
 
-	hasHadJob, isStopping, isAborted bool
+	hasHadJob, isStopping bool
+	// An aborted worker begins no job.
+	isAborted bool
 	// Why the worker cannot go on.
 	err error
 	// The last refusal, which is not reported again.
@@ -60,6 +78,8 @@ func newWorker(
 ) *worker {
 	w := &worker{role: role, handler: handler, jobCtx: jobCtx, stop: stop}
 	w.registrations, w.tasks = map[*conn]*registration{}, map[string]*job{}
+	w.topics.later = map[string][]*job{}
+	w.requestCtx, w.cancelRequests = context.WithCancel(jobCtx)
 	// The link outlasts the client's context, for the last outcomes.
 	w.link = newLink(context.Background(), client, "DEALER", w)
 	w.runners.wakeup.L = w.guard
@@ -92,8 +112,10 @@ func (w *worker) handleMessage(c *conn, message Body) {
 }
 
 func (w *worker) accept(source *registration, id string, body Body) {
-	j := &job{firstID: id, ctx: w.jobCtx, id: id, conn: source.conn, source: source}
-	if !w.isService {
+	j := &job{firstID: id, id: id, conn: source.conn, source: source}
+	if w.isService && source.conn.hasDeadlines {
+		j.readDeadlines()
+	} else if !w.isService {
 		key := unmarked(id)
 		if held := w.tasks[key]; held != nil {
 			// The task is redelivered while its job runs here. That job ends the new delivery.
@@ -110,9 +132,27 @@ func (w *worker) accept(source *registration, id string, body Body) {
 	}
 	j.body, w.hasHadJob = w.slab.clone(body), true
 	source.open++
-	w.waiting.push(j)
 	w.waitingBytes += j.memory()
+	if w.isSticky {
+		j.topic = topicOf(body)
+	}
+	if !w.isSticky || w.topics.admit(j) {
+		w.waiting.push(j)
+	}
 }
+
+// releaseTopic lets the next message of a job's topic begin.
+func (w *worker) releaseTopic(j *job) {
+	if !w.isSticky {
+		return
+	}
+	if next := w.topics.release(j); next != nil {
+		w.waiting.push(next)
+	}
+}
+
+// jobs counts those that wait or run.
+func (w *worker) jobs() int { return w.waiting.len() + w.topics.held + len(w.running) }
 
 func (j *job) memory() int { return len(j.firstID) + j.body.memory() }
 
@@ -123,7 +163,7 @@ func (w *worker) expire(id string) {
 		j.isExpired = true
 		w.expired++
 		const text = "the task %s of %s has exceeded the time-limit of its queue"
-		w.client.warn(newError(ErrTimeout, text, id, w.subjects[0][0]))
+		w.client.warn(newError(ErrTimeout, text, id, w.name()))
 	}
 }
 
@@ -140,28 +180,59 @@ func (w *worker) handleError(err *Error) {
 	}
 }
 
+// beginJob returns nil for a request whose deadline has passed.
 func (w *worker) beginJob() *job {
 	if w.isFull() {
 		w.broadcast()
 	}
 	j := w.waiting.pop()
 	w.waitingBytes -= j.memory()
-	if w.running++; !w.isService {
-		j.ctx, j.cancel = context.WithCancel(j.ctx)
+	if j.isOverdue() {
+		w.skip(j)
+		w.step()
+		return nil
+	}
+	j.slot, w.running = len(w.running), append(w.running, j)
+	if w.isService {
+		w.beginRequest(j)
+	} else {
+		j.ctx, j.cancel = context.WithCancel(w.jobCtx)
 	}
 	return j
 }
 
-func (w *worker) finishJob(j *job, result outcome) {
-	if w.running--; j.isExpired {
+// removeJob forgets a job whose handler has returned.
+func (w *worker) removeJob(j *job) {
+	last := len(w.running) - 1
+	moved := w.running[last]
+	w.running[j.slot], moved.slot = moved, j.slot
+	w.running[last], w.running = nil, w.running[:last]
+	if j.source.open--; j.isExpired {
 		w.expired--
 	}
-	j.source.open--
-	if !w.isService {
-		if j.cancel(); w.tasks[unmarked(j.id)] == j {
-			delete(w.tasks, unmarked(j.id))
-		}
+	if j.cancel != nil {
+		j.cancel()
 	}
+	if w.isService {
+		w.countOverrun(j)
+		w.warnOfOverruns()
+	} else if w.tasks[unmarked(j.id)] == j {
+		delete(w.tasks, unmarked(j.id))
+	}
+	w.releaseTopic(j)
+}
+
+// abortJob reports nothing, because the handler is not at fault.
+func (w *worker) abortJob(j *job) {
+	if w.isAborted = true; !j.isExpired && !w.hasEnded {
+		w.client.abortedJobs.Add(1)
+	}
+	w.removeJob(j)
+	w.step()
+}
+
+func (w *worker) finishJob(j *job, result outcome) {
+	w.removeJob(j)
 	result.id = j.id
 	r := w.registrations[j.conn]
 	if r != nil {
@@ -174,7 +245,7 @@ func (w *worker) finishJob(j *job, result outcome) {
 	switch {
 	case w.isStopping || j.conn != w.current || r.offered < w.credit || r != j.source:
 		w.step()
-	case w.running+w.waiting.len() == 0:
+	case w.jobs() == 0:
 		j.conn.flushNow()
 	default:
 		j.conn.flush()
@@ -192,7 +263,7 @@ func (w *worker) report(r *registration, result outcome) {
 func (w *worker) freeCredit(current *registration) int {
 	if w.isService {
 		// A service without a worker would fail its requests.
-		return clamp(w.credit-(w.waiting.len()+w.running-current.open), 1, w.credit)
+		return clamp(w.credit-(w.jobs()-current.open), 1, w.credit)
 	}
 	free := w.credit
 	for _, r := range w.registrations {
@@ -206,7 +277,7 @@ func (w *worker) freeCredit(current *registration) int {
 // offer registers at the current node. For tasks, this also says that the worker has room, so a
 // full worker sends nothing.
 func (w *worker) offer(r *registration) {
-	hasRoom := w.waiting.len()+w.running < w.credit
+	hasRoom := w.jobs() < w.credit
 	// A group without consumers ends, so even a full consumer joins once its former node has gone.
 	isMissed := w.group != "" && r.standing == unregistered && len(w.conns) == 1
 	if !w.isStopping && (hasRoom || isMissed || w.isService) {
@@ -216,12 +287,13 @@ func (w *worker) offer(r *registration) {
 	}
 }
 
-// reportProgress keeps the running tasks. At a new node, a report claims its task.
+// reportProgress keeps the running tasks. At a new node, a report claims its task. It also keeps
+// the messages that wait for their topic, which would otherwise move to another consumer.
 func (w *worker) reportProgress(c *conn) {
 	for _, j := range w.tasks {
 		own := w.registrations[j.conn]
 		isClaim := c == w.current && (own == nil || own.isCutOff)
-		if j.cancel != nil && (j.conn == c || isClaim) {
+		if j.cancel != nil && isClaim || j.conn == c && (j.cancel != nil || w.isSticky) {
 			c.command("$zmesh.working", j.id)
 		}
 	}
@@ -233,6 +305,9 @@ func (w *worker) handleConnect(c *conn) {
 }
 
 func (w *worker) handleTick() {
+	if w.isService && !w.isAborted {
+		w.checkDeadlines()
+	}
 	for c, r := range w.registrations {
 		if r.tick(); !c.hasRoom() {
 			continue
@@ -262,13 +337,20 @@ func (w *worker) handleLoss(c *conn, _ *Error) {
 	w.repeatAcks(w.registrations[c])
 	delete(w.registrations, c)
 	// The mesh gives the jobs that have not begun to other workers.
-	w.waiting.retain(func(j *job) bool {
+	keeps := func(j *job) bool {
 		if j.conn == c {
 			delete(w.tasks, unmarked(j.id))
 			w.waitingBytes -= j.memory()
 			j.source.open--
 		}
 		return j.conn != c
+	}
+	w.topics.retain(keeps)
+	w.waiting.retain(func(j *job) bool {
+		if j.conn == c {
+			w.releaseTopic(j)
+		}
+		return keeps(j)
 	})
 }
 
@@ -289,6 +371,7 @@ func (w *worker) advance() {
 	if r.offered < w.credit && r.offered < w.freeCredit(r) {
 		w.offer(r)
 	}
+	r.announce(w.client)
 }
 
 func (w *worker) needs(c *conn) bool {
@@ -298,5 +381,6 @@ func (w *worker) needs(c *conn) bool {
 
 // isFull is needed for requests to all workers, which no credit limits.
 func (w *worker) isFull() bool {
-	return w.waiting.len() > w.credit*len(w.subjects) && w.waitingBytes >= maxWaitingBytes
+	waiting := w.waiting.len() + w.topics.held
+	return waiting > w.credit*len(w.subjects) && w.waitingBytes >= maxWaitingBytes
 }

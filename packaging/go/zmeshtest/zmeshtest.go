@@ -9,45 +9,46 @@
 package zmeshtest
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"zmesh"
 )
 
-// A node is killed if it is not ready after this time.
-const startTime = time.Minute
-
 // A Mesh is the nodes of one test. They use free ports of 127.0.0.1, so tests can run in parallel.
 type Mesh struct {
 	Nodes []*Node
-	t     testing.TB
+	// ServerKey is the file of the public key with [Options.Init], and empty otherwise.
+	ServerKey string
+
+	t testing.TB
 }
 
-// A Node is a running zmesh process.
-type Node struct {
-	// Address is the HOST:PORT for clients and HTTP.
-	Address string
-	// Process takes signals, such as SIGSTOP for a node that hangs.
-	Process *os.Process
-
-	gossip string
-	stdin  io.Closer
-	ended  chan struct{}
+// Options make a mesh more like a real one.
+type Options struct {
+	// Disks gives each node a temporary data-dir, which outlasts [Node.Restart].
+	Disks bool
+	// Init gives the nodes disks and the other settings that `zmesh init` writes: a key, retries
+	// of failed tasks, and min-copies = 2 for three or more nodes. It excludes the flag --config.
+	Init bool
 }
 
 // Start returns when so many nodes are ready. Each gets these flags of `zmesh node`, such as
 // "--config=rules.toml". If the test fails, it shows their logs.
 func Start(t testing.TB, nodes int, flags ...string) *Mesh {
+	t.Helper()
+	return StartWith(t, nodes, Options{}, flags...)
+}
+
+// StartWith is like [Start], with options.
+func StartWith(t testing.TB, nodes int, options Options, flags ...string) *Mesh {
 	t.Helper()
 	if nodes < 1 {
 		t.Fatalf("zmeshtest: a mesh needs at least one node, not %d", nodes)
@@ -56,13 +57,69 @@ func Start(t testing.TB, nodes int, flags ...string) *Mesh {
 	cluster := make([]byte, 8)
 	_, err := rand.Read(cluster)
 	check(t, err)
-	m := &Mesh{t: t}
-	flags = append([]string{fmt.Sprintf("--cluster=test-%x", cluster)}, flags...)
+	m, folder := &Mesh{t: t}, t.TempDir()
+	shared := append([]string{fmt.Sprintf("--cluster=test-%x", cluster)}, flags...)
+	if options.Init {
+		if hasFlag(flags, "--config") {
+			t.Fatalf("zmeshtest: with Init, the nodes have a file already: use other flags")
+		}
+		shared = append(shared, "--config="+initialize(t, filepath.Join(folder, "mesh"), nodes))
+		m.ServerKey = filepath.Join(folder, "mesh", "mesh.key")
+	}
 	for number := 1; number <= nodes; number++ {
-		node := startNode(t, fmt.Sprint("node", number), flags)
-		m.Nodes, flags = append(m.Nodes, node), append(flags, "--seed="+node.gossip)
+		name := fmt.Sprint("node", number)
+		own := []string{"--name=" + name}
+		if options.Init || options.Disks {
+			own = append(own, "--data-dir="+filepath.Join(folder, name))
+		}
+		m.add(newNode(t, name, folder, append(own, shared...)))
 	}
 	return m
+}
+
+func (m *Mesh) add(node *Node) {
+	m.t.Helper()
+	for _, earlier := range m.Nodes {
+		node.flags = append(node.flags, "--seed="+earlier.addresses["gossip"])
+	}
+	node.start("--port=0")
+	node.Address = node.addresses["client"]
+	// After a restart, a node must find the later ones, too.
+	for _, earlier := range m.Nodes {
+		earlier.flags = append(earlier.flags, "--seed="+node.addresses["gossip"])
+	}
+	m.Nodes = append(m.Nodes, node)
+}
+
+// The settings of `zmesh init` that describe its hosts. Flags replace them.
+var ofHosts = regexp.MustCompile(`(?m)^(bind|port|advertise|seed|data-dir) = .*\n`)
+
+// initialize runs `zmesh init`, which refuses loopback addresses. It returns a file for all nodes.
+func initialize(t testing.TB, folder string, nodes int) string {
+	t.Helper()
+	command := Command("init", "--out="+folder)
+	for number := 1; number <= nodes; number++ {
+		command.Args = append(command.Args, fmt.Sprintf("node%d.invalid", number))
+	}
+	if output, err := command.CombinedOutput(); command.Process == nil {
+		t.Fatalf(missingProgram, err)
+	} else if err != nil {
+		t.Fatalf("zmeshtest: `zmesh init` has failed: %s", output)
+	}
+	file := filepath.Join(folder, "node1.invalid.toml")
+	settings, err := os.ReadFile(file)
+	check(t, err)
+	check(t, os.WriteFile(file, ofHosts.ReplaceAll(settings, nil), 0o600))
+	return file
+}
+
+func hasFlag(flags []string, name string) bool {
+	for _, flag := range flags {
+		if flag == name || strings.HasPrefix(flag, name+"=") {
+			return true
+		}
+	}
+	return false
 }
 
 // Addresses lists all nodes, for [zmesh.Connect] or the variable ZMESH_NODE.
@@ -80,7 +137,7 @@ func (m *Mesh) Client(options ...zmesh.Option) *zmesh.Client {
 	m.t.Helper()
 	defaults := []zmesh.Option{
 		zmesh.WithKeyFile(""),
-		zmesh.WithServerKeyFile(""),
+		zmesh.WithServerKeyFile(m.ServerKey),
 		zmesh.WithEventHandler(func(event zmesh.Event) { m.t.Log(event) }),
 	}
 	options = append(defaults, options...)
@@ -88,18 +145,6 @@ func (m *Mesh) Client(options ...zmesh.Option) *zmesh.Client {
 	check(m.t, err)
 	m.t.Cleanup(func() { client.Close() })
 	return client
-}
-
-// Stop lets the node hand its data over, as in a deployment, and waits for its end.
-func (n *Node) Stop() {
-	n.stdin.Close()
-	<-n.ended
-}
-
-// Kill ends the node at once, as in a crash.
-func (n *Node) Kill() {
-	n.Process.Kill()
-	<-n.ended
 }
 
 // Command returns a command of the zmesh program, such as `zmesh key NAME`. It gets none of the
@@ -117,41 +162,6 @@ func Command(arguments ...string) *exec.Cmd {
 		}
 	}
 	return command
-}
-
-func startNode(t testing.TB, name string, flags []string) *Node {
-	t.Helper()
-	// With --stop-with-stdin, the node also ends if the test's process is killed.
-	command := Command("node", "--name="+name, "--bind=127.0.0.1", "--port=0", "--stop-with-stdin")
-	log, err := os.Create(filepath.Join(t.TempDir(), name+".log"))
-	check(t, err)
-	defer log.Close()
-	command.Args, command.Stderr = append(command.Args, flags...), log
-	stdin, err := command.StdinPipe()
-	check(t, err)
-	stdout, err := command.StdoutPipe()
-	check(t, err)
-	if err := command.Start(); err != nil {
-		t.Fatalf("zmeshtest: %v: install zmesh, or set TEST_ZMESH to its path", err)
-	}
-	node := &Node{Process: command.Process, stdin: stdin, ended: make(chan struct{})}
-	go func() {
-		command.Wait()
-		close(node.ended)
-	}()
-	t.Cleanup(func() {
-		if node.Kill(); t.Failed() {
-			text, _ := os.ReadFile(log.Name())
-			t.Logf("log of %s:\n%s", name, text)
-		}
-	})
-	defer time.AfterFunc(startTime, node.Kill).Stop()
-	line, _ := bufio.NewReader(stdout).ReadString('\n')
-	const ready = "ready name=%s client=%s gossip=%s"
-	if _, err := fmt.Sscanf(line, ready, new(string), &node.Address, &node.gossip); err != nil {
-		t.Fatalf("zmeshtest: %s has not started: see its log below", name)
-	}
-	return node
 }
 
 func check(t testing.TB, err error) {

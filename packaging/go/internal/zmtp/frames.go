@@ -39,6 +39,11 @@ func AppendMessage(out []byte, head []string, body [][]byte) []byte {
 	return out
 }
 
+// AppendLeadingFrame appends a frame that becomes the first of the next message.
+func AppendLeadingFrame(out, frame []byte) []byte {
+	return append(appendHeader(out, flagMore, len(frame)), frame...)
+}
+
 // Size returns the number of bytes that AppendMessage appends.
 func Size(head []string, body [][]byte) (size int) {
 	for _, frame := range head {

@@ -12,6 +12,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"zmesh"
@@ -29,9 +30,17 @@ type operation struct {
 	keys       map[string]string
 }
 
+// listener is the operation `events`.
+var listener atomic.Pointer[operation]
+
 func main() {
-	name := zmesh.WithName(os.Getenv("CLIENT_NAME"))
-	client, err := zmesh.New("", name, zmesh.WithEventHandler(tellEvent))
+	buffer, _ := strconv.Atoi(os.Getenv("PUBLISH_BUFFER"))
+	client, err := zmesh.New("",
+		zmesh.WithName(os.Getenv("CLIENT_NAME")),
+		zmesh.WithPublishBuffer(buffer),
+		zmesh.WithEventHandler(tellEvent),
+		zmesh.WithLogger(log.Default()),
+	)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -51,7 +60,11 @@ func main() {
 		case "serve", "work":
 			parent = workers
 		case "stop":
-			stop()
+			if o.keys["grace"] == "" {
+				stop()
+			}
+		case "events":
+			listener.Store(&o)
 		case "cancel":
 			cancels[o.count("number", 0)]()
 		}
@@ -70,8 +83,16 @@ func tellEvent(event zmesh.Event) {
 		operation{}.tell("group", "new")
 	case zmesh.EventGroupContinued:
 		operation{}.tell("group", "continued")
-	default:
-		log.Print(event)
+	case zmesh.EventStatus:
+		tellListener("status", event.Status().State)
+	case zmesh.EventGap:
+		tellListener("gap", event.Prefix)
+	}
+}
+
+func tellListener(event string, text any) {
+	if o := listener.Load(); o != nil {
+		o.tell(event, text)
 	}
 }
 
@@ -117,6 +138,13 @@ func (o operation) perform(ctx context.Context) (any, error) {
 		return client.PublishWith(ctx, o.name, options, body)
 	case "unacked":
 		return "", o.publishUnacked(ctx)
+	case "flush":
+		return "", client.Flush(ctx)
+	case "burst":
+		for number := 0; number < o.count("count", 1); number++ {
+			o.begin(ctx, o.body(number))
+		}
+		return "", client.Close()
 	case "series":
 		return o.series(ctx)
 	case "get":
@@ -134,10 +162,20 @@ func (o operation) perform(ctx context.Context) (any, error) {
 	case "watch":
 		return "", o.watch(ctx)
 	case "serve":
-		return "", client.Serve(ctx, o.name, o.count("concurrency", 1), o.handle)
+		return "", o.serve(ctx)
 	case "work":
 		return "", o.work(ctx)
-	case "stop", "cancel":
+	case "stop":
+		return "", o.shutDown(ctx)
+	case "status":
+		status := client.Status()
+		return fmt.Sprint(status.State, " ", status.Reason), nil
+	case "events":
+		<-ctx.Done()
+		return "", ctx.Err()
+	case "fixture":
+		return passRestarts(ctx, o.name, body)
+	case "cancel":
 		return "", nil
 	}
 	panic("unknown operation " + o.verb)
@@ -148,6 +186,9 @@ func (o operation) publishUnacked(ctx context.Context) error {
 		if err := o.client.PublishUnacked(ctx, o.name, o.body(number)); err != nil {
 			return err
 		}
+	}
+	if o.keys["unflushed"] != "" {
+		return nil
 	}
 	return o.client.Flush(ctx)
 }
@@ -202,13 +243,13 @@ func (o operation) get(ctx context.Context) (string, error) {
 }
 
 func (o operation) subscribe(ctx context.Context) error {
-	subscription, err := o.client.Subscribe(ctx, o.name)
+	subscription, err := o.client.SubscribeMany(ctx, strings.Split(o.name, ",")...)
 	if err != nil {
 		return err
 	}
 	defer subscription.Close()
 	if o.tell("ready", ""); o.keys["drain"] != "" {
-		awaitGate()
+		awaitGate(ctx)
 		subscription.Drain()
 	}
 	return subscription.Each(ctx, func(message zmesh.Message) error {
@@ -254,32 +295,6 @@ func (o operation) follow(start, ctx context.Context) error {
 	})
 }
 
-func (o operation) work(ctx context.Context) error {
-	handler := func(ctx context.Context, task zmesh.Task) error {
-		o.tell("delivery", task.Delivery)
-		_, err := o.handle(ctx, task.Body)
-		return err
-	}
-	if name, ok := o.keys["group"]; ok {
-		group := zmesh.Group{Name: name, Prefixes: strings.Split(o.name, ",")}
-		return o.client.WorkGroup(ctx, group, o.count("concurrency", 1), handler)
-	}
-	return o.client.Work(ctx, o.name, o.count("concurrency", 1), handler)
-}
-
-func (o operation) handle(_ context.Context, request zmesh.Body) (zmesh.Body, error) {
-	body := last(request)
-	if o.tell("begin", body); strings.HasPrefix(body, "hold") {
-		awaitGate()
-	} else if body == "fail" {
-		return nil, errors.New("as the body asks")
-	}
-	if o.tell("end", body); body == "large" {
-		body = strings.Repeat("x", 2_000_000)
-	}
-	return zmesh.Text(body), nil
-}
-
 func (o operation) body(number int) []byte {
 	body := strconv.Itoa(number)
 	if padding := o.count("size", 0) - len(body); padding > 0 {
@@ -307,10 +322,13 @@ func isGateOpen() bool {
 	return err == nil
 }
 
-func awaitGate() {
+func awaitGate(ctx context.Context) error {
 	for !isGateOpen() {
-		time.Sleep(pause)
+		if time.Sleep(pause); ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
+	return nil
 }
 
 func last(body zmesh.Body) string { return strings.TrimSpace(string(body.Frame(len(body) - 1))) }

@@ -1,0 +1,57 @@
+// The order within each topic of a sticky consumer.
+
+package zmesh
+
+import "bytes"
+
+// busyTopics lets one job of each topic wait for a runner or run. It holds the later ones.
+type busyTopics struct {
+	later map[string][]*job
+	held  int
+}
+
+// topicOf knows that the topic of a single frame ends at its first space.
+func topicOf(message Body) string {
+	topic := message.Frame(0)
+	if len(message) == 1 {
+		topic, _, _ = bytes.Cut(topic, []byte(" "))
+	}
+	return string(topic)
+}
+
+// admit reports whether the job is the first of its topic. Otherwise it holds the job.
+func (b *busyTopics) admit(j *job) bool {
+	later, isBusy := b.later[j.topic]
+	if isBusy {
+		later = append(later, j)
+		b.held++
+	}
+	b.later[j.topic] = later
+	return !isBusy
+}
+
+// release returns the job that follows one that has ended, or nil.
+func (b *busyTopics) release(ended *job) *job {
+	later := b.later[ended.topic]
+	if len(later) == 0 {
+		delete(b.later, ended.topic)
+		return nil
+	}
+	next := later[0]
+	later[0], b.later[ended.topic] = nil, later[1:]
+	b.held--
+	return next
+}
+
+func (b *busyTopics) retain(keeps func(*job) bool) {
+	for topic, later := range b.later {
+		var kept []*job
+		for _, j := range later {
+			if keeps(j) {
+				kept = append(kept, j)
+			}
+		}
+		b.later[topic] = kept
+		b.held -= len(later) - len(kept)
+	}
+}
