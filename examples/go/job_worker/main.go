@@ -1,5 +1,6 @@
 // Downloads the URLs in the queue "downloads". Its jobs can take any time, and go on when nodes
-// fail. After SIGTERM or Ctrl-C, it finishes them and exits. Run a mesh (`zmesh dev`), then:
+// fail. After SIGTERM or Ctrl-C, it gives them a minute to finish, and exits. Run a mesh
+// (`zmesh dev`), then:
 //
 //	go run ./job_worker [HOST:PORT ...]
 package main
@@ -14,6 +15,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"zmesh"
 )
@@ -25,8 +27,20 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// The program ends without Close, which would wait for a job that ignores its time limit.
-	if err := client.Work(ctx, "downloads", 4, download); err != nil {
+	result := make(chan error, 1)
+	go func() {
+		result <- client.Work(ctx, "downloads", 4, download)
+		stop()
+	}()
+	<-ctx.Done()
+
+	// The mesh gives the jobs that take longer to another worker.
+	grace, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := client.Shutdown(grace); err != nil {
+		log.Fatal(err)
+	}
+	if err := <-result; err != nil {
 		log.Fatal(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"strings"
+	"time"
 
 	"zmesh"
 )
@@ -16,7 +17,6 @@ func main() {
 	ctx := context.Background()
 	client, err := zmesh.Connect(ctx, "") // ZMESH_NODE, or 127.0.0.1:5555
 	check(err)
-	defer client.Close()
 
 	prices, err := client.Subscribe(ctx, "STOCK.")
 	check(err)
@@ -26,12 +26,17 @@ func main() {
 	check(err)
 	fmt.Println(message.Topic, message.Body)
 
-	go client.Serve(ctx, "upper", 10, upper)
+	options := zmesh.ServeOptions{Concurrency: 10, CancelAtDeadline: true}
+	go client.ServeWith(ctx, "upper", options, upper)
 	reply, err := client.CallWith(ctx, "upper", zmesh.CallOptions{Retry: true}, []byte("hello"))
 	check(err)
 	fmt.Println(reply)
 
 	check(client.Push(ctx, "thumbs", []byte("cat.jpg")))
+
+	grace, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	check(client.Shutdown(grace)) // lets running handlers finish
 }
 
 func upper(ctx context.Context, request zmesh.Body) (zmesh.Body, error) {
