@@ -5,9 +5,10 @@ import os
 import queue
 import subprocess
 import sys
-import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
+from threading import Thread
 
 import pytest
 from lab import ROOT, Lab, LocalNode
@@ -25,6 +26,11 @@ def until(condition):
     return result
 
 
+def in_thread(function: Callable[..., object], *arguments: object, **options: object) -> Thread:
+    (thread := Thread(target=function, args=arguments, kwargs=options, daemon=True)).start()
+    return thread
+
+
 class Program:
     def __init__(self, *command):
         environment = {**os.environ, "PYTHONPATH": str(PACKAGE / "src")}
@@ -32,7 +38,7 @@ class Program:
             command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment
         )
         self.lines = queue.Queue()
-        threading.Thread(target=self._read, daemon=True).start()
+        in_thread(self._read)
 
     def _read(self):
         for line in self.process.stdout:

@@ -12,11 +12,13 @@ STOPS = "this node is about to stop"
 class FakeNode:
     """Answers the first message of each connection with `state`. Verbs lack their `$zmesh.`."""
 
-    def __init__(self, state: str = "ready") -> None:
+    def __init__(self, state: str = "ready", features: str = "") -> None:
         self.state, self.client = state, b""
         self._socket = zmq.Context.instance().socket(zmq.ROUTER)
         self._socket.rcvtimeo, self._socket.linger = TIMEOUT * 1000, 1000
         self._socket.router_handover = 1
+        if features:
+            self._socket.set(zmq.METADATA, f"X-Features:{features}".encode())
         self._socket.bind("tcp://127.0.0.1:0")
         self.address = self._socket.get_string(zmq.LAST_ENDPOINT)
 
@@ -37,6 +39,15 @@ class FakeNode:
                 self._answer_notices()
             else:
                 assert message[0] in PERIODIC, f"expected {expected}, not {message}"
+
+    def receive(self) -> Frames:
+        """Returns the next message as it is, unless it is a greeting or a repetition."""
+        while True:
+            self.client, *message = self._socket.recv_multipart()
+            if message == [b"$zmesh.notices"]:
+                self._answer_notices()
+            elif message[0].removeprefix(b"$zmesh.") not in PERIODIC:
+                return message
 
     def send(self, *frames: bytes | str) -> None:
         encoded = (it.encode() if isinstance(it, str) else it for it in frames)

@@ -2,18 +2,11 @@ import asyncio
 import signal
 import socket
 import subprocess
-import threading
 
 import pytest
-from conftest import TIMEOUT, ZMESH, until
+from conftest import TIMEOUT, ZMESH, in_thread, until
 
 import pyzmesh
-
-
-def in_thread(function, *args):
-    thread = threading.Thread(target=function, args=args, daemon=True)
-    thread.start()
-    return thread
 
 
 def test_publish_subscribe_and_get(mesh):

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 import zmq
-from conftest import TIMEOUT, Mesh, until
+from conftest import TIMEOUT, Mesh, in_thread, until
 
 import pyzmesh
 
@@ -106,3 +106,29 @@ def test_a_job_ends_at_its_time_limit_and_the_worker_goes_on(mesh: Mesh, handler
         until(lambda: mesh.queue("jobs")["dead"] == 1)
         client.push("jobs", "quick")
         until(lambda: mesh.queue("jobs")["done_total"] == 1)
+
+
+def test_a_sticky_consumer_keeps_a_topic_in_order_at_a_node_without_serial() -> None:
+    gate = threading.Event()
+
+    def handle(task: pyzmesh.Task) -> None:
+        if task.body[1] == b"hold":
+            gate.wait(TIMEOUT)
+
+    with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
+        in_thread(client.work, "", handle, 4, group="billing", sticky=True)
+        worker, *_, affinity = expect(node, b"$zmesh.subscribe")
+        assert affinity == b"sticky"
+        for message in [(b"1", b"a", b"hold"), (b"2", b"a", b""), (b"3", b"b", b"")]:
+            node.send_multipart([worker, *message])
+        assert expect(node, b"$zmesh.done")[2] == b"3"
+        gate.set()
+        assert [expect(node, b"$zmesh.done")[2] for _ in range(2)] == [b"1", b"2"]
+
+
+def test_the_log_names_the_task_of_a_failed_handler(caplog: pytest.LogCaptureFixture) -> None:
+    with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
+        in_thread(client.work, "jobs", lambda _: 1 / 0)
+        node.send_multipart([expect(node, b"$zmesh.work")[0], b"17.1", b""])
+        expect(node, b"$zmesh.failed")
+    assert caplog.messages == ["the handler of 'jobs' has failed for task 17"]

@@ -286,7 +286,7 @@ def test_no_job_inherits_the_context_of_one_that_has_noticed_a_loss(
         seen.put(user.get())
         user.set("job")
         if seen.qsize() == 1:
-            monitor = pyzmesh.workers.in_handler.get()._link.current.connection.monitor
+            monitor = pyzmesh.jobs.current_job.get().worker._link.current.connection.monitor
             assert select.select([monitor.fileno()], [], [], TIMEOUT)[0]
 
     monkeypatch.setattr("pyzmesh.channel.SLICE_SECONDS", 0)

@@ -6,13 +6,9 @@ import threading
 from functools import partial
 
 import pytest
-from conftest import TIMEOUT, Mesh, until
+from conftest import TIMEOUT, Mesh, in_thread, until
 
 import pyzmesh
-
-
-def in_thread(function: object, *arguments: object, **options: object) -> None:
-    threading.Thread(target=function, args=arguments, kwargs=options, daemon=True).start()
 
 
 def test_a_value_is_read_and_deleted_without_its_neighbours(mesh: Mesh) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from lab import ROOT
 
+import pyzmesh
 from pyzmesh.testing import Mesh
 
 
@@ -35,3 +36,20 @@ def test_a_failed_start_names_its_remedy(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setenv("TEST_ZMESH", "missing")
     with pytest.raises(FileNotFoundError, match="TEST_ZMESH"):
         Mesh()
+
+
+@pytest.mark.parametrize("option", ["disks", "init"])
+def test_a_node_restarts_with_its_address_and_its_disk(option: str) -> None:
+    with Mesh(1, "--topic=S.=keep=1", **{option: True}) as mesh, mesh.client() as client:
+        client.publish("S.1", "kept")
+        mesh.nodes[0].restart()
+        assert mesh.nodes[0].address == mesh.addresses
+        assert client.value("S.1") == [b"kept"]
+
+
+def test_a_program_reaches_the_nodes_of_init_by_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Mesh(2, init=True) as mesh:
+        monkeypatch.setenv("ZMESH_NODE", mesh.addresses)
+        monkeypatch.setenv("ZMESH_SERVER_KEY", mesh.server_key)
+        with pyzmesh.Client() as client:
+            client.push("jobs")

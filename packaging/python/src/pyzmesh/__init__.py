@@ -19,6 +19,8 @@ from .errors import (
 )
 from .follower import BlockingFollower, Entry, Follower
 from .frames import Cancellation, Replies, Task
+from .jobs import deadline
+from .status import ClientState, Status
 from .subscription import BlockingSubscription, Subscription
 from .watcher import BlockingWatcher, Change, Watcher
 
@@ -32,6 +34,7 @@ __all__ = [
     "Cancellation",
     "Change",
     "Client",
+    "ClientState",
     "Denied",
     "Entry",
     "Error",
@@ -42,6 +45,7 @@ __all__ = [
     "Reject",
     "Replies",
     "Retry",
+    "Status",
     "Subscription",
     "Task",
     "TimeLimit",
@@ -49,4 +53,5 @@ __all__ = [
     "Watcher",
     "WorkerLost",
     "WrongKey",
+    "deadline",
 ]

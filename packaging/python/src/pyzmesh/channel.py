@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import math
 import time
 from collections.abc import Callable
 
@@ -16,6 +17,10 @@ from .notices import ANSWER_SECONDS, ASK, NOTICE, NodeState
 
 Receiver = Callable[["Channel", Frames], None]
 
+TIMEOUT = b"$zmesh.timeout"
+# A caller that waits for more than a year has no limit.
+MAX_TIMEOUT_SECONDS = 366 * 86_400
+
 
 class Channel:
     """Calls `receive` with each message, and `changed` after each change of `state`."""
@@ -25,7 +30,10 @@ class Channel:
     ) -> None:
         self.connection, self.endpoint = connection, connection.endpoint
         self.state, self.limits = NodeState.UNKNOWN, Limits()
-        self.is_open = self.is_old = False
+        self.is_open = self.is_old = self.has_deadlines = self.has_serial = False
+        # What the node was last told about the timeout of requests, in hundredths of a second.
+        self._timeout: int | None = None
+        self._next_message = sockets.receive
         self._socket, self._receive, self._changed = connection.socket, receive, changed
         self._deadline = time.monotonic() + ANSWER_SECONDS
         self._will_read = self._is_detached = False
@@ -59,6 +67,15 @@ class Channel:
             self._read_soon()
         return is_sent
 
+    def send_request(self, frames: Frames, seconds: float) -> bool:
+        """For a node with `deadlines`. Proxy addresses are then removed from all answers."""
+        timeout = math.ceil(seconds * 100) if seconds < MAX_TIMEOUT_SECONDS else 0
+        if timeout != self._timeout:
+            self._timeout, self._next_message = timeout, sockets.receive_without_address
+            if not self.send([TIMEOUT, b"%d0" % timeout if timeout else b""]):
+                return False
+        return self.send(frames)
+
     def close(self, linger_seconds: float = 0) -> None:
         if self._is_detached:
             return
@@ -83,7 +100,8 @@ class Channel:
         elif self.is_open:
             return
         elif sockets.is_readable(self._socket):
-            answer, self.limits = receive_first(self._socket)
+            answer, self.limits, features = receive_first(self._socket)
+            self.has_deadlines, self.has_serial = "deadlines" in features, "serial" in features
             state = self.state.after(answer)
             self.is_open, self.is_old = True, state is NodeState.OLD
             self._read_soon()
@@ -97,7 +115,7 @@ class Channel:
         was_open, messages = self.is_open, []
         self._detach()
         while was_open and sockets.is_readable(self._socket):
-            messages.append(sockets.receive(self._socket))
+            messages.append(self._next_message(self._socket))
         self.connection.close()
         self._dispatch(messages)
         self._set(NodeState.GONE)
@@ -121,13 +139,13 @@ class Channel:
         self._will_read = False
         if not self.is_open:
             return
-        socket = self._socket
+        socket, receive = self._socket, self._next_message
         messages: list[Frames] = []
         self._write()
         try:
             # Asking costs less than one exception, but more than a receive.
             while len(messages) < BATCH and (len(messages) > 1 or sockets.is_readable(socket)):
-                messages.append(sockets.receive(socket))
+                messages.append(receive(socket))
         except zmq.Again:
             pass
         self._dispatch(messages)

@@ -1,6 +1,7 @@
 """The client for asyncio."""
 
 import asyncio
+import contextlib
 import functools
 import hashlib
 import math
@@ -12,15 +13,18 @@ from . import errors
 from .errors import PASSING, BadRequest, Error, NoWorker, Timeout, WorkerLost
 from .follower import OLDEST, Follower, Pages
 from .frames import Cancellation, Frame, Frames, Replies, encode
+from .gaps import GapHandler, Gaps
 from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
 from .process import PerProcess
-from .queue_workers import GroupWorker, JoinHandler, QueueWorker, ReadyHandler, TaskHandler
+from .queue_workers import GroupWorker, JoinHandler, QueueWorker, StickyWorker, TaskHandler
 from .requests import Kind
-from .session import Session, StateHandler
+from .service_workers import RequestHandler, ServiceWorker
+from .session import Session, StateHandler, closing_after
+from .status import CLOSED, Status, StatusHandler
 from .subscription import Opening, Subscription, Watch
 from .watcher import Watcher
-from .workers import RequestHandler, ServiceWorker
+from .workers import ReadyHandler, Terms, check_grace
 
 RESERVED = (b"$zmesh.", b"$group.", b"$client.")
 # The pauses while an operation waits for a connection, or for room in it.
@@ -37,6 +41,10 @@ class AsyncClient:
     environment variables of the commands apply. `name` makes the ids of `publish` and `push`
     outlast a restart. An operation raises `Timeout` after `timeout` seconds. `on_state` gets
     the address of each node that the client connects to, and `None` when that node is lost.
+
+    `on_status` gets the `Status` at each change of its state. `on_gap` gets each prefix of a
+    subscription that was interrupted. With a `publish_buffer` of so many bytes, `publish_unacked`
+    never waits.
     """
 
     def __init__(
@@ -48,12 +56,20 @@ class AsyncClient:
         name: str | None = None,
         timeout: float = 60.0,
         on_state: StateHandler | None = None,
+        on_status: StatusHandler | None = None,
+        on_gap: GapHandler | None = None,
+        publish_buffer: int = 0,
     ) -> None:
         self._nodes, self._timeout = Nodes(nodes, key, server_key, name), timeout
         given = name.encode() if name else None
         if given and (len(given) > 200 or given[0] == 0):
             raise ValueError("a name has at most 200 bytes, and does not begin with a zero byte")
-        self._sessions = PerProcess(functools.partial(Session, self._nodes, given, on_state))
+        if publish_buffer < 0:
+            raise ValueError(f"publish_buffer is {publish_buffer}: it must be a number of bytes")
+        self._sessions = PerProcess(
+            functools.partial(Session, self._nodes, given, on_state, on_status, publish_buffer)
+        )
+        self._on_gap, self._has_buffer = on_gap, publish_buffer > 0
         self._is_closed = False
         self._yield_at = 0.0
 
@@ -69,6 +85,12 @@ class AsyncClient:
     @property
     def closed(self) -> bool:
         return self._is_closed
+
+    @property
+    def status(self) -> Status:
+        """Never waits. In an event loop, it makes an unused client connect."""
+        self._track_status()
+        return self._status()
 
     async def connect(self, *, timeout: float | None = None) -> None:
         """Waits for a connection. Other operations connect by themselves."""
@@ -109,10 +131,15 @@ class AsyncClient:
     async def publish_unacked(
         self, topic: Frame, *body: Frame, timeout: float | None = None
     ) -> None:
-        """Publishes like a PUB socket, but waits for a connection and for room in it."""
+        """Publishes like a PUB socket, but waits for a connection and for room in it.
+
+        With a `publish_buffer`, it never waits, and raises `Busy` if the buffer is full.
+        """
         if time.monotonic() >= self._yield_at:
             await asyncio.sleep(0)
             self._yield_at = time.monotonic() + SLICE_SECONDS
+            if self._has_buffer:
+                self._track_status()
         message = encode(topic, *body)
         if not self._try_publish(message):
             send = functools.partial(self._try_publish, message)
@@ -127,17 +154,22 @@ class AsyncClient:
         await self._until(is_done, timeout, "the messages were not read by")
 
     async def subscribe(
-        self, prefix: Frame, *, group: Frame | None = None, timeout: float | None = None
+        self,
+        prefix: Frame | Sequence[Frame],
+        *,
+        group: Frame | None = None,
+        timeout: float | None = None,
     ) -> Subscription:
         """Returns when every node knows the subscription. Iterate over it with `async for`.
 
-        The consumers of a `group` share the messages.
+        A list of prefixes keeps each publisher's order across them. The consumers of a `group`
+        share the messages.
         """
-        return Subscription(await self._watch(prefix, group, timeout))
+        return Subscription(await self._subscribe(prefix, group, timeout))
 
     async def watch(self, prefix: Frame = b"", *, timeout: float | None = None) -> Watcher:
         """Yields the last values of a prefix, then `None` once, and then each change."""
-        return Watcher(Subscription(await self._watch(prefix, None, timeout, has_mark=True)))
+        return Watcher(Subscription(await self._watch(prefix, timeout)))
 
     async def follow(
         self, topic: Frame, *, after: str | None = None, timeout: float | None = None
@@ -261,9 +293,23 @@ class AsyncClient:
         answers = await acked.ask(message, self._limit(timeout), PASSING, for_old=for_old)
         return Cancellation(answers[0][2].decode())
 
-    async def serve(self, service: Frame, handler: RequestHandler, concurrency: int = 1) -> None:
-        """Replies with the handler's result, until `stop`. An exception fails the request."""
-        await self._session().run(ServiceWorker(service, handler, concurrency))
+    async def serve(
+        self,
+        service: Frame,
+        handler: RequestHandler,
+        concurrency: int = 1,
+        *,
+        cancel_at_deadline: bool = False,
+        grace: float | None = None,
+        on_ready: ReadyHandler | None = None,
+    ) -> None:
+        """Replies with the handler's result, until `stop`. An exception fails the request.
+
+        With `cancel_at_deadline`, a handler is interrupted when its caller stops waiting.
+        `grace` is the default for `stop`. `on_ready` is called once, when a node has the worker.
+        """
+        terms = Terms(concurrency, grace, on_ready)
+        await self._session().run(ServiceWorker(service, handler, terms, cancel_at_deadline))
 
     async def work(
         self,
@@ -275,44 +321,56 @@ class AsyncClient:
         sticky: bool = False,
         on_ready: ReadyHandler | None = None,
         on_join: JoinHandler | None = None,
+        grace: float | None = None,
     ) -> None:
         """Acks each task when the handler returns, until `stop`. An exception fails the task.
 
+        `grace` is the default for `stop`. `on_ready` is called once, when a node has the worker.
+
         With a `group`, `queue` is a prefix of topics or a list of them, and each body is
-        `[topic, frames…]`. `on_ready` is called once, when the group gets every later message.
+        `[topic, frames…]`. `on_ready` then waits until the group gets every later message.
         `on_join(prefix, is_new)` tells at each join whether the group is new or has continued.
+        A `sticky` consumer runs the messages of each topic one at a time, in order.
         """
-        names = encode(*queue) if isinstance(queue, list | tuple) else encode(cast(Frame, queue))
+        names, terms = _one_or_many(queue), Terms(concurrency, grace, on_ready)
         if group is not None:
-            [name] = encode(group)
-            await self._session().run(
-                GroupWorker(names, name, handler, concurrency, sticky, on_ready, on_join)
-            )
+            [name], kind = encode(group), StickyWorker if sticky else GroupWorker
+            await self._session().run(kind(names, name, handler, terms, on_join))
         elif sticky:
             raise ValueError("only a group can be sticky: name one with group=")
         elif on_join:
             raise ValueError("only a group has on_join: name one with group=")
-        elif on_ready or len(names) != 1:
-            raise ValueError("only a group has on_ready or several prefixes: name one with group=")
+        elif len(names) != 1:
+            raise ValueError("only a group has several prefixes: name one with group=")
         else:
-            await self._session().run(QueueWorker(names[0], handler, concurrency))
+            await self._session().run(QueueWorker(names[0], handler, terms))
 
-    def stop(self) -> None:
-        """Lets `serve` and `work` finish their jobs, and return. Without any, it stops the next."""
-        self._sessions.get().stop()
+    def stop(self, *, grace: float | None = None) -> None:
+        """Lets `serve` and `work` finish their jobs, and return. Without any, it stops the next.
+
+        After `grace` seconds, the handlers are interrupted, and the mesh counts a lost worker.
+        """
+        check_grace(grace)
+        self._sessions.get().stop(grace)
 
     async def close(self) -> None:
-        """Stops the workers, waits for them, and closes all connections."""
+        """Stops the workers, waits for them and for acked sends, and closes all connections.
+
+        Raises `Timeout` if acked sends, or messages in the publish buffer, are left after 10 s.
+        """
         session = self._sessions.get()
         await session.finish_workers()
+        # The sends of tasks that were just created count as begun.
+        await asyncio.sleep(0)
         self._is_closed = True
         await session.close()
 
     async def __aenter__(self) -> "AsyncClient":
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, kind: object = None, *_: object) -> None:
+        with closing_after(kind):
+            await self.close()
 
     def _push_id(self, queue: Frame, id: Frame | None) -> Frame:
         # An answer names only the id, so the same id must differ between queues.
@@ -323,14 +381,26 @@ class AsyncClient:
             raise BadRequest(f"the topic {message[0]!r} is reserved: choose one without a $")
         return self._session().publisher.send(message)
 
-    async def _watch(
-        self, prefix: Frame, group: Frame | None, seconds: float | None, has_mark: bool = False
+    async def _subscribe(
+        self, prefix: Frame | Sequence[Frame], group: Frame | None, seconds: float | None
     ) -> Watch:
-        session, [topic] = self._session(), encode(prefix)
-        opening = Opening(self._nodes, self._limit(seconds), session.add, self._check_keys)
+        if not (prefixes := list(dict.fromkeys(_one_or_many(prefix)))):
+            raise ValueError('a subscription needs a prefix: "" matches all topics')
+        opening, gaps = self._opening(seconds), Gaps(prefixes, self._session().health, self._on_gap)
         if group is not None:
-            return await opening.member(topic, *encode(group))
-        return await opening.subscriber(topic, session.name + b"." + session.new_id(), has_mark)
+            return await opening.member(prefixes, encode(group)[0], gaps)
+        return await opening.subscriber(prefixes, self._subscriber_name(), gaps)
+
+    async def _watch(self, prefix: Frame, seconds: float | None) -> Watch:
+        return await self._opening(seconds).watcher(encode(prefix)[0], self._subscriber_name())
+
+    def _opening(self, seconds: float | None) -> Opening:
+        add = self._session().add
+        return Opening(self._nodes, self._limit(seconds), add, self._check_keys, self._trouble)
+
+    def _subscriber_name(self) -> bytes:
+        session = self._session()
+        return session.name + b"." + session.new_id()
 
     async def _follow(self, topic: Frame, after: str | None, seconds: float | None) -> Pages:
         name, cursor = encode(topic, OLDEST if after is None else after)
@@ -347,8 +417,19 @@ class AsyncClient:
             self._check_keys()
             if left <= 0:
                 nodes = ", ".join(self._nodes.addresses)
-                raise Timeout(f"{text} {nodes} within {seconds} s: check the nodes and keys")
+                raise Timeout(f"{text} {nodes} within {seconds} s: {self._trouble()}")
             pause = min(2 * pause, MAX_PAUSE)
+
+    def _status(self) -> Status:
+        return CLOSED if self._is_closed else self._sessions.get().health.status()
+
+    def _track_status(self) -> None:
+        """Opens the connection that shows the status, if a loop runs here."""
+        with contextlib.suppress(RuntimeError, Error):
+            self._session().requests()
+
+    def _trouble(self) -> str:
+        return self._session().requests().link.trouble() or "check the nodes"
 
     def _check_keys(self) -> None:
         if error := self._session().requests().link.key_error():
@@ -361,6 +442,10 @@ class AsyncClient:
         if self._is_closed:
             raise Error("the client is closed")
         return self._sessions.get()
+
+
+def _one_or_many(names: Frame | Sequence[Frame]) -> Frames:
+    return encode(*names) if isinstance(names, list | tuple) else encode(cast(Frame, names))
 
 
 def _last_values(answers: list[Frames]) -> dict[bytes, Frames]:

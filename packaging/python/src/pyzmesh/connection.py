@@ -59,7 +59,7 @@ class Connection:
         except Error:
             socket.close()
             raise
-        self.close = when_dropped(self, functools.partial(_close, socket, self.monitor))
+        self.close = when_dropped(self, functools.partial(close_monitored, socket, self.monitor))
         try:
             # With -1, libzmq drops the messages that are unread when the connection ends.
             socket.reconnect_ivl = NEVER_MS if kind == zmq.DEALER else -1
@@ -132,7 +132,7 @@ def unflushed() -> int:
     return sum(not it.is_flushed() for it in _lingering.get().copy())
 
 
-def _close(socket: Socket, monitor: Socket) -> None:
+def close_monitored(socket: Socket, monitor: Socket) -> None:
     if not socket.closed:
         socket.disable_monitor()
         socket.close()

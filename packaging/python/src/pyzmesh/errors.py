@@ -69,7 +69,10 @@ class WrongKey(Timeout):
 
 
 class TimeLimit(BaseException):
-    """Raised in a plain handler at its queue's `time-limit`. `except Exception` lets it pass."""
+    """Raised in a plain handler whose time is up. `except Exception` lets it pass.
+
+    The causes are a queue's `time-limit`, `cancel_at_deadline`, and the end of a grace period.
+    """
 
 
 class Retry(Exception):

@@ -1,17 +1,21 @@
 """The socket of a subscription. Messages stay in it until the program asks for them."""
 
+import functools
 import math
 import os
 import threading
 import time
 import uuid
 from collections import deque
+from collections.abc import Callable
 
 import zmq
 
 from . import errors, sockets
+from .connection import close_monitored
 from .errors import Denied, Error
 from .frames import ERROR, SUBSCRIBED, Frames
+from .gaps import Connections, Gaps
 from .link import log
 from .loops import BATCH
 from .nodes import Nodes
@@ -22,6 +26,7 @@ from .targets import ADDRESSES_PER_NAME, Targets, follow
 
 NAME = b"$zmesh.client."
 SUBSCRIBE, CANCEL = b"\x01", b"\x00"
+SYSTEM = b"$zmesh."
 MAX_PREFIX_BYTES = 4096
 # How often an idle inbox repeats what a node may have missed.
 REPEAT_SECONDS = 1.0
@@ -44,15 +49,26 @@ class NameDenied(Denied):
 class Inbox:
     """A socket at all nodes. Only the holder of the lock uses it, and never waits meanwhile."""
 
-    def __init__(self, nodes: Nodes, kind: int, reader: type[Reader], per_name: int) -> None:
+    def __init__(
+        self, nodes: Nodes, kind: int, reader: type[Reader], per_name: int, gaps: Gaps | None
+    ) -> None:
         self.is_ready = self.is_closed = self._should_release = self._should_drain = False
-        self.dropped = 0
+        self.dropped = self.gaps = self._unreported_gaps = 0
         self.is_new_group: bool | None = None
         self.pid = os.getpid()
         self._early: deque[Frames] = deque()
         self._lock = threading.Lock()
         self._socket = socket = nodes.socket(kind)
-        self._release = when_dropped(self, socket.close)
+        self._gaps, self._connections = gaps, None
+        release: Callable[[], None] = socket.close
+        if gaps and per_name > 1:
+            try:
+                self._connections = Connections(socket)
+            except Error:
+                socket.close()
+                raise
+            release = functools.partial(close_monitored, socket, self._connections.monitor)
+        self._release = when_dropped(self, release)
         self._reader, self._targets = reader(socket), Targets(nodes, socket, per_name)
         self._is_draining = False
         self._repeat_at, self._unused_rounds = 0.0, 0
@@ -65,7 +81,7 @@ class Inbox:
         self._is_polled = kind == zmq.DEALER
 
     def _connect(self) -> None:
-        self._targets.update(self._reader)
+        self._targets.update(self._reader, self._connections)
         if self._targets.has_names() or isinstance(self._reader, TermReader):
             # That thread can consume the signal of a message.
             self._is_polled = True
@@ -92,6 +108,8 @@ class Inbox:
             message = self._early.popleft() if self._early and not self.is_closed else self._read()
         if self._should_release:
             self.close()
+        elif self._unreported_gaps:
+            self._report_gaps()
         return message
 
     def drain(self) -> None:
@@ -118,10 +136,24 @@ class Inbox:
             finally:
                 self._lock.release()
 
+    def _confirm(self, prefix: bytes) -> None:
+        if self._gaps and self._gaps.confirm(prefix, self._connections) and self.is_ready:
+            self.gaps += 1
+            self._unreported_gaps += 1
+
+    def _report_gaps(self) -> None:
+        """The program's function runs without the lock."""
+        with self._lock:
+            count, self._unreported_gaps = self._unreported_gaps, 0
+        if self._gaps and count:
+            self._gaps.report()
+
     def _follow_nodes(self) -> bool:
         with self._lock:
             if not self.is_closed and not self._is_draining:
-                self._targets.update(self._reader)
+                self._targets.update(self._reader, self._connections)
+                if self._connections:
+                    self._connections.update()
                 self._unused_rounds += 1
                 if self._unused_rounds >= BUSY_ROUNDS:
                     # libzmq subscribes at a node that has returned only when the socket is used.
@@ -197,17 +229,27 @@ class Subscriber(Inbox):
     It is an XSUB socket, because a SUB socket would drop the unread messages of a drain.
     """
 
-    def __init__(self, nodes: Nodes, prefix: bytes, name: bytes | None, *marks: bytes) -> None:
-        self._prefix = prefix
+    def __init__(
+        self,
+        nodes: Nodes,
+        prefixes: list[bytes],
+        name: bytes | None,
+        gaps: Gaps | None,
+        *marks: bytes,
+    ) -> None:
+        self._prefixes = _widest(prefixes)
+        self._known = frozenset(self._prefixes)
         self._name = NAME + name if name else None
-        # The prefix, or its permitted parts, until they are ready.
-        self._awaited, self._permitted = {prefix}, prefix
+        # The prefixes, or their permitted parts, until they are ready.
+        self._awaited, self._permitted = set(self._prefixes), self._prefixes[0]
+        # For each restricted prefix, the parts that the latest connection has yet to confirm.
+        self._parts: dict[bytes, set[bytes]] = {}
         self._end: bytes | None = None
         self._confirmations, self._is_drained = 0, False
         reader, per_name = (TermReader, ADDRESSES_PER_NAME) if name else (Reader, 1)
-        super().__init__(nodes, zmq.XSUB, reader, per_name)
+        super().__init__(nodes, zmq.XSUB, reader, per_name, gaps)
         named = [self._name, TERM] if self._name else []
-        for topic in (*named, *marks, DENIED, READY, DROPPED, self._prefix):
+        for topic in (*named, *marks, DENIED, READY, DROPPED, *self._prefixes):
             self._send(SUBSCRIBE, topic)
         self._connect()
 
@@ -224,19 +266,32 @@ class Subscriber(Inbox):
     def _handle_ready(self, prefix: bytes) -> None:
         if prefix == self._end:
             self._is_drained = True
-        if not prefix.startswith(self._prefix) or prefix == self._end:
+        own = self._own_prefix(prefix)
+        if own is None or prefix == self._end:
             return
         self._permitted = prefix
-        if isinstance(self._reader, TermReader) and not self._reader.has_marks:
+        has_no_marks = isinstance(self._reader, TermReader) and not self._reader.has_marks
+        if has_no_marks and own == self._prefixes[0]:
             self._confirmations += 1
             if self._confirmations >= REPLACEMENTS:
                 self._targets.per_name = 1
-        self._awaited -= {prefix, self._prefix}
+        parts = self._parts.get(own, set())
+        parts.discard(prefix)
+        if prefix == own or not parts:
+            self._confirm(own)
+        self._awaited -= {prefix, own}
         self.is_ready |= not self._awaited
 
+    def _own_prefix(self, part: bytes) -> bytes | None:
+        """The subscribed prefix that a confirmed one is, or is a permitted part of."""
+        starts = (part[:length] for length in range(len(part), -1, -1))
+        return next((it for it in starts if it in self._known), None)
+
     def _handle_denied(self, prefix: bytes, *parts: bytes) -> None:
-        if parts and prefix == self._prefix and not self.is_ready:
-            self._awaited = {it for it in parts if not it.startswith(b"$zmesh.")}
+        if parts and prefix in self._known:
+            self._parts[prefix] = {it for it in parts if not it.startswith(SYSTEM)}
+            if not self.is_ready:
+                self._awaited = self._awaited - {prefix} | self._parts[prefix]
         if not parts and prefix not in (DROPPED, TERM, CURRENT, self._end):
             text = f"this client may not subscribe to {prefix.decode(errors='replace')}"
             raise (NameDenied if prefix == self._name else Denied)(f"{text}: add it to its rule")
@@ -248,7 +303,8 @@ class Subscriber(Inbox):
             self._send(SUBSCRIBE, self._end)
 
     def _leave(self) -> None:
-        self._send(CANCEL, self._prefix)
+        for prefix in self._prefixes:
+            self._send(CANCEL, prefix)
 
     def _ask_for_end(self) -> None:
         """No topic has this prefix, and its confirmation follows all earlier messages."""
@@ -270,7 +326,7 @@ class WatchingSubscriber(Subscriber):
     def __init__(self, nodes: Nodes, prefix: bytes, name: bytes | None) -> None:
         self._reconciler = Reconciler(prefix, has_rivals=name is not None)
         self._has_paused = False
-        super().__init__(nodes, prefix, name, CURRENT)
+        super().__init__(nodes, [prefix], name, None, CURRENT)
 
     @property
     def patience(self) -> float:
@@ -312,15 +368,18 @@ class Member(Inbox):
     With `immediate`, libzmq would drop the unread messages of a node that closes.
     """
 
-    def __init__(self, nodes: Nodes, prefix: bytes, group: bytes) -> None:
-        self._subject = [prefix, group]
+    def __init__(self, nodes: Nodes, prefixes: list[bytes], group: bytes, gaps: Gaps) -> None:
+        self._prefixes, self._group = _widest(prefixes), group
+        self._awaited = set(self._prefixes)
         self._has_old_node, self._is_notice_due = False, True
-        super().__init__(nodes, zmq.DEALER, Reader, ADDRESSES_PER_NAME)
+        super().__init__(nodes, zmq.DEALER, Reader, ADDRESSES_PER_NAME, gaps)
         self._connect()
 
     def _handle_notice(self, message: Frames) -> Frames | None:
         if message[0] == SUBSCRIBED:
-            self.is_ready = self._is_notice_due = True
+            self._confirm(message[1])
+            self._awaited.discard(message[1])
+            self.is_ready, self._is_notice_due = not self._awaited, True
             if message[3:]:
                 self.is_new_group = self.is_new_group or message[3] == b"new"
         elif message[0] == ERROR and b"is not a command" in message[2]:
@@ -337,10 +396,12 @@ class Member(Inbox):
             # The node then sends no PINGs, whose answers would be writes, too.
             self._tell_nodes(b"$zmesh.notices")
             self._is_notice_due = False
-        self._tell_nodes(b"$zmesh.subscribe", *self._subject)
+        for prefix in self._prefixes:
+            self._tell_nodes(b"$zmesh.subscribe", prefix, self._group)
 
     def _leave(self) -> None:
-        self._tell_nodes(b"$zmesh.unsubscribe", *self._subject)
+        for prefix in self._prefixes:
+            self._tell_nodes(b"$zmesh.unsubscribe", prefix, self._group)
 
     def _ask_for_end(self) -> None:
         self._tell_nodes(b"$zmesh.sync", b"drain")
@@ -357,3 +418,15 @@ class Member(Inbox):
         """The socket uses its connections in turn, and keeps messages for those that are down."""
         for _ in range(len(self._targets)):
             sockets.send(self._socket, list(message))
+
+
+def _widest(prefixes: list[bytes]) -> list[bytes]:
+    """Omits the prefixes that others include, whose last values or tasks would arrive twice."""
+    widest: list[bytes] = []
+    # Only a prefix that begins like the system topics matches them.
+    for is_system in (False, True):
+        wider = None
+        for prefix in sorted(it for it in prefixes if it.startswith(SYSTEM) is is_system):
+            if wider is None or not prefix.startswith(wider):
+                widest.append(wider := prefix)
+    return widest

@@ -25,8 +25,10 @@ class Attempt:
         "last",
         "message",
         "number",
+        "seconds",
         "size",
         "timer",
+        "until",
     )
 
     def __init__(
@@ -37,10 +39,14 @@ class Attempt:
         message: Frames,
         last: bytes | None,
         for_old: Frames | Error | None,
+        until: float,
+        seconds: float,
     ) -> None:
         self.ended, self.number, self.lane = ended, number, lane
         self.id, self.message, self.size = message[1], message, sum(map(len, message))
         self.last, self.for_old = last, for_old
+        # When its caller stops waiting, and the timeout that this results from.
+        self.until, self.seconds = until, seconds
         # Set while it is open.
         self.channel: Channel | None = None
         self.timer: asyncio.TimerHandle | None = None
@@ -75,6 +81,8 @@ class Lane:
         self.open: dict[Attempt, None] = {}
         # The channel on which the node refuses this queue until it is told to resume.
         self.refused_at: Channel | None = None
+        # Whether the node has refused a push for lack of room, and has acked none since.
+        self.is_full = False
         self.pause: asyncio.TimerHandle | None = None
         self._is_ordered, self._max_count, self._max_size = is_ordered, max_count, max_size
         self._window, self._size = max_count, 0
@@ -104,6 +112,7 @@ class Lane:
         self._size -= attempt.size
         if self._window < self._max_count and attempt.answers:
             self._window += 1
+            self.is_full = False
             self._pause_seconds = FIRST_PAUSE
             self.end_pause()
 
@@ -117,6 +126,7 @@ class Lane:
     def note_full(self, channel: Channel) -> float | None:
         """Shrinks the window to what the node has taken. Returns the length of a new pause."""
         self.refused_at, self._window = channel, max(1, len(self.open))
+        self.is_full = True
         if self.pause:
             return None
         seconds, self._pause_seconds = self._pause_seconds, min(2 * self._pause_seconds, MAX_PAUSE)

@@ -1,5 +1,6 @@
-"""The limits for messages that a node names in its handshake."""
+"""The limits for messages and the features that a node names in its handshake."""
 
+import contextlib
 import sys
 from typing import Any
 
@@ -30,12 +31,13 @@ class Limits:
         return BadRequest(f"a message of {has}, and the node takes {most} ({flag})")
 
 
-def receive_first(socket: sockets.Socket) -> tuple[Frames, Limits]:
+def receive_first(socket: sockets.Socket) -> tuple[Frames, Limits, list[str]]:
     """libzmq shows the properties of a handshake only on the messages that follow it."""
     frames = socket.recv_multipart(sockets.LAST, copy=False)
-    try:
-        first: Any = frames[0]
+    first: Any = frames[0]
+    limits, features = Limits(), []
+    with contextlib.suppress(zmq.ZMQError, ValueError):
         limits = Limits(int(first.get("X-Max-Message")), int(first.get("X-Max-Frames")))
-    except (zmq.ZMQError, ValueError):
-        limits = Limits()
-    return [it.bytes for it in frames], limits
+    with contextlib.suppress(zmq.ZMQError, ValueError):
+        features = first.get("X-Features").split()
+    return [it.bytes for it in frames], limits, features

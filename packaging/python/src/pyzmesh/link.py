@@ -13,6 +13,7 @@ from .errors import Error
 from .nodes import Nodes, Turns
 from .notices import SEARCH_SECONDS, NodeState
 from .refusals import Refusals
+from .status import NOT_CONNECTED, ClientState, Health, Status
 
 log = logging.getLogger("pyzmesh")
 
@@ -21,6 +22,10 @@ FLUSH_SECONDS = 2.0
 MOVE_FLUSH_SECONDS = 10.0
 # A silent node delays the next one only this long. At first, the order of the list counts more.
 FIRST_STAGGER_SECONDS, STAGGER_SECONDS = 1.0, 0.25
+LEAVING = "the node at {} is about to stop, and no other is ready"
+UNREACHABLE = (
+    "the node at {} can ack nothing, as it is alone or its links fail: `zmesh check` tells why"
+)
 
 
 class Link:
@@ -34,6 +39,7 @@ class Link:
     def __init__(
         self,
         nodes: Nodes,
+        health: Health,
         receive: Receiver,
         changed: Callable[[], None],
         name: bytes | None = None,
@@ -53,6 +59,10 @@ class Link:
         self._fallback: Channel | None = None
         self._lingering: list[Connection] = []
         self._warnings: set[str] = set()
+        self._health, self._report = health, health.new_report()
+        # The channel that was current last, and whether a round has ended since it was ready.
+        self._last: Channel | None = None
+        self._has_searched = False
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.Handle | None = self._loop.call_soon(self._dial)
 
@@ -64,10 +74,15 @@ class Link:
     def key_error(self) -> Error | None:
         return None if self.current else self._refusals.error()
 
+    def trouble(self) -> str | None:
+        """Why an answer may be missing, unless the node is ready."""
+        return None if (status := self._status()).ready else status.reason
+
     def abandon(self, channel: Channel) -> None:
         """The node refuses new work, because it is about to stop or is too old."""
         if channel is self.current:
             channel.state = NodeState.LEAVING
+            self._report.is_orderly = True
             self._use(None)
             self._changed()
 
@@ -82,6 +97,7 @@ class Link:
     def close(self, flush: bool = False) -> list[Connection]:
         """Returns the connections that may still be writing."""
         self._stop_search()
+        self._report.status = NOT_CONNECTED
         self.retired += filter(None, [self.current])
         self.current = None
         for channel in self.retired.copy():
@@ -90,8 +106,8 @@ class Link:
 
     def _handle_state(self, channel: Channel) -> None:
         if channel is self.current:
-            if channel.state is not NodeState.READY:
-                log.info("the node at %s is %s", self.address, channel.state.name.lower())
+            log.debug("the node at %s is %s", self.address, channel.state.name.lower())
+            self._report.is_orderly |= channel.state in (NodeState.LEAVING, NodeState.CLOSED)
             self._use(None if channel.state in (NodeState.CLOSED, NodeState.GONE) else channel)
         elif channel is self._fallback:
             self._fallback = None
@@ -130,6 +146,39 @@ class Link:
             self._turns.restart(channel.endpoint)
         elif not self._timer:
             self._dial_after(0)
+        self._update_report()
+
+    def _update_report(self) -> None:
+        report, current, status = self._report, self.current, self._status()
+        if current and status.ready:
+            if report.status.ready and self._last and self._last is not current:
+                former, new = self._last.endpoint.target, current.endpoint.target
+                why = "is about to stop" if report.is_orderly else "has failed"
+                self._health.note_move(report, f"the node at {former} {why}: moved to {new}")
+            report.is_orderly = self._has_searched = False
+        elif current and current.state is NodeState.LEAVING:
+            report.is_orderly = True
+        self._last = current or self._last
+        # A readiness probe must not fail in the moment that it takes to move to another node.
+        may_move = report.status.ready and not self._has_searched
+        if status.ready or not (may_move and len(self._nodes.endpoints()) > 1):
+            report.status = status
+            self._health.update()
+
+    def _status(self) -> Status:
+        if current := self.current:
+            if current.state is NodeState.LEAVING:
+                return Status(ClientState.LEAVING, LEAVING.format(self.address))
+            if current.state is NodeState.UNREACHABLE:
+                return Status(ClientState.UNREACHABLE, UNREACHABLE.format(self.address))
+            return Status(ClientState.READY, f"the node at {self.address} works")
+        if error := self._refusals.error():
+            return Status(ClientState.REFUSED, str(error))
+        cause = None
+        if self._last:
+            fate = "has stopped" if self._report.is_orderly else "was lost"
+            cause = f"the node at {self._last.endpoint.address} {fate}"
+        return Status(ClientState.DISCONNECTED, self._nodes.silence(cause))
 
     def _stop_search(self) -> None:
         if self._timer:
@@ -164,12 +213,14 @@ class Link:
 
     def _end_round(self) -> None:
         fallback, self._fallback = self._fallback, None
+        self._has_searched = True
         if fallback and self.current:
             fallback.close()
         elif fallback:
             self._use(fallback)
-        elif not self.current and self._failed >= self._dialing.keys():
-            self._warn(str(self._refusals.error() or self._nodes.silence()))
+        # A first handshake that is slow is no failure yet.
+        if self._last or self._failed >= self._dialing.keys():
+            self._update_report()
         is_settled = self.current and self.current.state is NodeState.UNREACHABLE
         self._dial_after(SEARCH_SECONDS if is_settled else RETRY_SECONDS)
         self._changed()

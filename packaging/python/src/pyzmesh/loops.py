@@ -82,6 +82,12 @@ class Runner:
             with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(function)
 
+    def post(self, function: Callable[[], object]) -> None:
+        """Like `call`, but starts the loop if it has never run."""
+        with self._lock:
+            if not self._is_stopped:
+                (self._loop or self.start()).call_soon_threadsafe(function)
+
     def stop(self) -> None:
         with self._lock:
             self._is_stopped = True

@@ -5,6 +5,7 @@ import math
 import os
 import time
 from collections.abc import Iterable
+from pathlib import PurePath
 
 import zmq
 import zmq.auth
@@ -14,6 +15,9 @@ from .addresses import Address, Endpoint, Lookup, lookup
 from .process import PerProcess
 
 Path = str | os.PathLike[str]
+
+# As a `key`, this very object overrides the keys of the environment.
+NO_KEY = PurePath("no key")
 
 # A client that looks for a node looks names up again after this time.
 LOOKUP_SECONDS = 1.0
@@ -60,10 +64,10 @@ class Nodes:
         lookups = self._lookups.get().values()
         return any(it.ended_at < it.created_at and it.created_at > since for it in lookups)
 
-    def silence(self) -> str:
-        """Explains that no node answers."""
+    def silence(self, cause: str | None = None) -> str:
+        """Explains that no node answers. `cause` tells what became of the last one."""
         failed = [it.error for it in self._lookups.get().values() if it.error]
-        text = f"no node answers at {self.addresses}: check the addresses and keys"
+        text = f"no node answers at {self.addresses}: {cause or 'check the addresses and keys'}"
         return "; ".join([text, *failed])
 
     def has_keys(self) -> bool:
@@ -114,7 +118,7 @@ def _lookups(addresses: list[Address]) -> dict[str, Lookup]:
 
 def _curve_options(key: Path | None, server_key: Path | None) -> dict[int, bytes]:
     server = server_key or key
-    if not server:
+    if not server or key is NO_KEY:
         return {}
     public, secret = zmq.auth.load_certificate(os.fspath(key)) if key else (b"", None)
     if secret is None:

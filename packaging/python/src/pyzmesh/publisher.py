@@ -100,6 +100,18 @@ class Publisher:
 
         return is_done
 
+    def write_buffer(self) -> int:
+        """Writes what it can of the messages in a buffer. Returns how many are left."""
+        return 0
+
+    def discard_buffer(self) -> int:
+        """Returns how many messages are lost."""
+        return 0
+
+    def release(self) -> None:
+        """The program has dropped the client."""
+        self.disconnect()
+
     def disconnect(self) -> list[Connection]:
         """Returns the connections that may still be writing. A running `send` does it instead."""
         self._should_disconnect = True
@@ -133,7 +145,7 @@ class Publisher:
                 self._check_at = now + RETRY_SECONDS
             self._move(now)
         elif not self._subscribed and sockets.is_readable(connection.socket):
-            _, self._limits = receive_first(connection.socket)
+            _, self._limits, _ = receive_first(connection.socket)
             self._subscribed = connection.socket
             if self._node and self._node.state() is not NodeState.OLD:
                 # A leaving node then lets this side close first, so libzmq drops nothing.
@@ -205,9 +217,11 @@ class Publisher:
 
 
 def _flush() -> None:
-    for publisher in list(_publishers.get()):
+    publishers, until = list(_publishers.get()), time.monotonic() + FLUSH_SECONDS
+    while sum(it.write_buffer() for it in publishers) and time.monotonic() < until:
+        time.sleep(POLL_SECONDS)
+    for publisher in publishers:
         publisher.disconnect()
-    until = time.monotonic() + FLUSH_SECONDS
     while unflushed() and time.monotonic() < until:
         time.sleep(POLL_SECONDS)
 

@@ -1,5 +1,6 @@
 """The workers of queues and groups."""
 
+import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -8,14 +9,14 @@ from typing import Any
 from .channel import Channel
 from .errors import Error, Reject, Retry
 from .frames import SUBSCRIBED, Frames, Task, readable
+from .jobs import Job
 from .link import log
-from .loops import announce
+from .loops import announce, wake
 from .notices import NodeState
 from .registration import Registration
-from .workers import Job, Worker
+from .workers import Terms, Worker
 
 TaskHandler = Callable[[Task], object]
-ReadyHandler = Callable[[], object]
 JoinHandler = Callable[[bytes, bool], object]
 # An outcome, with when and where it was sent.
 Sent = tuple[float, Channel, Frames]
@@ -24,6 +25,7 @@ Sent = tuple[float, Channel, Frames]
 RESEND_SECONDS = 10.0
 EXTRA_RESENDS = 100
 DONE, FAILED, REJECT, RETRY = b"$zmesh.done", b"$zmesh.failed", b"$zmesh.reject", b"$zmesh.retry"
+SUBSCRIBE, UNSUBSCRIBE = b"$zmesh.subscribe", b"$zmesh.unsubscribe"
 
 
 class QueueWorker(Worker):
@@ -31,11 +33,12 @@ class QueueWorker(Worker):
         self,
         queue: bytes,
         handler: TaskHandler,
-        concurrency: int,
+        terms: Terms,
         registration: Registration | None = None,
     ) -> None:
         registration = registration or Registration(b"$zmesh.work", b"$zmesh.unwork", [[queue]])
-        super().__init__(queue, registration, handler, concurrency)
+        super().__init__(queue, registration, handler, terms)
+        concurrency = terms.concurrency
         # The jobs within their time limit, by their ids without a mark.
         self._held: dict[bytes, Job] = {}
         # Outcomes for the next node.
@@ -74,11 +77,12 @@ class QueueWorker(Worker):
         except Retry as retry:
             outcome = [RETRY, job.id, b"%d" % round(retry.after * 1000), self._reason(retry)]
         except Exception as error:
-            outcome = [REJECT if isinstance(error, Reject) else FAILED, job.id, self._reason(error)]
+            verb = REJECT if isinstance(error, Reject) else FAILED
+            outcome = [verb, job.id, self._reason(error, task.id)]
         finally:
             if not job.is_expired:
-                del self._held[id]
-        if not self._send(self._channel_of(job), outcome):
+                self._held.pop(id, None)
+        if not self._is_aborted and not self._send(self._channel_of(job), outcome):
             self._unsent.append(outcome)
 
     def _fail(self, error: Error, id: bytes) -> None:
@@ -99,11 +103,11 @@ class QueueWorker(Worker):
             "task %s of %r has exceeded its time limit", plain.decode(), readable(self._name)
         )
         del self._held[plain]
-        job.is_expired = True
-        if job.call:
-            job.call.interrupt()
-        else:
-            job.task.cancel()
+        job.interrupt()
+
+    def _abort(self) -> None:
+        self._held.clear()
+        super()._abort()
 
     def _send(self, channel: Channel, outcome: Frames) -> bool:
         if not channel.send(outcome):
@@ -150,19 +154,22 @@ class GroupWorker(QueueWorker):
         prefixes: list[bytes],
         group: bytes,
         handler: TaskHandler,
-        concurrency: int,
-        sticky: bool,
-        on_ready: ReadyHandler | None,
+        terms: Terms,
         on_join: JoinHandler | None,
     ) -> None:
         if not prefixes:
             raise ValueError('a group needs a prefix: "" matches all topics')
         subjects = [[it, group] for it in dict.fromkeys(prefixes)]
-        terms = [b"sticky"] if sticky else []
-        registration = Registration(b"$zmesh.subscribe", b"$zmesh.unsubscribe", subjects, terms)
-        super().__init__(b", ".join(prefixes), handler, concurrency, registration)
-        self._unconfirmed, self._on_ready = set(prefixes), on_ready
-        self._on_join = on_join
+        registration = Registration(SUBSCRIBE, UNSUBSCRIBE, subjects, self._options)
+        super().__init__(b", ".join(prefixes), handler, terms, registration)
+        self._unconfirmed, self._on_join = set(prefixes), on_join
+
+    @staticmethod
+    def _options(channel: Channel) -> Frames:
+        return []
+
+    def _ask_for_confirmation(self, channel: Channel) -> None:
+        """A node confirms each join by itself."""
 
     def _credit(self, channel: Channel) -> int:
         """A group without members ends, so even a full one joins once its former node has gone."""
@@ -182,6 +189,50 @@ class GroupWorker(QueueWorker):
         if self._on_join and message[3:]:
             self.loop.call_soon(announce, self._on_join, prefix, is_new)
         self._unconfirmed.discard(prefix)
-        if self._on_ready and not self._unconfirmed:
-            self.loop.call_soon(announce, self._on_ready)
-            self._on_ready = None
+        if not self._unconfirmed:
+            self._announce_ready()
+
+
+class StickyWorker(GroupWorker):
+    """Runs the messages of each topic one after the other.
+
+    `serial` alone is not enough. The group's owner may lack it, and a message is redelivered
+    while a handler that has lost it still runs.
+    """
+
+    def __init__(
+        self,
+        prefixes: list[bytes],
+        group: bytes,
+        handler: TaskHandler,
+        terms: Terms,
+        on_join: JoinHandler | None,
+    ) -> None:
+        super().__init__(prefixes, group, handler, terms, on_join)
+        # The jobs of each topic in order. All but the first wait for their future.
+        self._lines: dict[bytes, dict[Job, asyncio.Future[None] | None]] = {}
+
+    @staticmethod
+    def _options(channel: Channel) -> Frames:
+        return [b"serial" if channel.has_serial else b"sticky"]
+
+    async def _do(self, id: bytes, job: Job, task: Task) -> None:
+        topic = task.body[0] if len(task.body) > 1 else task.body[0].partition(b" ")[0]
+        line = self._lines.setdefault(topic, {})
+        line[job] = turn = self.loop.create_future() if line else None
+        try:
+            if turn:
+                await turn
+            await super()._do(id, job, task)
+        finally:
+            del line[job]
+            if not line:
+                del self._lines[topic]
+            elif following := next(iter(line.values())):
+                wake(following)
+
+    def _has_jobs(self) -> bool:
+        """A handler beyond its time limit may never return, and holds its topic up."""
+        lines = (it for it in self._lines.values() if next(iter(it)).is_expired)
+        stuck = {job for line in lines for job in line}
+        return not all(it in stuck for it in self._running.values())

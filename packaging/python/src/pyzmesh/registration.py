@@ -1,7 +1,7 @@
 """A worker's registration at its current node, and its end at the former ones."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable
 
 from .channel import Channel
 from .frames import Frames
@@ -15,9 +15,13 @@ class Registration:
     """After its end at a node, jobs can arrive from there until that node has answered a sync."""
 
     def __init__(
-        self, join: bytes, leave: bytes, subjects: list[Frames], terms: Iterable[bytes] = ()
+        self,
+        join: bytes,
+        leave: bytes,
+        subjects: list[Frames],
+        options: Callable[[Channel], Frames] = lambda _: [],
     ) -> None:
-        self._join, self._leave, self._subjects, self._terms = join, leave, subjects, list(terms)
+        self._join, self._leave, self._subjects, self._options = join, leave, subjects, options
         self._credits: dict[Channel, int] = {}
         self._sync_deadlines: dict[Channel, float] = {}
 
@@ -27,7 +31,7 @@ class Registration:
     def renew(self, channel: Channel, credit: int) -> None:
         self._credits[channel] = credit
         for subject in self._subjects:
-            channel.send([self._join, *subject, b"%d" % credit, *self._terms])
+            channel.send([self._join, *subject, b"%d" % credit, *self._options(channel)])
 
     def end(self, channel: Channel, has_node_ended_it: bool) -> None:
         if not self._credits.pop(channel, 0):

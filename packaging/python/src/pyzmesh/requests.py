@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 from . import errors
+from .acked import AckedSends
 from .channel import Channel
 from .connection import Connection
 from .errors import Busy, Error, NodeLost, Timeout
@@ -15,6 +16,8 @@ from .link import Link
 from .loops import BATCH
 from .nodes import Nodes
 from .notices import NodeState, is_about_stop
+from .sockets import ADDRESS_BYTES
+from .status import Health
 
 # Most answers arrive within this time, so only older attempts get a timer.
 UNTIMED_SECONDS = 0.1
@@ -24,7 +27,10 @@ MAX_GETS = 32
 MAX_PUSHES, MAX_PUSH_BYTES = 4000, 2 << 20
 # A node accepts 1000 reads of a client. The rest is for followers that begin or have just ended.
 MAX_WAITING_READS = 900
-READ, RESUME = b"$zmesh.read", b"$zmesh.resume"
+# A node's `timeout` this close to the end of the caller's own timeout stands for that.
+RACE_SECONDS = 0.005
+READ, RESUME, WITHDRAW = b"$zmesh.read", b"$zmesh.resume", b"$zmesh.withdraw"
+NO_REPLY = b"$zmesh.no-reply"
 
 
 class Kind(enum.IntEnum):
@@ -40,11 +46,16 @@ class Requests:
     """The messages of one kind in one event loop. Its first use determines the kind."""
 
     def __init__(
-        self, nodes: Nodes, name: bytes, on_state: Callable[[str | None], None] | None
+        self,
+        nodes: Nodes,
+        health: Health,
+        name: bytes,
+        on_state: Callable[[str | None], None] | None,
     ) -> None:
         self.loop = asyncio.get_running_loop()
-        self.link = Link(nodes, self._receive, self._handle_change, name)
+        self.link = Link(nodes, health, self._receive, self._handle_change, name)
         self.kind: Kind | None = None
+        self.acked: AckedSends | None = None
         self.waiting_reads = asyncio.Semaphore(MAX_WAITING_READS)
         self._nodes, self._on_state = nodes, on_state
         self._announced: str | None = None
@@ -53,12 +64,13 @@ class Requests:
         self._lanes: dict[bytes | None, Lane] = {}
         self._waiting: dict[Lane, None] = {}
         self._open: dict[bytes, list[Attempt]] = {}
-        # The deadline and the timeout of each attempt without a timer.
-        self._untimed: dict[Attempt, tuple[float, float]] = {}
-        self._will_set_timers = self._will_flush = self._is_closed = self._has_gets = False
+        self._untimed: dict[Attempt, None] = {}
+        self._will_set_timers = self._will_flush = self._is_closed = False
+        self._has_gets = self._has_calls = False
 
     def assign(self, kind: Kind) -> None:
-        self.kind, self._has_gets = kind, kind is Kind.GETS
+        self.kind, self._has_gets, self._has_calls = kind, kind is Kind.GETS, kind is Kind.CALLS
+        self.acked = AckedSends() if kind is Kind.ACKED else None
         self._lanes[None] = Lane(False, MAX_GETS) if self._has_gets else Lane(kind is Kind.ACKED)
 
     async def ask(
@@ -75,27 +87,49 @@ class Requests:
         `queue` is that of a push. `for_old` replaces a message that an old node does not know.
         """
         until, pause = time.monotonic() + seconds, FIRST_PAUSE
-        while not self._is_closed:
-            if not (lane := self._lanes.get(queue)):
-                lane = self._lanes[queue] = Lane(True, MAX_PUSHES, MAX_PUSH_BYTES, queue)
-            self._number += 1
-            attempt = Attempt(self.loop.create_future(), self._number, lane, message, last, for_old)
-            self._limit(attempt, until, seconds)
-            try:
-                channel = self.link.current
-                has_room = channel and not lane.waiting and lane.has_room(channel)
-                if not (has_room and channel and self._send(attempt, channel)):
-                    lane.waiting[attempt] = self._waiting[lane] = None
-                outcome = await attempt.ended
-            finally:
-                self._forget(attempt)
-            if not isinstance(outcome, Error):
-                return outcome
-            if type(outcome) not in retry_on or time.monotonic() + pause >= until:
-                raise outcome
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, MAX_PAUSE)
-        raise Error("the client is closed")
+        acked, first, left = self.acked, self._number, seconds
+        if acked:
+            acked.open.add(first)
+        try:
+            while not self._is_closed:
+                if not (lane := self._lanes.get(queue)):
+                    lane = self._lanes[queue] = Lane(True, MAX_PUSHES, MAX_PUSH_BYTES, queue)
+                self._number += 1
+                ended: asyncio.Future[list[Frames] | Error] = self.loop.create_future()
+                attempt = Attempt(ended, self._number, lane, message, last, for_old, until, seconds)
+                self._untimed[attempt] = None
+                if left < UNTIMED_SECONDS or not self._will_set_timers:
+                    self._plan_timers(left)
+                try:
+                    channel = self.link.current
+                    has_room = channel and not lane.waiting and lane.has_room(channel)
+                    if not (has_room and channel and self._send(attempt, channel, left)):
+                        lane.waiting[attempt] = self._waiting[lane] = None
+                    outcome = await ended
+                except asyncio.CancelledError:
+                    self._withdraw(attempt)
+                    raise
+                finally:
+                    self._forget(attempt)
+                if not isinstance(outcome, Error):
+                    return outcome
+                if type(outcome) not in retry_on or time.monotonic() + pause >= until:
+                    raise outcome
+                await asyncio.sleep(pause)
+                pause, left = min(2 * pause, MAX_PAUSE), until - time.monotonic()
+            raise Error("the client is closed")
+        except asyncio.CancelledError:
+            if acked and not self._is_closed:
+                acked.note_cancelled()
+            raise
+        finally:
+            if acked:
+                acked.open.discard(first)
+
+    def trouble(self) -> str | None:
+        """What is known about the cause of missing answers."""
+        is_full = any(it.is_full for it in list(self._lanes.values()))
+        return self.link.trouble() or ("a queue is full: see `zmesh queues`" if is_full else None)
 
     def close(self, flush: bool = False) -> list[Connection]:
         self._is_closed = True
@@ -105,9 +139,12 @@ class Requests:
                     attempt.fail(Error("the client is closed"))
         return self.link.close(flush)
 
-    def _send(self, attempt: Attempt, channel: Channel) -> bool:
-        """Returns whether the attempt need not wait any longer."""
+    def _send(self, attempt: Attempt, channel: Channel, left: float) -> bool:
+        """Returns whether the attempt need not wait any longer. `left` is its caller's time."""
         message, lane, limits = attempt.message, attempt.lane, channel.limits
+        if left <= 0 and self._has_calls:
+            self._expire(attempt)
+            return True
         if channel.is_old and attempt.for_old:
             if isinstance(attempt.for_old, Error):
                 attempt.fail(attempt.for_old)
@@ -115,19 +152,29 @@ class Requests:
             message = attempt.for_old
         if self._has_gets:
             # A value does not name its get. So a get has a proxy address, which answers repeat.
-            attempt.id = (attempt.number % 2**32).to_bytes(5, "big")
+            attempt.id = _address(attempt)
             message = [attempt.id, *message]
-        is_large = attempt.size > limits.safe_size or len(message) > limits.frames
+        is_large = attempt.size + ADDRESS_BYTES > limits.safe_size or len(message) >= limits.frames
         if is_large and (error := limits.excess(message)):
             attempt.fail(error)
             return True
         if lane.refused_at:
             self._resume(lane)
-        if not channel.send(message):
+        if self._has_calls and channel.has_deadlines:
+            # A withdrawal names the proxy address. A request at the limits does without one.
+            addressed = [_address(attempt), *message]
+            fits = not (is_large and limits.excess(addressed))
+            if not channel.send_request(addressed if fits else message, left):
+                return False
+        elif not channel.send(message):
             return False
         lane.note_sent(attempt, channel)
         self._open.setdefault(attempt.id, []).append(attempt)
         return True
+
+    def _withdraw(self, attempt: Attempt) -> None:
+        if self._has_calls and attempt.channel and attempt.channel.has_deadlines:
+            attempt.channel.send([_address(attempt), WITHDRAW])
 
     def _resume(self, lane: Lane) -> None:
         if lane.refused_at and lane.queue:
@@ -157,33 +204,39 @@ class Requests:
             if not lane.has_room(channel):
                 return
             attempt = next(iter(lane.waiting))
-            if not (attempt.ended.done() or self._send(attempt, channel)):
+            left = attempt.until - time.monotonic()
+            if not (attempt.ended.done() or self._send(attempt, channel, left)):
                 return
             del lane.waiting[attempt]
         self._flush_soon()
 
-    def _limit(self, attempt: Attempt, until: float, seconds: float) -> None:
-        self._untimed[attempt] = until, seconds
-        if until - time.monotonic() < UNTIMED_SECONDS:
+    def _plan_timers(self, left: float) -> None:
+        if left < UNTIMED_SECONDS:
             self._set_timers()
-        elif not self._will_set_timers:
+        else:
             self._will_set_timers = True
             self.loop.call_later(UNTIMED_SECONDS, self._set_timers)
 
     def _set_timers(self) -> None:
         now, self._will_set_timers = time.monotonic(), False
-        for attempt, (until, seconds) in self._untimed.items():
-            attempt.timer = self.loop.call_later(until - now, self._expire, attempt, seconds)
+        for attempt in self._untimed:
+            attempt.timer = self.loop.call_later(attempt.until - now, self._expire, attempt)
         self._untimed.clear()
 
-    def _expire(self, attempt: Attempt, seconds: float) -> None:
-        text = f"no answer from {', '.join(self._nodes.addresses)} within {seconds} s"
-        if not self.link.current:
-            attempt.fail(self.link.key_error() or Timeout(f"{text}: check the addresses and keys"))
+    def _expire(self, attempt: Attempt) -> None:
+        text = f"no answer from {', '.join(self._nodes.addresses)} within {attempt.seconds} s"
+        if trouble := self.link.trouble():
+            text += f": {trouble}"
+        elif attempt.lane.is_full:
+            text += ": the queue is full, see `zmesh queues`"
         elif attempt.lane.queue:
-            attempt.fail(Timeout(f"{text}: see `zmesh queues` whether the queue is full"))
-        else:
-            attempt.fail(Timeout(text))
+            text += ": see `zmesh queues` whether the queue is full"
+        attempt.fail(self.link.key_error() or Timeout(text))
+
+    def _has_timed_out(self, attempt: Attempt, code: bytes) -> bool:
+        """A node with `deadlines` also ends a call at its timeout, and can be the first."""
+        is_timeout = self._has_calls and code == b"timeout"
+        return is_timeout and time.monotonic() >= attempt.until - RACE_SECONDS
 
     def _forget(self, attempt: Attempt) -> None:
         if attempt.timer:
@@ -229,7 +282,7 @@ class Requests:
                 self._vacate(channel)
         if self.link.key_error():
             for attempt in [it for lane in self._waiting for it in lane.waiting]:
-                self._expire(attempt, 0)
+                self._expire(attempt)
         if self._on_state and (address := self.link.address) != self._announced:
             self._announced = address
             self.loop.call_soon(self._on_state, address)
@@ -252,6 +305,8 @@ class Requests:
             return self._refuse(channel, [it for it in attempts if it.channel is channel], message)
         for attempt in attempts:
             if attempt.channel is channel:
+                if message[0] == NO_REPLY and self._has_timed_out(attempt, message[2]):
+                    self._expire(attempt)
                 attempt.receive(message)
 
     def _leave_old_node(self, channel: Channel) -> None:
@@ -277,6 +332,8 @@ class Requests:
                 self._take_back(attempt)
             elif error[1] == b"timeout" and attempt.lane.queue:
                 self.loop.call_later(FIRST_PAUSE, self._repeat, attempt, channel)
+            elif self._has_timed_out(attempt, error[1]):
+                self._expire(attempt)
             else:
                 attempt.fail(errors.from_frames(error[1], error[2]))
 
@@ -294,3 +351,7 @@ class Requests:
             channel is self.link.current and channel.send(attempt.message)
         ):
             self._take_back(attempt)
+
+
+def _address(attempt: Attempt) -> bytes:
+    return (attempt.number & 0xFFFF_FFFF).to_bytes(ADDRESS_BYTES, "big")

@@ -14,6 +14,8 @@ MAX_SOCKETS = 32_768
 # Operations on the enums of pyzmq take longer than sending a frame.
 LAST, MORE = int(zmq.DONTWAIT), int(zmq.DONTWAIT | zmq.SNDMORE)
 POLLIN = int(zmq.POLLIN)
+# The length of a proxy address. The verbs of nodes are longer.
+ADDRESS_BYTES = 5
 # `Socket.send` only adds options for draft sockets to this.
 _send = zmq.backend.Socket.send
 
@@ -51,6 +53,14 @@ def receive(socket: Socket) -> Frames:
         frame = socket.recv(LAST, copy=False)
         frames.append(frame.bytes)
     return frames
+
+
+def receive_without_address(socket: Socket) -> Frames:
+    """Drops a leading proxy address. That is never the last frame, so a cheap copy will do."""
+    first = socket.recv(LAST)
+    if len(first) == ADDRESS_BYTES:
+        return receive(socket)
+    return [first, *receive(socket)] if socket.get(zmq.RCVMORE) else [first]
 
 
 def send(socket: Socket, frames: Frames) -> bool:

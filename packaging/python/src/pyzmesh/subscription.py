@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from .errors import Error, Timeout
 from .frames import Frames
+from .gaps import Gaps
 from .inbox import Inbox, Member, NameDenied, Subscriber, WatchingSubscriber
 from .loops import BATCH, SLICE_SECONDS, Loop, soon, wake
 from .nodes import Nodes
@@ -31,8 +32,8 @@ class Watch:
         self._loop: Loop | None = None
         self._waiters: list[asyncio.Future[None]] = []
 
-    async def wait_until_ready(self, seconds: float, check: Callable[[], None]) -> None:
-        """Calls `check` now and then, which raises if there is no hope."""
+    async def wait_until_ready(self, seconds: float, check: Callable[[], None]) -> bool:
+        """Returns false after a timeout. Calls `check` now and then, which can raise."""
         inbox, until = self.inbox, time.monotonic() + seconds
         while not inbox.is_ready:
             count = 0
@@ -43,11 +44,11 @@ class Watch:
                 await asyncio.sleep(0)
             elif not inbox.is_ready:
                 if (left := until - time.monotonic()) <= 0:
-                    text = f"the subscription is not ready after {seconds} s: check the nodes"
-                    raise Timeout(text)
+                    return False
                 await self.wait(min(left, CHECK_SECONDS, inbox.patience))
                 check()
         self._detach()
+        return True
 
     async def wait(self, seconds: float) -> None:
         loop = asyncio.get_running_loop()
@@ -108,33 +109,44 @@ class Watch:
 
 @dataclass
 class Opening:
-    """Opens a subscription. `add` gets each attempt, and `check` raises if there is no hope."""
+    """Opens a subscription. `add` gets each attempt, and `check` raises if there is no hope.
+
+    `trouble` explains a timeout.
+    """
 
     nodes: Nodes
     seconds: float
     add: Callable[[Watch], None]
     check: Callable[[], None]
+    trouble: Callable[[], str]
 
-    async def subscriber(self, prefix: bytes, name: bytes, is_watch: bool) -> Watch:
-        kind = WatchingSubscriber if is_watch else Subscriber
+    async def subscriber(self, prefixes: list[bytes], name: bytes, gaps: Gaps) -> Watch:
+        return await self._named(lambda it: Subscriber(self.nodes, prefixes, it, gaps), name)
+
+    async def watcher(self, prefix: bytes, name: bytes) -> Watch:
+        return await self._named(lambda it: WatchingSubscriber(self.nodes, prefix, it), name)
+
+    async def member(self, prefixes: list[bytes], group: bytes, gaps: Gaps) -> Watch:
+        await count_nodes(self.nodes, self.seconds)
+        return await self._ready(Member(self.nodes, prefixes, group, gaps))
+
+    async def _named(self, inbox: Callable[[bytes | None], Inbox], name: bytes) -> Watch:
         if await count_nodes(self.nodes, self.seconds) > 1:
             try:
-                return await self._ready(kind(self.nodes, prefix, name))
+                return await self._ready(inbox(name))
             except NameDenied:
                 # A program that lists one address needs no permission for its name.
                 if len(self.nodes.addresses) > 1:
                     raise
-        return await self._ready(kind(self.nodes, prefix, None))
-
-    async def member(self, prefix: bytes, group: bytes) -> Watch:
-        await count_nodes(self.nodes, self.seconds)
-        return await self._ready(Member(self.nodes, prefix, group))
+        return await self._ready(inbox(None))
 
     async def _ready(self, inbox: Inbox) -> Watch:
         watch = Watch(inbox)
         try:
             self.add(watch)
-            await watch.wait_until_ready(self.seconds, self.check)
+            if not await watch.wait_until_ready(self.seconds, self.check):
+                text = f"the subscription is not ready after {self.seconds} s"
+                raise Timeout(f"{text}: {self.trouble()}")
         except BaseException:
             watch.close()
             raise
@@ -153,6 +165,11 @@ class Subscription:
     def dropped(self) -> int:
         """How many messages the nodes have dropped before the last one that was received."""
         return self._inbox.dropped
+
+    @property
+    def gaps(self) -> int:
+        """How often it was interrupted, and may have missed messages. Reading updates it."""
+        return self._inbox.gaps
 
     @property
     def is_new_group(self) -> bool | None:
@@ -209,6 +226,11 @@ class BlockingSubscription:
     def dropped(self) -> int:
         """How many messages the nodes have dropped before the last one that was received."""
         return self._inbox.dropped
+
+    @property
+    def gaps(self) -> int:
+        """How often it was interrupted, and may have missed messages. Reading updates it."""
+        return self._inbox.gaps
 
     @property
     def is_new_group(self) -> bool | None:

@@ -8,6 +8,7 @@ from weakref import WeakMethod
 
 from .addresses import Endpoint
 from .errors import Timeout
+from .gaps import Connections
 from .nodes import Nodes
 from .process import PerProcess
 from .reader import Reader
@@ -56,7 +57,7 @@ class Targets:
         numeric = {it.address for it in self._connected.values() if it.address == it.target}
         return len(numeric) < len(self._nodes.addresses)
 
-    def update(self, reader: Reader) -> None:
+    def update(self, reader: Reader, connections: Connections | None) -> None:
         """An address stays while it delivers, because its unread messages would go with it."""
         for address, endpoints in by_address(self._nodes).items():
             own = [it for it in self._connected.values() if it.address == address]
@@ -65,6 +66,8 @@ class Targets:
                 if endpoint not in wanted and _is_idle(endpoint, reader):
                     self._socket.disconnect(self._connected.pop(endpoint.target).target)
                     own.remove(endpoint)
+                    if connections:
+                        connections.note_disconnect(endpoint.target)
             # With a single address, the socket may have no name, and would get everything twice.
             room = 2 * self.per_name - 1 - len(own)
             for endpoint in [it for it in wanted if it.target not in self._connected][:room]:

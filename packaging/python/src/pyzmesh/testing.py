@@ -1,44 +1,38 @@
 """Starts real nodes for the tests of a program, and ends them."""
 
 import os
+import re
+import socket
 import subprocess
+import tempfile
 import threading
 import uuid
-from contextlib import ExitStack
+import weakref
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+from .blocking import Client
+from .client import AsyncClient
+from .nodes import NO_KEY
 
 __all__ = ["Mesh", "Node"]
 
 # A node is killed if it is not ready after this time.
 START_SECONDS = 60
+# The settings of `zmesh init` that describe its hosts. Flags replace them.
+OF_HOSTS = re.compile(r"^(bind|port|advertise|seed|data-dir) = .*\n", re.MULTILINE)
 
 
 class Node:
     """A running node. `address` is its `HOST:PORT` for clients and HTTP. It logs to stderr."""
 
     def __init__(self, *flags: str) -> None:
-        program = os.environ.get("TEST_ZMESH") or "zmesh"
-        # With --stop-with-stdin, the node also ends if the test's process is killed.
-        command = [program, "node", "--bind=127.0.0.1", "--port=0", "--stop-with-stdin", *flags]
-        # These variables could lead the node to a real mesh.
-        variables = {k: v for k, v in os.environ.items() if not k.startswith("ZMESH_")}
-        try:
-            self.process = subprocess.Popen(
-                command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-            )
-        except FileNotFoundError:
-            remedy = "install the wheel zmesh-node, or set TEST_ZMESH to the program"
-            raise FileNotFoundError(f"{program} was not found: {remedy}") from None
-        assert self.process.stdout
-        (timer := threading.Timer(START_SECONDS, self.process.kill)).start()
-        try:
-            words = self.process.stdout.readline().split()
-        finally:
-            timer.cancel()
-        if words[:1] != ["ready"]:
-            self.kill()
-            raise RuntimeError(f"`{' '.join(command)}` has not started: see its log on stderr")
-        fields = dict(it.split("=", 1) for it in words[1:])
-        self.address, self.gossip = fields["client"], fields["gossip"]
+        self._flags = list(flags)
+        self._reserved = ExitStack()
+        weakref.finalize(self, self._reserved.close)
+        self._addresses: dict[str, str] = {}
+        self._start("--port=0")
 
     def stop(self) -> None:
         """Lets the node hand its data over, as in a deployment, and waits for its end."""
@@ -47,11 +41,53 @@ class Node:
             if os.name == "posix":
                 self.process.terminate()
                 self.process.wait()
+        self._reserve_ports()
 
     def kill(self) -> None:
         """Ends the node at once, as in a crash."""
         with self.process:
             self.process.kill()
+        self._reserve_ports()
+
+    def restart(self) -> None:
+        """Stops the node if it still runs, and starts it with the same addresses and disk."""
+        self.stop()
+        given = {it.partition("=")[0] for it in self._flags}
+        ports = (f"{flag}={_split(it)[1]}" for flag, it in self._addresses.items())
+        self._reserved.close()
+        self._start(*(it for it in ports if it.partition("=")[0] not in given))
+
+    def _start(self, *ports: str) -> None:
+        # With --stop-with-stdin, the node also ends if the test's process is killed.
+        arguments = ["node", "--bind=127.0.0.1", *ports, "--stop-with-stdin", *self._flags]
+        self.process = _run(*arguments)
+        assert self.process.stdout
+        (timer := threading.Timer(START_SECONDS, self.process.kill)).start()
+        try:
+            words = self.process.stdout.readline().split()
+        finally:
+            timer.cancel()
+        if words[:1] != ["ready"]:
+            self.kill()
+            raise RuntimeError(
+                f"`zmesh {' '.join(arguments)}` has not started: see its log on stderr"
+            )
+        fields = dict(it.split("=", 1) for it in words[1:])
+        self.address, self.gossip = fields["client"], fields["gossip"]
+        self._addresses = {
+            "--port": self.address,
+            "--gossip-port": self.gossip,
+            "--link-port": fields["link"],
+        }
+
+    def _reserve_ports(self) -> None:
+        """A socket that does not listen keeps a port from other tests until the restart."""
+        self._reserved.close()
+        for address in self._addresses.values():
+            holder = self._reserved.enter_context(socket.socket())
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            with suppress(OSError):
+                holder.bind(_split(address))
 
 
 class Mesh:
@@ -59,24 +95,54 @@ class Mesh:
 
     It runs the program that the variable TEST_ZMESH names, or else `zmesh` from the PATH.
     `addresses` lists the nodes, for a client or for the variable ZMESH_NODE.
+
+    With `disks`, each node has a temporary `data-dir`. With `init`, the nodes have that and the
+    other settings that `zmesh init` writes. `server_key` is then the file of the public key.
     """
 
-    def __init__(self, nodes: int = 1, *flags: str) -> None:
+    def __init__(
+        self, nodes: int = 1, *flags: str, init: bool = False, disks: bool = False
+    ) -> None:
         if nodes < 1:
             raise ValueError(f"a mesh needs at least one node, not {nodes}")
+        if init and any(it.partition("=")[0] == "--config" for it in flags):
+            raise ValueError("with init=True, the nodes have a file already: use other flags")
         # Another test can get the ports of a stopped node, and must not join this mesh.
-        cluster = f"--cluster=test-{uuid.uuid4().hex[:16]}"
+        shared = [f"--cluster=test-{uuid.uuid4().hex[:16]}", *flags]
         self.nodes: list[Node] = []
+        self.server_key: str | None = None
         with ExitStack() as started:
-            for number in range(1, nodes + 1):
-                seeds = [f"--seed={it.gossip}" for it in self.nodes]
-                self.nodes.append(node := Node(f"--name=node{number}", cluster, *seeds, *flags))
+            folder = None
+            if init or disks:
+                folder = Path(started.enter_context(tempfile.TemporaryDirectory(prefix="zmesh-")))
+            if init and folder:
+                shared.append(f"--config={_init(folder / 'mesh', nodes)}")
+                self.server_key = str(folder / "mesh/mesh.key")
+            for name in (f"node{it + 1}" for it in range(nodes)):
+                own = [f"--seed={it.gossip}" for it in self.nodes]
+                own += [f"--data-dir={folder / name}"] if folder else []
+                node = Node(f"--name={name}", *own, *shared)
+                started.callback(node._reserved.close)
                 started.callback(node.kill)
+                # After a restart, each node must find the later ones, too.
+                for earlier in self.nodes:
+                    earlier._flags.append(f"--seed={node.gossip}")
+                self.nodes.append(node)
             self._started = started.pop_all()
         self.addresses = ",".join(it.address for it in self.nodes)
 
+    def client(self, **options: Any) -> Client:
+        """A connected client with the mesh's key. The options of `Client` override the defaults."""
+        client = Client(**self._options(options))
+        client.connect()
+        return client
+
+    def async_client(self, **options: Any) -> AsyncClient:
+        """Like `client`, but it connects at its first use."""
+        return AsyncClient(**self._options(options))
+
     def close(self) -> None:
-        """Kills all nodes. A `with` block calls it."""
+        """Kills all nodes, and removes their disks. A `with` block calls it."""
         self._started.close()
 
     def __enter__(self) -> "Mesh":
@@ -84,3 +150,40 @@ class Mesh:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _options(self, given: dict[str, Any]) -> dict[str, Any]:
+        """The keys in the environment are those of a real mesh."""
+        key = given.get("server_key") or self.server_key or NO_KEY
+        server_key = self.server_key or given.get("key")
+        return {"nodes": self.addresses, "key": key, "server_key": server_key, **given}
+
+
+def _init(folder: Path, nodes: int) -> Path:
+    """Runs `zmesh init`, which refuses loopback addresses. Returns a file for all nodes."""
+    hosts = [f"node{it + 1}.invalid" for it in range(nodes)]
+    process = _run("init", f"--out={folder}", *hosts)
+    process.communicate()
+    if process.returncode:
+        raise RuntimeError("`zmesh init` has failed: see its message on stderr")
+    settings = folder / f"{hosts[0]}.toml"
+    settings.write_text(OF_HOSTS.sub("", settings.read_text("utf-8")), "utf-8")
+    return settings
+
+
+def _run(*arguments: str) -> "subprocess.Popen[str]":
+    program = os.environ.get("TEST_ZMESH") or "zmesh"
+    # These variables could lead the node to a real mesh.
+    variables = {k: v for k, v in os.environ.items() if not k.startswith("ZMESH_")}
+    pipe = subprocess.PIPE
+    try:
+        return subprocess.Popen(
+            [program, *arguments], env=variables, stdin=pipe, stdout=pipe, text=True
+        )
+    except FileNotFoundError:
+        remedy = "install the wheel zmesh-node, or set TEST_ZMESH to the program"
+        raise FileNotFoundError(f"{program} was not found: {remedy}") from None
+
+
+def _split(address: str) -> tuple[str, int]:
+    host, _, port = address.rpartition(":")
+    return host, int(port)

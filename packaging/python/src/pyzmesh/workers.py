@@ -1,50 +1,61 @@
-"""What all workers share, and the workers of services."""
+"""What all workers share."""
 
 import asyncio
+import contextlib
 import contextvars
 import inspect
+import math
 import threading
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, cast
 
 from . import errors
 from .channel import Channel
 from .errors import BadRequest, Error, Failed, Reject, Retry, TimeLimit
-from .frames import ERROR, SUBSCRIBED, Frame, Frames, encode, readable
+from .frames import ERROR, SUBSCRIBED, Frames, readable
+from .jobs import Job, current_job
 from .link import Link, log
-from .loops import soon, wake
+from .loops import announce, soon, wake
 from .nodes import Nodes
 from .notices import NodeState, is_about_stop
 from .registration import SYNC, SYNCED, Registration
+from .status import Health
 from .threads import Call, Threads
 
-Reply = Frame | Sequence[Frame] | None
-RequestHandler = Callable[[Frames], Reply | Awaitable[Reply]]
+ReadyHandler = Callable[[], object]
 
 TICK_SECONDS = 0.25
 # How long a stopping worker looks for a node that takes its acks.
 FLUSH_SECONDS = 10.0
 MAX_REASON_BYTES = 1024
 NO_JOBS = frozenset([ERROR, SUBSCRIBED, SYNCED])
+# The id of the sync that follows a first registration.
+REGISTERED = b"registered"
 
-# The worker whose handler is running.
-in_handler: contextvars.ContextVar[object] = contextvars.ContextVar("in_handler", default=None)
+
+@dataclass(frozen=True)
+class Terms:
+    """The arguments that `serve` and `work` share."""
+
+    concurrency: int
+    grace: float | None
+    on_ready: ReadyHandler | None
+
+    def __post_init__(self) -> None:
+        if not 1 <= self.concurrency <= 10_000:
+            raise ValueError(f"concurrency is {self.concurrency}: it must be from 1 to 10000")
+        check_grace(self.grace)
 
 
-@dataclass(slots=True)
-class Job:
-    """One run of the handler. `id` has the latest redelivery mark."""
+def check_grace(grace: float | None) -> None:
+    if grace is not None and not grace >= 0:
+        raise ValueError(f"grace is {grace}: it must be 0 or more seconds")
 
-    id: bytes
-    # Where its reports and its outcome belong.
-    channel: Channel
-    # Set when the handler begins.
-    task: asyncio.Task[None] | None = None
-    # Set while a thread runs the handler.
-    call: Call | None = None
-    is_expired: bool = False
+
+class NotBegun(Exception):
+    """The deadline of a request has passed before its handler could begin."""
 
 
 class Worker:
@@ -62,10 +73,9 @@ class Worker:
         name: bytes,
         registration: Registration,
         handler: Callable[[Any], object],
-        concurrency: int,
+        terms: Terms,
     ) -> None:
-        if not 1 <= concurrency <= 10_000:
-            raise ValueError(f"concurrency is {concurrency}: it must be from 1 to 10000")
+        concurrency = terms.concurrency
         self.loop = asyncio.get_running_loop()
         # Each job starts with a copy of this, whichever callback has received it.
         self._context = contextvars.copy_context()
@@ -75,27 +85,34 @@ class Worker:
         self._slots = asyncio.Semaphore(concurrency)
         self._threads = Threads(concurrency)
         self._running: dict[asyncio.Task[None], Job] = {}
-        self._has_worked = self._is_stopping = self._is_aborted = False
+        self._has_worked = self._is_stopping = self._is_cancelled = self._is_aborted = False
         # Whether the end of a job changes neither the credit nor the channels.
         self._is_steady = False
         self._report_at = 0.0
+        self._grace, self._abort_at = terms.grace, math.inf
+        self._on_ready = terms.on_ready
+        # The channel whose answer will confirm the first registration.
+        self._confirming: Channel | None = None
         self._woken: asyncio.Future[None] = self.loop.create_future()
         self._warnings: set[str] = set()
         self._error: BaseException | None = None
 
-    async def run(self, nodes: Nodes) -> None:
+    async def run(self, nodes: Nodes, health: Health) -> None:
         """After a stop or a first cancellation, finishes what it has begun."""
         if not self._is_async:
             self._threads.add()
-        self._link = Link(nodes, self._receive, self._handle_change)
+        self._link = Link(nodes, health, self._receive, self._handle_change)
         try:
             try:
                 while not self._is_stopping:
                     await self._tick()
+            except asyncio.CancelledError:
+                self._is_cancelled = True
+                raise
             finally:
                 await self._finish()
         finally:
-            self._is_aborted = True
+            self._abort()
             for running in self._running:
                 running.cancel()
             self._threads.close()
@@ -104,20 +121,28 @@ class Worker:
         if self._error:
             raise self._error
 
-    def stop(self) -> None:
+    def stop(self, grace: float | None = None) -> None:
         """Any thread can call it, and so can a signal handler that has interrupted the loop."""
+        if grace is None and not self._is_stopping:
+            grace = self._grace
+        if grace is not None:
+            self._abort_at = min(self._abort_at, time.monotonic() + grace)
         self._is_stopping = True
         soon(self.loop, lambda: wake(self._woken))
 
     async def _tick(self) -> None:
         self._woken = self.loop.create_future()
-        await asyncio.wait([self._woken], timeout=self._report_at - time.monotonic())
+        until = self._report_at if self._is_aborted else min(self._report_at, self._abort_at)
+        await asyncio.wait([self._woken], timeout=until - time.monotonic())
         self._maintain()
 
     async def _finish(self) -> None:
-        self._is_stopping = True
+        self.stop()
         self._maintain()
-        while self._expects_jobs() or not all(it.is_expired for it in self._running.values()):
+        while self._expects_jobs() or self._has_jobs():
+            if time.monotonic() >= self._abort_at:
+                self._end_grace()
+                break
             await self._tick()
         if self._running:
             # A stop does not wait long for jobs beyond their time limit.
@@ -125,6 +150,25 @@ class Worker:
         until = time.monotonic() + FLUSH_SECONDS
         while self._has_unsent() and time.monotonic() < until:
             await self._tick()
+
+    def _end_grace(self) -> None:
+        """The node hears nothing more of these jobs, so it counts a lost worker and no failure."""
+        if self._running:
+            text = "the grace period of %r has ended with %d unfinished jobs: they are cancelled"
+            log.warning(text, readable(self._name), len(self._running))
+        self._abort()
+        for task, job in self._running.items():
+            if job.task:
+                job.interrupt()
+            else:
+                task.cancel()
+
+    def _abort(self) -> None:
+        self._is_aborted = True
+
+    def _has_jobs(self) -> bool:
+        """Whether there are jobs that a stop waits for."""
+        return not all(it.is_expired for it in self._running.values())
 
     def _expects_jobs(self) -> bool:
         channels = filter(None, [self._link.current, *self._link.retired])
@@ -165,6 +209,20 @@ class Worker:
         is_waiting = is_due and len(self._running) < self._concurrency
         if credit and (is_waiting or credit != self._registration.credit(channel)):
             self._registration.renew(channel, credit)
+            if self._on_ready:
+                self._ask_for_confirmation(channel)
+
+    def _ask_for_confirmation(self, channel: Channel) -> None:
+        """A node answers only to refuse a registration, and does so before it answers a sync."""
+        # At a leaving node, a sync would end the registration.
+        if channel is not self._confirming and channel.state is not NodeState.LEAVING:
+            self._confirming = channel
+            channel.send([SYNC, REGISTERED])
+
+    def _announce_ready(self) -> None:
+        if self._on_ready:
+            self.loop.call_soon(announce, self._on_ready)
+        self._on_ready = None
 
     def _can_release(self, channel: Channel) -> bool:
         if channel.state in (NodeState.CLOSED, NodeState.GONE):
@@ -186,7 +244,7 @@ class Worker:
             self._handle_answer(channel, message)
         elif self._is_aborted:
             return
-        elif run := self._begin(job := Job(message[0], channel), message[1:]):
+        elif run := self._begin(job := Job(self, message[0], channel), message[1:]):
             self._has_worked = True
             self._running[self._context.run(self.loop.create_task, run)] = job
         if not self._is_steady:
@@ -195,7 +253,12 @@ class Worker:
     def _handle_answer(self, channel: Channel, message: Frames) -> None:
         # An old node refuses a sync, but that also follows the jobs that it has sent.
         if message[0] == SYNCED or (message[0] == ERROR and message[2].startswith(SYNC + b" ")):
-            self._registration.note_synced(channel)
+            if channel is self._confirming:
+                self._confirming = None
+                if self._registration.credit(channel) and not self._is_stopping:
+                    self._announce_ready()
+            elif message[1] != REGISTERED:
+                self._registration.note_synced(channel)
         elif message[0] == ERROR and is_about_stop(message):
             self._link.abandon(channel)
         elif message[0] == ERROR:
@@ -214,11 +277,13 @@ class Worker:
             log.warning("the node has refused a message of this worker: %s", error)
 
     async def _call(self, job: Job, argument: object) -> Any:
-        in_handler.set(self)
+        current_job.set(job)
         task = cast("asyncio.Task[None]", asyncio.current_task(self.loop))
         await self._slots.acquire()
         job.task = task
         try:
+            if job.deadline < math.inf and time.monotonic() >= job.deadline:
+                raise NotBegun
             if self._is_async:
                 return await cast("Awaitable[object]", self._handler(argument))
             job.call = Call(self._invoke, argument)
@@ -226,7 +291,7 @@ class Worker:
             job.call = None
             return await result if inspect.isawaitable(result) else result
         except (asyncio.CancelledError, TimeLimit) as error:
-            if self._is_aborted:
+            if self._is_aborted or (not job.is_expired and await self._is_loop_ending()):
                 raise asyncio.CancelledError from error
             if job.is_expired:
                 raise RuntimeError("the job has exceeded its time limit") from error
@@ -247,6 +312,12 @@ class Worker:
             if not self._is_steady:
                 wake(self._woken)
 
+    async def _is_loop_ending(self) -> bool:
+        """`asyncio.run` cancels a worker and its jobs at once, in any order. That is no failure."""
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
+        return self._is_cancelled or self._is_aborted
+
     def _invoke(self, argument: object) -> object:
         try:
             return self._handler(argument)
@@ -254,12 +325,13 @@ class Worker:
             # A coroutine cannot pass on the first two. In a thread, the third ends no program.
             raise RuntimeError(f"the handler has raised {_text_of(error, repr)}") from error
 
-    def _reason(self, error: Exception) -> bytes:
+    def _reason(self, error: Exception, task_id: str | None = None) -> bytes:
         text = _text_of(error)
         is_reason = isinstance(error, Failed | Reject | Retry)
         # A `Failed` with an id is no decision of the handler, but the error of its own call.
         if not is_reason or (isinstance(error, Failed) and error.id is not None):
-            log.error("the handler of %r has failed", readable(self._name), exc_info=error)
+            task = f" for task {task_id}" if task_id else ""
+            log.error("the handler of %r has failed%s", readable(self._name), task, exc_info=error)
         if not is_reason:
             text = f"{type(error).__name__}: {text}"
         return text.encode(errors="replace")[:MAX_REASON_BYTES]
@@ -279,35 +351,6 @@ class Worker:
 
     def _handle_release(self, channel: Channel) -> None:
         """The connection has ended."""
-
-
-class ServiceWorker(Worker):
-    WORKS_IN_DRAIN = True
-
-    def __init__(self, service: Frame, handler: RequestHandler, concurrency: int) -> None:
-        [name] = encode(service)
-        registration = Registration(b"$zmesh.serve", b"$zmesh.unserve", [[name]])
-        super().__init__(name, registration, handler, concurrency)
-
-    def _credit(self, channel: Channel) -> int:
-        """Without a registration, the service would answer `no_worker`."""
-        others = sum(it.channel is not channel for it in self._running.values())
-        return max(1, self._concurrency - others)
-
-    async def _begin(self, job: Job, body: Frames) -> None:
-        try:
-            reply = await self._call(job, body)
-            frames = (
-                reply if isinstance(reply, (list, tuple)) else [b"" if reply is None else reply]
-            )
-            message, channel = [job.id, *encode(*frames)], self._channel_of(job)
-            limits = channel.limits
-            is_large = sum(map(len, message)) > limits.safe_size or len(message) > limits.frames
-            if is_large and (excess := limits.excess(message)):
-                raise excess
-            channel.send(message)
-        except Exception as error:
-            self._channel_of(job).send([b"$zmesh.fail-request", job.id, self._reason(error)])
 
 
 def _text_of(error: BaseException, show: Callable[[object], str] = str) -> str:

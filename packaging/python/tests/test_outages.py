@@ -1,0 +1,108 @@
+"""The status, the gaps and the publish buffer of a client whose node is away."""
+
+import queue
+import threading
+from collections.abc import Iterator
+from contextlib import closing, suppress
+
+import pytest
+from conftest import TIMEOUT, until
+from fakes import FakeNode
+
+import pyzmesh
+from pyzmesh.testing import Mesh
+
+
+@pytest.fixture
+def lone() -> Iterator[Mesh]:
+    with Mesh() as mesh:
+        yield mesh
+
+
+@pytest.mark.parametrize("state", ["unreachable", "leaving"])
+def test_each_change_of_the_state_is_one_event(state: str) -> None:
+    events: queue.Queue[pyzmesh.Status] = queue.Queue()
+    with closing(FakeNode()) as node, pyzmesh.Client(node.address, on_status=events.put) as client:
+        assert not client.status.ready
+        node.greet()
+        assert events.get(timeout=TIMEOUT).ready
+        node.notify(state)
+        assert (status := events.get(timeout=TIMEOUT)).state == state
+        assert node.address in status.reason and client.status == status
+        node.close()
+        assert events.get(timeout=TIMEOUT).state == "disconnected"
+    assert events.get(timeout=TIMEOUT).state == client.status.state == "closed"
+    assert events.empty()
+
+
+def test_a_move_to_another_node_leaves_the_client_ready() -> None:
+    events: list[pyzmesh.Status] = []
+    with Mesh(2) as mesh, mesh.client(on_status=events.append) as client:
+        next(it for it in mesh.nodes if client.node.endswith(it.address)).stop()
+        client.publish("news")
+        assert [it.state for it in events] == ["ready"]
+
+
+def test_a_crash_is_logged_with_its_recovery(lone: Mesh, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+    with lone.client() as client:
+        lone.nodes[0].kill()
+        until(lambda: client.status.state == "disconnected")
+        with pytest.raises(pyzmesh.Timeout, match="was lost"):
+            client.push("jobs", timeout=0.1)
+        lone.nodes[0].restart()
+        client.connect()
+    assert [it.levelname for it in caplog.records] == ["WARNING", "INFO"]
+
+
+def test_a_refused_key_is_a_state() -> None:
+    with Mesh(init=True) as mesh, pyzmesh.Client(mesh.addresses) as client:
+        until(lambda: client.status.state == "refused")
+        assert "server_key" in client.status.reason
+
+
+@pytest.mark.parametrize("group", [None, "billing"])
+def test_a_blocking_subscription_counts_its_gaps_and_tells_its_reader(
+    lone: Mesh, group: str | None
+) -> None:
+    gaps: list[tuple[bytes, threading.Thread]] = []
+
+    def count_gaps() -> int:
+        with suppress(pyzmesh.Timeout):
+            raise AssertionError(messages.receive(0))
+        return messages.gaps
+
+    client = lone.client(on_gap=lambda prefix: gaps.append((prefix, threading.current_thread())))
+    with client, client.subscribe(["a.", "b."], group=group) as messages:
+        for count in [1, 2]:
+            lone.nodes[0].kill()
+            lone.nodes[0].restart()
+            until(lambda count=count: count_gaps() == count)
+        client.publish("b.1")
+        assert messages.receive(TIMEOUT) == [b"b.1"]
+    assert gaps == [(it, threading.main_thread()) for it in [b"a.", b"b."] * 2]
+
+
+def test_a_buffer_empties_without_further_calls() -> None:
+    with Mesh(2) as mesh, mesh.client(nodes=mesh.nodes[1].address) as reader:
+        messages, own = reader.subscribe("news"), mesh.nodes[0]
+        own.stop()
+        with pyzmesh.Client(own.address, publish_buffer=50) as client:
+            for number in range(10):
+                client.publish_unacked("news", str(number))
+            with pytest.raises(pyzmesh.Busy, match="buffer"):
+                client.publish_unacked("news", "")
+            own.restart()
+            for number in range(10):
+                assert messages.receive(TIMEOUT) == [b"news", b"%d" % number]
+
+
+def test_a_close_fails_if_messages_are_left_in_the_buffer(
+    lone: Mesh, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyzmesh.session.FLUSH_SECONDS", 0)
+    lone.nodes[0].kill()
+    client = pyzmesh.Client(lone.addresses, publish_buffer=100)
+    client.publish_unacked("news")
+    with pytest.raises(pyzmesh.Timeout, match="1 unacked messages"):
+        client.close()
