@@ -12,4 +12,6 @@ def encode(task: pyzmesh.Task) -> None:
     time.sleep(float(task.body[0]))
 
 
-pyzmesh.Client(sys.argv[1:] or ["127.0.0.1:5565", "127.0.0.1:5575"]).work("videos", encode)
+with pyzmesh.Client(sys.argv[1:] or ["127.0.0.1:5565", "127.0.0.1:5575"]) as mesh:
+    # After SIGTERM, a running job has ten minutes to finish.
+    mesh.work("videos", encode, grace=600)

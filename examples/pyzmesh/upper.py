@@ -12,7 +12,7 @@ async def upper(body: list[bytes]) -> bytes:
 
 async def main() -> None:
     async with pyzmesh.AsyncClient(sys.argv[1:] or ["127.0.0.1:5565", "127.0.0.1:5575"]) as mesh:
-        server = asyncio.create_task(mesh.serve("upper", upper, concurrency=10))
+        server = asyncio.create_task(mesh.serve("upper", upper, 10, cancel_at_deadline=True))
         while not server.done():
             print(await mesh.call("upper", "hello", retry=True), flush=True)
             await asyncio.sleep(0.1)
