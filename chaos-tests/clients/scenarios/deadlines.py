@@ -22,14 +22,14 @@ def pass_node(client: Client, stage: Stage) -> None:
 
 @scenario(**LIBRARIES)
 def no_worker_begins_a_request_after_its_timeout(stage: Stage) -> None:
-    service, client = stage.name(), stage.client()
+    service, other, client = stage.name(), stage.name(suffix="other"), stage.client()
     worker, held = occupy(stage, service)
+    occupy(stage, other)
     # So many timeouts of the service would open its circuit breaker.
-    for _ in range(8):
+    for _ in range(25):
         assert client.start("call", service, body="late", timeout=0.1).error()[0] == "timeout"
-    # The timeout of this one covers the time for which the others were on their way.
-    client.start("call", stage.name("brief"), body="x", timeout=0.5).error()
-    pass_node(client, stage)
+    # The node times them from their arrival. It reads this call later, and ends it itself.
+    assert client.start("call", other, body="x", deadline=0.5).error()[0] == "timeout"
     stage.open_gate()
     assert held.result() == "hold"
     assert client.do("call", service, body="last") == "last"
