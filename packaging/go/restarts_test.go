@@ -3,6 +3,8 @@
 package zmesh_test
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -45,13 +47,19 @@ func TestAllLinksShareOneWarningAndADrainCausesNone(t *testing.T) {
 		<-warnings
 	}
 	mesh.Nodes[0].Kill()
-	is(t, receive(t, warnings).Err, zmesh.ErrTimeout)
+	until(t, "a failed search", func() bool { return hasSearchedInVain(client) })
 	is(t, client.Close(), nil)
+	is(t, receive(t, warnings).Err, zmesh.ErrTimeout)
 	equal(t, len(warnings), 0)
 }
 
+// hasSearchedInVain asks two links, through the errors of their operations.
 func hasSearchedInVain(client *zmesh.Client) bool {
-	return strings.HasPrefix(client.Status().Reason, "no node answers")
+	expired, cancel := context.WithTimeout(ctx, 0)
+	defer cancel()
+	_, callErr := client.Call(expired, "s")
+	_, publishErr := client.Publish(expired, "t")
+	return strings.Count(fmt.Sprint(callErr, publishErr), "no node answers") == 2
 }
 
 func TestOnlyAnOptionLetsReadersOutlastARefusedKey(t *testing.T) {
