@@ -9,6 +9,7 @@ mod tests;
 mod timers;
 
 use bytes::Bytes;
+use zmesh_zmtp::frames::{frames, message};
 use zmesh_zmtp::parts::Parts;
 
 pub(crate) use self::majordomo::{ClientFormat, Header, Side, Version, WorkerFormat};
@@ -20,6 +21,7 @@ use crate::mesh::Time;
 use crate::names::{RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
+use crate::wire::queues::Affinity;
 
 /// A flag byte at the end of the token with which a client requests the next page of `$zmesh.get`.
 /// It says that values may have been missing from earlier pages.
@@ -38,6 +40,9 @@ pub const MAX_CREDIT: u32 = 10_000;
 /// SUB socket. The hub's group then stores messages during the socket's absence, as it does for a
 /// client with a credit.
 pub(crate) const DURABLE: &[u8] = b"durable";
+
+/// In `$zmesh.subscribe`, this word asks for [`Affinity::Serial`].
+const SERIAL: &[u8] = b"serial";
 
 /// The first frame of the command that publishes a message and asks for an ack.
 pub(crate) const PUBLISH: &[u8] = b"$zmesh.publish";
@@ -73,8 +78,8 @@ pub enum Command {
         /// How many unfinished messages of the group the client accepts at a time. With `None`, the
         /// client does not report messages as done.
         credit: Option<u32>,
-        /// Whether all messages of one topic go to the same client in the group.
-        sticky: bool,
+        /// How the client wants the messages of one topic.
+        affinity: Affinity,
         /// Whether the group should store its messages while this client is away. True if the
         /// client has given a credit, or if an edge joins on behalf of a SUB socket.
         is_durable: bool,
@@ -143,6 +148,8 @@ pub enum Command {
         service: Bytes,
         /// How many requests the worker takes at a time.
         credit: u32,
+        /// Whether the worker gets the deadline with each request.
+        gets_deadlines: bool,
     },
     /// Unregisters a worker from a service.
     Unserve {
@@ -253,10 +260,10 @@ impl Command {
             },
             other => Err(format!(
                 "{} is not a command: a DEALER socket can send $zmesh.request, request-within, \
-                 request-all, get, get-topic, read, serve, unserve, fail-request, publish, \
-                 publish-keyed, subscribe, unsubscribe, push, push-later, push-keyed, \
-                 push-tracked, cancel, resume, work, unwork, working, done, failed, retry, reject, \
-                 notices or sync",
+                 request-all, timeout, withdraw, get, get-topic, read, serve, unserve, \
+                 fail-request, expired, publish, publish-keyed, subscribe, unsubscribe, push, \
+                 push-later, push-keyed, push-tracked, cancel, resume, work, unwork, working, \
+                 done, failed, retry, reject, notices or sync",
                 text::of(&other[..other.len().min(64)])
             )
             .into()),
@@ -344,9 +351,10 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
     let (Some(prefix), Some(group)) = (message.get(1), message.get(2)) else {
         return Err(GROUPS.into());
     };
-    let sticky = match (message.count(), message.get(4)) {
-        (3 | 4, _) => false,
-        (5, Some(how)) if how == "sticky" => true,
+    let affinity = match (message.count(), message.get(4)) {
+        (3 | 4, _) => Affinity::None,
+        (5, Some(how)) if how == "sticky" => Affinity::Sticky,
+        (5, Some(how)) if how == SERIAL => Affinity::Serial,
         _ => return Err(GROUPS.into()),
     };
     let name = group_name(&group, &prefix)?;
@@ -363,9 +371,20 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
     Ok(Command::Join {
         name,
         credit,
-        sticky,
+        affinity,
         is_durable: message.count() > 3,
     })
+}
+
+/// Turns the `$zmesh.subscribe` of a serial consumer into that of a sticky one.
+pub(crate) fn without_serial(command: Bytes) -> Bytes {
+    let parts = Vec::from_iter(frames(&command, 0..command.len()).map(|it| &command[it.1]));
+    match parts[..] {
+        [verb, prefix, group, credit, SERIAL] => {
+            message(&[verb, prefix, group, credit, b"sticky"]).into()
+        }
+        _ => command,
+    }
 }
 
 fn leave(message: &Parts<'_>) -> Result<Command, Wrong> {

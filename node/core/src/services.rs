@@ -42,6 +42,7 @@ mod standalone;
 mod stats;
 mod timers;
 mod verbs;
+mod withdrawn;
 mod workers;
 
 use std::sync::Arc;
@@ -206,13 +207,14 @@ impl Services {
                 patience,
                 service,
                 body,
+                margin,
                 ..
             } => {
                 if id.requester == self.context.me.0 {
                     self.asks
                         .set_worker(&mut self.context, id.number, id.attempt, None);
                 }
-                let message = Message::passed_on(id, patience, service, body);
+                let message = Message::passed_on(id, patience, margin, service, body);
                 self.context.send(self.context.me, message);
             }
             Message::Direct(it) => self.asks.take_back(&mut self.context, it.id, &it.body),
@@ -295,7 +297,7 @@ impl Services {
                 attempt,
                 code,
                 text,
-            } => asks.fail_attempt(context, number, attempt, code, text),
+            } => asks.handle_fail(context, number, attempt, code, text),
             Message::Registrations(all) => pools.replace_registrations(context, from, all),
             Message::Registration(registration) => pools.register(context, from, registration),
             Message::Room {

@@ -105,6 +105,13 @@ pub fn answers_pings(greeting: &[u8; GREETING_BYTES], minor: u8) -> bool {
 const MAX_MESSAGE: &str = "X-Max-Message";
 const MAX_FRAMES: &str = "X-Max-Frames";
 
+/// With this property, a node lists what its DEALER clients may use beyond the commands of 0.2.2.
+pub const FEATURES: &str = "X-Features";
+/// A feature: timeouts travel with requests, and workers can ask for them.
+pub const DEADLINES: &str = "deadlines";
+/// A feature: a consumer of a group can ask for one message of a topic at a time.
+pub const SERIAL: &str = "serial";
+
 /// With this property of a READY command, a client names the topic that it will publish on. So it
 /// is refused at once if it has no permission.
 pub const TOPIC: &str = "X-Topic";
@@ -133,6 +140,13 @@ pub fn metadata(socket_type: &str, limits: Option<FrameLimits>) -> Vec<u8> {
         let bytes = limits.message_bytes.to_string();
         put_property(&mut data, MAX_MESSAGE, bytes.as_bytes());
         put_property(&mut data, MAX_FRAMES, limits.frames.to_string().as_bytes());
+        if socket_type == "ROUTER" {
+            put_property(
+                &mut data,
+                FEATURES,
+                [DEADLINES, SERIAL].join(" ").as_bytes(),
+            );
+        }
     }
     data
 }

@@ -132,10 +132,10 @@ impl Clients {
             Command::Join {
                 name,
                 credit,
-                sticky,
+                affinity,
                 is_durable,
             } => match router.handle_group_joined(client, &name, is_durable, now) {
-                Ok(()) => queues.handle_member(client, name, credit, sticky, now),
+                Ok(()) => queues.handle_member(client, name, credit, affinity, now),
                 Err(error) => refuse(replies, client, &Address::NONE, &error.to_string(), b""),
             },
             Command::Leave { name } => {

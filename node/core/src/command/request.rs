@@ -103,7 +103,9 @@ pub(super) fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
 
 pub(super) fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
     let shape = "the format is [$zmesh.serve, service, credit]";
-    let (Some(service), Some(credit), 3) = (message.get(1), message.get(2), message.count()) else {
+    let gets_deadlines = message.get(3).is_some_and(|it| it == "deadlines");
+    let count = message.count() - u32::from(gets_deadlines);
+    let (Some(service), Some(credit), 3) = (message.get(1), message.get(2), count) else {
         return Err(shape.into());
     };
     if let Some(text) = names::wrong_worker_name(&service) {
@@ -111,7 +113,11 @@ pub(super) fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
     }
     let service = Bytes::copy_from_slice(&service);
     match number(&credit, MAX_CREDIT) {
-        Some(credit) => Ok(Command::Serve { service, credit }),
+        Some(credit) => Ok(Command::Serve {
+            service,
+            credit,
+            gets_deadlines,
+        }),
         None => Err(format!(
             "{shape}; the credit is the maximum number of requests in flight, from 1 to {}",
             MAX_CREDIT

@@ -42,19 +42,22 @@ fn the_error_for_an_invalid_publish_has_its_id() {
 
 #[test]
 fn a_group_member_may_set_its_credit_and_sticky_topics() {
-    let join = |credit, sticky| {
+    let join = |credit, affinity| {
         let name = groups::name(b"desk", b"news.");
         Ok(Command::Join {
             name,
             credit,
-            sticky,
+            affinity,
             is_durable: Option::is_some(&credit),
         })
     };
     let frames: [&[u8]; 5] = [b"$zmesh.subscribe", b"news.", b"desk", b"10", b"sticky"];
-    assert_eq!(parse(&frames[..3]), join(None, false));
-    assert_eq!(parse(&frames[..4]), join(Some(10), false));
-    assert_eq!(parse(&frames), join(Some(10), true));
+    assert_eq!(parse(&frames[..3]), join(None, Affinity::None));
+    assert_eq!(parse(&frames[..4]), join(Some(10), Affinity::None));
+    assert_eq!(parse(&frames), join(Some(10), Affinity::Sticky));
+    let serial = [&frames[..4], &[b"serial"]].concat();
+    assert_eq!(parse(&serial), join(Some(10), Affinity::Serial));
+    assert_eq!(without_serial(message(&serial).into()), message(&frames));
     for wrong in [
         &[frames[0], frames[1]][..],
         &[frames[0], frames[1], frames[2], b"0"],

@@ -6,6 +6,7 @@ use crate::clients::answers::notify_joined;
 use crate::mesh::ClientId;
 use crate::patterns::Patterns;
 use crate::pubsub::SubscribeError;
+use crate::wire::queues::Affinity;
 
 impl Core {
     /// Sets whether a node with `min-copies = 2` that starts alone holds its acks back even if its
@@ -78,7 +79,7 @@ impl Core {
                     .handle_group_joined(client, &name, true, now)?;
                 patterns
                     .queues
-                    .handle_member(client, name, None, false, now);
+                    .handle_member(client, name, None, Affinity::None, now);
             }
         }
         Ok(())

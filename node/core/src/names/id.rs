@@ -7,8 +7,8 @@
 
 use crate::mesh::mix;
 
-/// The greatest length of the id of a request or task, as text.
-const MAX_BYTES: usize = 46;
+/// The greatest length of the id of a request or task as text, with two numbers behind it.
+const MAX_BYTES: usize = 46 + 2 * 11;
 
 /// The parts of the id of a request or task: the id of a node's process, a number that this process
 /// has assigned, and the suffix for a redelivery or retry, which is 0 in the first attempt.
@@ -35,6 +35,20 @@ impl Text {
         text.prepend_number::<10>(number, 1);
         text.prepend(b'-');
         text.prepend_number::<16>(node, 16);
+        text
+    }
+
+    /// Appends two decimal numbers, each after a space.
+    pub(crate) fn with_numbers(&self, numbers: [u32; 2]) -> Self {
+        let (bytes, start) = ([0; MAX_BYTES], MAX_BYTES);
+        let mut text = Self { bytes, start };
+        for number in numbers.into_iter().rev() {
+            text.prepend_number::<10>(number.into(), 1);
+            text.prepend(b' ');
+        }
+        let id = self.as_bytes();
+        text.start -= id.len();
+        text.bytes[text.start..][..id.len()].copy_from_slice(id);
         text
     }
 

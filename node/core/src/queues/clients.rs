@@ -12,7 +12,7 @@ use crate::command::Command;
 use crate::mesh::{ClientId, Time};
 use crate::output::{Grouped, Inner, InquiryError, Output, PushId};
 use crate::settings::{Scope, Shares};
-use crate::wire::queues::{Inquiry, Outcome, TaskId};
+use crate::wire::queues::{Affinity, Inquiry, Outcome, TaskId};
 use crate::workers::relay::Reporter;
 
 impl Queues {
@@ -146,18 +146,18 @@ impl Queues {
 
     /// Adds a client to a group, as a worker of the group's `queue`. With a `credit`, the client
     /// must ack each message. Without a credit, a message is done once it is written to the
-    /// client's socket. With `sticky`, the messages of one topic go to the same client.
+    /// client's socket.
     pub fn handle_member(
         &mut self,
         client: ClientId,
         queue: Bytes,
         credit: Option<u32>,
-        sticky: bool,
+        affinity: Affinity,
         now: Time,
     ) {
         self.enter(now);
         let context = &mut self.context;
-        self.workers.join(context, client, queue, credit, sticky);
+        self.workers.join(context, client, queue, credit, affinity);
         self.dispatch_local();
     }
 

@@ -50,7 +50,7 @@ impl Queues {
             Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
             Message::Unreplicated { queue, number } => self.handle_unreplicated(&queue, number),
             Message::LastTasks { queue, number } => self.handle_last_tasks(from, &queue, number),
-            Message::Registrations(all) => owner.handle_registrations(context, from, all),
+            Message::Registrations(all) => owner.handle_registrations(context, from, all.0),
             Message::Registration(one) => owner.handle_registration(context, from, one),
             Message::TellRegistrations => self.handle_linked_back(from),
             Message::Give {

@@ -13,6 +13,7 @@ mod routes;
 mod sample;
 mod searches;
 mod shortcuts;
+mod timeouts;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap};
@@ -44,7 +45,7 @@ use crate::output::Output;
 use crate::settings::{ClientRule, Scope};
 use crate::stats::Times;
 use crate::wire::RequestSeq;
-use crate::wire::services::{Code, RequestId};
+use crate::wire::services::{Code, Margin, RequestId};
 
 /// How many entries the heap of deadlines may have beyond twice the number of open requests. Above
 /// that, the deadlines of finished requests are removed.
@@ -64,6 +65,9 @@ pub(super) struct Ask {
     since: Time,
     /// The request's deadline.
     until: Time,
+    /// How much earlier the requester gives up. The request stays open until its deadline, by
+    /// which the service is judged.
+    margin: Margin,
     /// A copy of the request's body, if the request may be retried.
     retry_body: Option<Bytes>,
     patient: Option<Patient>,
@@ -87,6 +91,8 @@ pub(super) struct Ask {
     /// Whether the requester has chosen a shorter deadline than the service has. A timeout then
     /// says nothing about the workers.
     is_hasty: bool,
+    /// Whether no worker has finished it, because its requester had given up.
+    is_expired: bool,
 }
 
 /// All requests of this node's clients.
@@ -223,6 +229,7 @@ impl Asks {
             Some(Code::Timeout) if ask.is_hasty => {
                 self.by_service.count_hasty(&ask.service, context.now)
             }
+            _ if ask.is_expired => self.by_service.count_expired(&ask.service, context.now),
             _ => self.by_service.count(&ask.service, code, context.now),
         }
         context.note(ask.id, Step::Ended(code));

@@ -13,6 +13,7 @@ use super::verbs::Sender;
 use super::workers::{Offer, Socket};
 use crate::mesh::Time;
 use crate::settings::{ClientRule, Scope};
+use crate::wire::RequestSeq;
 use crate::workers::{ReplyQueue, Siblings};
 
 /// The request/reply state of one client of this node, which may be a requester, a worker or both.
@@ -22,8 +23,12 @@ pub(super) struct Client {
     pub(super) in_flight: usize,
     /// When a requester that gets no errors made its last request, if that has failed.
     pub(super) unanswered_since: Option<Time>,
-    /// If the client is a proxy: the number of open requests of each socket behind it.
-    behind: HashMap<Address, usize>,
+    /// If the client is a proxy: the open requests of each socket behind it.
+    behind: HashMap<Address, Behind>,
+    /// How long the client waits for the reply to its next request, if it has said so.
+    pub(super) timeout: Option<Time>,
+    /// Whether the client is a worker that gets the deadline with each request.
+    pub(super) gets_deadlines: bool,
     /// The client's type of socket.
     pub(super) sender: Sender,
     /// If the client is a requester at an endpoint: the service that all its messages go to.
@@ -47,6 +52,14 @@ pub(super) struct Client {
     pub(super) out: ReplyQueue,
 }
 
+/// The open requests of a socket behind a proxy.
+#[derive(Debug, Default)]
+struct Behind {
+    in_flight: usize,
+    /// The number of its last request, unless that was a get.
+    last: Option<RequestSeq>,
+}
+
 impl Client {
     pub(super) fn new(sender: Sender, out: ReplyQueue) -> Self {
         Self {
@@ -64,11 +77,15 @@ impl Client {
     /// Counts a new open request. If the client is a proxy, `address` names the requesting socket
     /// behind it. An empty address means the client itself. Returns how many open requests that
     /// requester now has.
-    pub(super) fn begin(&mut self, address: &Address) -> usize {
+    pub(super) fn begin(&mut self, address: &Address, number: Option<RequestSeq>) -> usize {
         self.unanswered_since = None;
         let in_flight = match address.is_empty() {
             true => &mut self.in_flight,
-            false => self.behind.entry(address.clone()).or_default(),
+            false => {
+                let behind = self.behind.entry(address.clone()).or_default();
+                behind.last = number;
+                &mut behind.in_flight
+            }
         };
         *in_flight += 1;
         *in_flight
@@ -79,12 +96,16 @@ impl Client {
     pub(super) fn end(&mut self, address: &Address) {
         if address.is_empty() {
             self.in_flight -= 1;
-        } else if let Some(in_flight) = self.behind.get_mut(address) {
-            *in_flight -= 1;
-            if *in_flight == 0 {
+        } else if let Some(behind) = self.behind.get_mut(address) {
+            behind.in_flight -= 1;
+            if behind.in_flight == 0 {
                 self.behind.remove(address);
             }
         }
+    }
+
+    pub(super) fn last_request_of(&self, address: &Address) -> Option<RequestSeq> {
+        self.behind.get(address).and_then(|it| it.last)
     }
 
     pub(super) fn is_router(&self) -> bool {

@@ -14,6 +14,8 @@ use crate::wire::services::RequestId;
 const NO_REQUEST: &str = "a reply is [request id, body…], with the id that came with the request";
 const NO_FAILED_REQUEST: &str =
     "[$zmesh.fail-request, request id, reason] names a request by the id that came with it";
+const NO_EXPIRED_REQUEST: &str =
+    "[$zmesh.expired, request id] names a request by the id that came with it, without its times";
 
 impl Services {
     /// A client has sent a message.
@@ -63,7 +65,24 @@ impl Services {
                 self.reads
                     .begin(context, &mut self.gets.orders, client, read)
             }
-            Some(Verb::Serve { service, credit }) => {
+            Some(Verb::Expired { id }) => match RequestId::parse(&id) {
+                Some(id) => workers.expire(context, client, id),
+                None => context.refuse(client, &Wrong::plain(NO_EXPIRED_REQUEST.into())),
+            },
+            Some(Verb::Timeout(timeout)) => {
+                if let Some(state) = context.clients.get_mut(&client) {
+                    state.timeout = timeout;
+                }
+            }
+            Some(Verb::Withdraw(address)) => self.asks.withdraw(context, client, &address),
+            Some(Verb::Serve {
+                service,
+                credit,
+                gets_deadlines,
+            }) => {
+                if let Some(state) = context.clients.get_mut(&client) {
+                    state.gets_deadlines = gets_deadlines;
+                }
                 workers.serve(context, client, service, credit);
             }
             Some(Verb::Unserve { service }) => workers.unserve(context, client, &service),
@@ -120,7 +139,13 @@ impl Services {
             Err(wrong) => wrong.reply,
             Ok(Verb::Get(get)) => get.reply,
             Ok(Verb::Read(read)) => read.reply,
-            Ok(Verb::Serve { .. } | Verb::Unserve { .. }) => Reply::PLAIN,
+            Ok(
+                Verb::Serve { .. }
+                | Verb::Unserve { .. }
+                | Verb::Expired { .. }
+                | Verb::Timeout(_)
+                | Verb::Withdraw(_),
+            ) => Reply::PLAIN,
         };
         context.refuse(client, &Wrong { reply, text });
         self.dispatch_local();

@@ -12,6 +12,7 @@ use zmesh_zmtp::address::Address;
 
 use super::client::Client;
 use super::links::Links;
+use super::withdrawn::Withdrawn;
 use super::workers::Socket;
 use super::{Forwarding, Step};
 use crate::memory::Budgets;
@@ -70,6 +71,7 @@ pub(super) struct Context {
     pub(super) owners_since: Time,
     pub(super) clients: HashMap<ClientId, Client, FixedState>,
     pub(super) links: Links,
+    pub(super) withdrawn: Withdrawn,
     /// At an edge: decides which requests go to the hub.
     pub(super) forwarding: Option<Forwarding>,
     pub(super) forwarded: VecDeque<super::forwarding::Forwarded>,
@@ -96,6 +98,7 @@ impl Context {
             owners_since: Time::ZERO,
             clients: HashMap::default(),
             links: Links::default(),
+            withdrawn: Withdrawn::default(),
             forwarding: None,
             forwarded: VecDeque::new(),
             inbox: VecDeque::new(),

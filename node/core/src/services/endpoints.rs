@@ -118,7 +118,10 @@ impl Services {
                     context.tell(from, Waiting::Abandoned(requests));
                 }
             }
-            Waiting::Abandoned(requests) => workers.abandon(context, requests),
+            Waiting::Abandoned(requests) => {
+                requests.iter().for_each(|it| context.withdrawn.insert(*it));
+                workers.abandon(context, requests);
+            }
             Waiting::PassedOn { id, to } => asks.handle_passed_on(context, from, id, to),
             Waiting::Interrupted(to) => asks.handle_interrupted(context, to),
             Waiting::AskClearance { id, service } => {

@@ -122,6 +122,9 @@ impl Services {
         match reply {
             Ok(body) => self.asks.end(context, id.number, Ok(body)),
             Err((Code::Failed, text)) => self.asks.handle_failed(context, id.number, None, text),
+            Err((Code::Timeout, text)) if self.asks.has_margin(id.number) => {
+                self.asks.handle_expired(context, id.number, text);
+            }
             Err((code, text)) => self
                 .asks
                 .fail_attempt(context, id.number, id.attempt, code, text),

@@ -185,7 +185,7 @@ impl Gets {
             return context.write_error(client, &get.reply, code, text, "");
         }
         if let Some(client) = context.clients.get_mut(&client) {
-            client.begin(&get.reply.address);
+            client.begin(&get.reply.address, None);
         }
         self.open.push(Open {
             client,

@@ -8,7 +8,7 @@ use super::context::Context;
 use super::pools::Pools;
 use super::timers::{OWNER_TICK, REGISTRATION_GRACE};
 use crate::mesh::Instance;
-use crate::wire::services::{Message, OVERHEAD_BYTES, Patience, RequestId};
+use crate::wire::services::{Margin, Message, OVERHEAD_BYTES, Patience, RequestId};
 
 /// The name of the built-in service that tells a client whether another service has a worker.
 pub(super) const IS_SERVED: &[u8] = b"mmi.service";
@@ -93,8 +93,8 @@ impl Pools {
             }
             self.bytes -= OVERHEAD_BYTES + service.len();
             let (question, body) = (Bytes::from_static(IS_SERVED), last_frame(&service));
-            let message =
-                Message::passed_on(id, Patience(REGISTRATION_GRACE), question, body.into());
+            let patience = Patience(REGISTRATION_GRACE);
+            let message = Message::passed_on(id, patience, Margin::NONE, question, body.into());
             context.send(owner, message);
         }
     }

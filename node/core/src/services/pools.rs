@@ -20,7 +20,7 @@ use crate::memory::compact;
 use crate::mesh::{Instance, Time, WorkerId};
 use crate::wire::Body;
 use crate::wire::services::{
-    Caller, Code, Message, OVERHEAD_BYTES, Patience, Registration, RequestId,
+    Caller, Code, Margin, Message, OVERHEAD_BYTES, Patience, Registration, RequestId,
 };
 
 /// A request that waits for a worker.
@@ -29,6 +29,7 @@ struct Queued {
     id: RequestId,
     caller: Option<Caller>,
     until: Time,
+    margin: Margin,
     body: Body,
 }
 
@@ -157,6 +158,7 @@ impl Pools {
             patience,
             service,
             body,
+            margin,
         } = message
         else {
             return;
@@ -168,7 +170,7 @@ impl Pools {
         // node has another ring than this node.
         let has_room = pool.as_ref().is_some_and(|pool| pool.workers.has_room());
         if owner != context.me && !passed_on && !has_room {
-            let message = Message::passed_on(id, patience, service, body);
+            let message = Message::passed_on(id, patience, margin, service, body);
             return context.send(owner, message);
         }
         if command::is_management(&service) {
@@ -179,6 +181,7 @@ impl Pools {
             id,
             caller,
             until,
+            margin,
             body,
         };
         let Some(pool) = pool else {
@@ -259,6 +262,7 @@ impl Pools {
             id,
             caller,
             until,
+            margin,
             body,
         } = request;
         let (node, client) = worker;
@@ -279,6 +283,7 @@ impl Pools {
             return context.fail_busy(id);
         }
         let (worker, patience) = (client, Patience(until.saturating_sub(context.now)));
+        let margin = context.withdrawn.margin_of(id, margin);
         let work = match caller {
             Some(caller) => Message::WorkBy {
                 id,
@@ -287,6 +292,7 @@ impl Pools {
                 patience,
                 service,
                 body,
+                margin,
             },
             None => Message::Work {
                 id,
@@ -294,6 +300,7 @@ impl Pools {
                 patience,
                 service,
                 body,
+                margin,
             },
         };
         context.send(node, work);
@@ -458,10 +465,14 @@ impl Pools {
 
 fn pass_on(context: &mut Context, owner: Instance, service: &Bytes, request: Queued) {
     let Queued {
-        id, until, body, ..
+        id,
+        until,
+        margin,
+        body,
+        ..
     } = request;
     let patience = Patience(until.saturating_sub(context.now));
-    let message = Message::passed_on(id, patience, service.clone(), body);
+    let message = Message::passed_on(id, patience, margin, service.clone(), body);
     context.send(owner, message);
 }
 

@@ -40,12 +40,22 @@ pub(super) enum Verb {
     RequestAll(Request),
     /// A worker reports that it could not process request `id`.
     Fail { id: Bytes, reason: Bytes },
+    /// A worker has given request `id` up, because nobody waits for it.
+    Expired { id: Bytes },
+    /// The client waits this long for each of its later requests.
+    Timeout(Option<Time>),
+    /// The socket at this address has given up its last request.
+    Withdraw(Address),
     /// The client reads last values.
     Get(Get),
     /// The client reads a topic's messages after a cursor.
     Read(Read),
     /// The client offers a service, with this credit.
-    Serve { service: Bytes, credit: u32 },
+    Serve {
+        service: Bytes,
+        credit: u32,
+        gets_deadlines: bool,
+    },
     /// The client no longer offers a service.
     Unserve { service: Bytes },
     /// A worker's reply.
@@ -183,7 +193,7 @@ fn read(
 fn is_of_workers(first: &[u8]) -> bool {
     matches!(
         first,
-        b"$zmesh.serve" | b"$zmesh.unserve" | b"$zmesh.fail-request"
+        b"$zmesh.serve" | b"$zmesh.unserve" | b"$zmesh.fail-request" | b"$zmesh.expired"
     ) || id::is_like(first)
 }
 
@@ -225,7 +235,32 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
         );
         return Err(Wrong { reply, text });
     }
-    command(message, reply)
+    match &first[..] {
+        b"$zmesh.timeout" | b"$zmesh.withdraw" | b"$zmesh.expired" => giving_up(message, reply),
+        _ => command(message, reply),
+    }
+}
+
+/// Parses the commands for requests that nobody waits for.
+fn giving_up(message: &Parts<'_>, reply: Reply) -> Result<Verb, Wrong> {
+    // One socket behind a proxy must not set the timeout of the others.
+    let is_direct = reply.address.is_empty();
+    let milliseconds = |text: &[u8]| str::from_utf8(text).ok()?.parse().ok();
+    let verb = match (message.first(), message.get(1), message.count()) {
+        (b"$zmesh.timeout", Some(time), 2) if is_direct => match time.is_empty() {
+            true => Some(Verb::Timeout(None)),
+            false => milliseconds(&time).map(|it| Verb::Timeout(Some(Time::from_millis(it)))),
+        },
+        (b"$zmesh.withdraw", _, 1) if !is_direct => Some(Verb::Withdraw(reply.address.clone())),
+        (b"$zmesh.expired", Some(id), 2) => Some(Verb::Expired { id }),
+        _ => None,
+    };
+    verb.ok_or_else(|| {
+        let text = "the formats are [$zmesh.timeout, milliseconds], [address, $zmesh.withdraw] and \
+                    [$zmesh.expired, request id]";
+        let text = text.into();
+        Wrong { reply, text }
+    })
 }
 
 fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Wrong> {
@@ -263,7 +298,15 @@ fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Wrong> {
             is_partial,
         }) => Ok(Verb::Get(Get::new(reply, prefix, partitions, is_partial))),
         Ok(Command::GetTopic { topic }) => Ok(Verb::Get(Get::of_topic(reply, topic))),
-        Ok(Command::Serve { service, credit }) => Ok(Verb::Serve { service, credit }),
+        Ok(Command::Serve {
+            service,
+            credit,
+            gets_deadlines,
+        }) => Ok(Verb::Serve {
+            service,
+            credit,
+            gets_deadlines,
+        }),
         Ok(Command::Unserve { service }) => Ok(Verb::Unserve { service }),
         Ok(_) => {
             let text = "this command is not about requests".into();

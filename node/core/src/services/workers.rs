@@ -6,6 +6,7 @@ mod answers;
 mod credit;
 mod dialed;
 mod direct;
+mod expired;
 mod gates;
 mod leaving;
 mod local;
@@ -35,7 +36,9 @@ use super::timers::ROUTER_CHECK_EVERY;
 use super::verbs::Wrong;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::Body;
-use crate::wire::services::{Caller, Code, Message, Patience, Registration, Relayed, RequestId};
+use crate::wire::services::{
+    Caller, Code, Margin, Message, Patience, Registration, Relayed, RequestId,
+};
 use crate::workers::relay::Recent;
 
 /// How many services one worker may offer. Registering for more is refused with an error.
@@ -53,6 +56,7 @@ pub(super) struct Queued {
     caller: Option<Caller>,
     /// The request's deadline.
     until: Time,
+    margin: Margin,
     body: Body,
     /// Whether no other worker may take the request, because it is part of a request to all
     /// workers.
@@ -127,11 +131,18 @@ pub(super) struct Workers {
 }
 
 impl Queued {
-    pub(super) fn new(id: RequestId, caller: Option<Caller>, until: Time, body: Body) -> Self {
+    pub(super) fn new(
+        id: RequestId,
+        caller: Option<Caller>,
+        until: Time,
+        margin: Margin,
+        body: Body,
+    ) -> Self {
         Self {
             id,
             caller,
             until,
+            margin,
             body,
             is_pinned: false,
         }
@@ -139,7 +150,8 @@ impl Queued {
 
     fn send_back(self, context: &mut Context, owner: Instance, service: &Bytes) {
         let patience = Patience(self.until.saturating_sub(context.now));
-        let message = Message::passed_on(self.id, patience, service.clone(), self.body);
+        let margin = context.withdrawn.margin_of(self.id, self.margin);
+        let message = Message::passed_on(self.id, patience, margin, service.clone(), self.body);
         context.send(owner, message);
     }
 }
@@ -307,11 +319,12 @@ impl Workers {
             patience,
             service,
             body,
+            margin,
         } = message
         else {
             return;
         };
-        let request = Queued::new(id, caller, context.now + patience.0, body);
+        let request = Queued::new(id, caller, context.now + patience.0, margin, body);
         let work = Work {
             owner: from,
             worker,
@@ -353,9 +366,7 @@ impl Workers {
             && let Some(request) = served.queue.pop_front()
         {
             let Queued { id, until, .. } = request;
-            if until <= context.now {
-                // Drop the request and free its credit. Its deadline has passed, so its requester
-                // already has an error.
+            if request.skip_if_expired(context) {
                 self.free.add(context, served, service, client);
                 continue;
             }
@@ -390,7 +401,7 @@ impl Workers {
             };
             worker.in_flight.insert(id, in_flight);
             context.note(id, Step::Handed(connection));
-            write_request(context, connection, id, &request.body);
+            write_request(context, connection, &request);
         }
         self.pools.note_load(service, client, served);
     }

@@ -25,7 +25,7 @@ use crate::names::Prefixes;
 use crate::wire::{MessageSeq, StreamId};
 
 /// The newest version of the protocol between an edge and its hub.
-pub const UPLINK_PROTOCOL: u16 = 3;
+pub const UPLINK_PROTOCOL: u16 = 4;
 
 /// An edge sends this byte count in [`Frame::Delivered`] to tell the hub that a client which joins
 /// a group has asked for notices. Older hubs ignore this count, whereas a new kind of frame would

@@ -3,6 +3,7 @@
 mod inquiries;
 mod jobs;
 mod piece;
+mod registration;
 mod relayed;
 mod task;
 
@@ -14,6 +15,7 @@ pub use self::inquiries::{Addition, Inquiry, Verdict};
 pub use self::jobs::{AckedTask, Job, Note};
 pub(crate) use self::piece::PauseCommand;
 pub use self::piece::{Entry, FinishedIds, IdRange, MessageId, NewEntry, Piece};
+pub use self::registration::{Affinity, Registration, Registrations};
 pub use self::relayed::{Outcome, Relayed, ReportedTask};
 pub use self::task::{Attempts, Carried, Pushed, Standing, TaskId};
 use super::{Body, Frame, Retired, Trailing};
@@ -26,47 +28,6 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// The most task ids in one link message that lists only ids, without the tasks' bodies.
 pub(crate) const BATCH_IDS: usize = 16_384;
-
-/// The state of one worker of a queue, which the worker's node sends to the queue's owner.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Registration {
-    /// The name of the queue.
-    #[bincode(with_serde)]
-    pub queue: Bytes,
-    /// The id of the worker's connection at the node that sends this registration.
-    pub worker: ClientId,
-    /// The worker's credit: how many tasks it can have at a time, or 0 if it takes no more.
-    pub credit: u32,
-    /// Only for groups: whether all messages of one topic go to the same worker of the group.
-    pub sticky: bool,
-    /// Whether the worker never reports tasks as done or failed. A task then counts as done once it
-    /// is written to the worker's connection.
-    pub silent: bool,
-    /// Whether the worker takes no new tasks for now, because its node is about to stop, or because
-    /// the worker has not yet read many earlier tasks.
-    pub leaves: bool,
-    /// The tasks of this queue that the worker has been given and has not finished.
-    pub holding: Vec<TaskId>,
-    /// The `seq` of the last [`Message::Give`] for this worker that its node has received from the
-    /// owner. From it, the owner can tell which tasks are still in transit.
-    pub heard: u64,
-}
-
-impl Registration {
-    /// The registration of a worker that takes no more tasks, but still has the tasks in `holding`.
-    pub(crate) fn end(queue: Bytes, worker: ClientId, holding: Vec<TaskId>, heard: u64) -> Self {
-        Self {
-            queue,
-            worker,
-            credit: 0,
-            sticky: false,
-            silent: false,
-            leaves: false,
-            holding,
-            heard,
-        }
-    }
-}
 
 /// Why a worker has not done a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -184,7 +145,7 @@ pub enum Message {
     },
     /// Worker's node → owner: the complete list of the sender's workers for the queues that the
     /// receiver owns.
-    Registrations(Vec<Registration>),
+    Registrations(Registrations),
     /// Worker's node → owner: a worker was added, changed or removed.
     Registration(Registration),
     /// Owner → worker's node: asks the node to list all its workers for this owner's queues, in

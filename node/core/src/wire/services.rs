@@ -1,6 +1,7 @@
 //! Messages between nodes about requests, and the error codes that requesters get.
 
 mod direct;
+mod margin;
 mod relayed;
 mod waiting;
 
@@ -13,6 +14,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 pub use self::direct::{Direct, Fence, Host, Shortcut};
+pub use self::margin::Margin;
 pub use self::relayed::Relayed;
 pub use self::waiting::Waiting;
 use super::{Body, Frame};
@@ -46,6 +48,12 @@ impl RequestId {
     /// Formats the id as the text that a worker gets with the request.
     pub(crate) fn show(self) -> id::Text {
         id::Text::of((self.requester, self.number.get(), self.attempt))
+    }
+
+    /// The id that stands for all attempts of this request.
+    pub(crate) fn of_all_attempts(self) -> Self {
+        let attempt = u8::MAX;
+        Self { attempt, ..self }
     }
 
     /// Parses a request id from its text form, which `to_string` produces.
@@ -167,6 +175,8 @@ pub enum Message {
         service: Bytes,
         /// The frames of the request after the name of the service.
         body: Body,
+        /// How much earlier the requester gives up.
+        margin: Margin,
     },
     /// Owner → requester's node: names the node whose worker gets the request.
     Placed {
@@ -191,6 +201,8 @@ pub enum Message {
         service: Bytes,
         /// The frames of the request after the name of the service.
         body: Body,
+        /// How much earlier the requester gives up.
+        margin: Margin,
     },
     /// Worker's node → requester's node: the final reply.
     Answer {
@@ -291,6 +303,8 @@ pub enum Message {
         service: Bytes,
         /// The frames of the request after the name of the service.
         body: Body,
+        /// How much earlier the requester gives up.
+        margin: Margin,
     },
     /// Worker's node → owner: requests that the owner has assigned to this worker have to wait. The
     /// worker's credit is used up by requests that reached it without passing the owner.
@@ -324,6 +338,8 @@ pub enum Message {
         service: Bytes,
         /// The frames of the request after the name of the service.
         body: Body,
+        /// How much earlier the requester gives up.
+        margin: Margin,
     },
     /// Owner → worker's node: a request for the worker that the owner has picked. Unlike
     /// [`Message::Work`], it names the socket that has sent the request.
@@ -341,6 +357,8 @@ pub enum Message {
         service: Bytes,
         /// The frames of the request after the name of the service.
         body: Body,
+        /// How much earlier the requester gives up.
+        margin: Margin,
     },
     /// A message that keeps track of requests that can stay open for long: those without a
     /// deadline, and those that a worker with a ROUTER socket has not answered.
@@ -366,13 +384,20 @@ pub enum Message {
 impl Message {
     /// Builds the message that forwards a request to its service's owner. A node uses it for a
     /// request that it cannot serve, because it is not the owner or has no worker for it.
-    pub(crate) fn passed_on(id: RequestId, patience: Patience, service: Bytes, body: Body) -> Self {
+    pub(crate) fn passed_on(
+        id: RequestId,
+        patience: Patience,
+        margin: Margin,
+        service: Bytes,
+        body: Body,
+    ) -> Self {
         Self::Ask {
             id,
             passed_on: true,
             patience,
             service,
             body,
+            margin,
         }
     }
 
@@ -385,6 +410,7 @@ impl Message {
                 patience,
                 service,
                 body,
+                margin,
             } => (
                 Self::Ask {
                     id,
@@ -392,6 +418,7 @@ impl Message {
                     patience,
                     service,
                     body,
+                    margin,
                 },
                 Some(caller),
             ),
@@ -402,6 +429,7 @@ impl Message {
                 patience,
                 service,
                 body,
+                margin,
             } => (
                 Self::Work {
                     id,
@@ -409,6 +437,7 @@ impl Message {
                     patience,
                     service,
                     body,
+                    margin,
                 },
                 Some(caller),
             ),

@@ -38,6 +38,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-15-starts.txt"),
     include_str!("recorded/links-15-due-tasks.txt"),
     include_str!("recorded/links-15-commands.txt"),
+    include_str!("recorded/links-15-timeouts.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

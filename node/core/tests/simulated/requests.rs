@@ -3,4 +3,5 @@
 mod direct;
 mod link_messages;
 mod local;
+mod timeouts;
 mod world;

@@ -13,6 +13,7 @@ mod overfull;
 mod paused;
 mod returns;
 mod scenarios;
+mod serial;
 mod world;
 
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use super::flushes::Flushed;
 use super::formers::Formers;
 use super::sessions::{Sessions, Slot};
 use crate::clients::Segment;
-use crate::command::MAX_CREDIT;
+use crate::command::{MAX_CREDIT, without_serial};
 use crate::edges::context::Context;
 use crate::edges::terms::BEHIND;
 use crate::invariants::invariant;
@@ -153,12 +153,23 @@ impl Proxy {
     ) {
         if self.phase == Phase::Working {
             if let Some(message) = self.formers.limit(&queue, &message, credit) {
-                self.send(sessions, message);
+                self.send_registration(sessions, message);
             }
             if self.registrations.len() < MAX_QUEUES || self.registrations.contains_key(&queue) {
                 self.registrations.insert(queue, (message, credit));
             }
         }
+    }
+
+    /// A hub before version 4 of the uplink protocol would refuse a serial consumer.
+    fn send_registration(&self, sessions: &mut Sessions, command: Bytes) {
+        let is_old = sessions.stream(self.slot).is_some_and(|it| !it.speaks(4));
+        let command = if is_old {
+            without_serial(command)
+        } else {
+            command
+        };
+        self.send(sessions, command);
     }
 
     pub(super) fn is_registered(&self, queue: &[u8], message: &[u8]) -> bool {
@@ -181,7 +192,7 @@ impl Proxy {
             .iter()
             .filter(|it| self.phase == Phase::Working && is_due(it.0));
         for message in due.filter_map(|(queue, it)| self.formers.limit(queue, &it.0, it.1)) {
-            self.send(sessions, message);
+            self.send_registration(sessions, message);
         }
     }
 

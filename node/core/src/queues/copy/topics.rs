@@ -8,6 +8,7 @@ use zmesh_zmtp::frames::frames;
 use super::order::Order;
 use super::{State, Task};
 use crate::mesh::{WorkerId, mix};
+use crate::names::stem;
 use crate::pubsub::subject;
 
 /// A hash bucket of topics. A group assigns whole buckets to its clients, so that delivery can skip
@@ -141,7 +142,11 @@ fn holder_in(state: State) -> Option<Option<WorkerId>> {
 }
 
 fn hash(task: &Task) -> Topic {
-    let topic = topic_of(&task.body);
+    // The topic of a single frame ends at its first space, as that of a last value does.
+    let topic = match frames(&task.body, 0..task.body.len()).nth(1) {
+        Some(_) => topic_of(&task.body),
+        None => stem(topic_of(&task.body)),
+    };
     let word = |bytes: &[u8]| bytes.iter().fold(0, |all, it| all << 8 | u64::from(*it));
     let words = topic.chunks(size_of::<u64>()).map(word);
     words.fold(topic.len() as u64, |all, it| mix(mix(all) ^ it))

@@ -65,7 +65,9 @@ use crate::names::groups::GROUP;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, State, Store};
-use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask, TaskId};
+use crate::wire::queues::{
+    AckedTask, Affinity, NewEntry, Piece, Registration, ReportedTask, TaskId,
+};
 
 /// A queue at the node that owns it, or that still has to hand it off.
 ///
@@ -306,7 +308,7 @@ impl OwnedQueue {
             self.renewal
                 .note_worker((node, new.worker), context.awake_time());
         }
-        if new.sticky && self.name().starts_with(GROUP) {
+        if new.affinity != Affinity::None && self.name().starts_with(GROUP) {
             self.chores.index_topics();
             self.chores.advance(context, &mut self.copy);
         }

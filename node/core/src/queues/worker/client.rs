@@ -27,7 +27,7 @@ use crate::queues::context::Context;
 use crate::queues::sequences::{ArrivalSeq, DeliverySeq};
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
 use crate::queues::worker::reports::{WorkerKey, send_holding};
-use crate::wire::queues::{Carried, FailureKind, Registration, ReportedTask, TaskId};
+use crate::wire::queues::{Affinity, Carried, FailureKind, Registration, ReportedTask, TaskId};
 use crate::workers::Siblings;
 
 /// One connection of a worker.
@@ -120,8 +120,8 @@ impl Worker {
 
     /// Sets whether the worker asks its group to give all messages of a topic to the same worker.
     /// Returns whether the setting has changed.
-    pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
-        self.credits.set_sticky(queue, sticky)
+    pub(super) fn set_affinity(&mut self, queue: &Bytes, affinity: Affinity) -> bool {
+        self.credits.set_affinity(queue, affinity)
     }
 
     pub(super) fn set_silent(&mut self, queue: &Bytes, is_silent: bool) {
@@ -171,7 +171,7 @@ impl Worker {
         let takes_none = is_closed || self.is_blocked(&queue);
         Registration {
             credit: credit.filter(|_| !takes_none).unwrap_or(0),
-            sticky: self.credits.is_sticky(&queue),
+            affinity: self.credits.affinity(&queue),
             silent: self.silent.is_of(&queue) || credit.is_none() && self.has_unwritten(&queue),
             leaves: takes_none && credit.is_some(),
             holding: self.holding(&queue),

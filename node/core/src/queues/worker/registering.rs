@@ -7,7 +7,7 @@ use super::Workers;
 use crate::mesh::{ClientId, Instance, Ring};
 use crate::queues::context::Context;
 use crate::queues::worker::reports::WorkerKey;
-use crate::wire::queues::Registration;
+use crate::wire::queues::{Affinity, Registration};
 
 /// How many of a group's messages may wait to be written to a worker that does not ack. The group's
 /// other workers cannot get these messages in the meantime.
@@ -20,18 +20,17 @@ const PULL_CREDIT: u32 = 1000;
 
 impl Workers {
     /// Registers a client as a worker of a group. With a `credit`, the client acks each message.
-    /// Without one, a message is done once it is written to the client. `sticky` asks that all
-    /// messages of a topic go to the same worker.
+    /// Without one, a message is done once it is written to the client.
     pub(in crate::queues) fn join(
         &mut self,
         context: &mut Context,
         client: ClientId,
         queue: Bytes,
         credit: Option<u32>,
-        sticky: bool,
+        affinity: Affinity,
     ) {
         let worker = self.clients.entry(client).or_default();
-        let is_changed = worker.set_sticky(&queue, sticky);
+        let is_changed = worker.set_affinity(&queue, affinity);
         worker.set_silent(&queue, credit.is_none());
         self.work(
             context,

@@ -9,7 +9,7 @@ use super::client::Worker;
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
-use crate::wire::queues::{Job, Message, Registration, ReportedTask, TaskId};
+use crate::wire::queues::{Job, Message, Registration, Registrations, ReportedTask, TaskId};
 
 /// An owner, one of its queues, and a worker of that queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,7 +133,7 @@ impl Reports {
         while let Some(done) = self.take_done(context, owner) {
             context.send(owner, done);
         }
-        context.send(owner, Message::Registrations(all));
+        context.send(owner, Message::Registrations(Registrations(all)));
     }
 
     /// Redirects the unsent reports of done tasks from owners that have gone to the queues' new

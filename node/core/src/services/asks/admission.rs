@@ -14,7 +14,7 @@ use crate::services::context::Context;
 use crate::services::timers::ENDLESS;
 use crate::services::verbs::{Request, Wrong};
 use crate::wire::RequestSeq;
-use crate::wire::services::{Code, RequestId};
+use crate::wire::services::{Code, Margin, RequestId};
 
 impl Asks {
     /// Accepts a client's request and sends it towards a worker, or refuses it with an error.
@@ -83,7 +83,8 @@ impl Asks {
         });
         let asking = context.clients.get_mut(&client);
         let restricted = asking.as_ref().and_then(|it| it.rule.clone());
-        let in_flight = asking.map_or(0, |it| it.begin(&reply.address));
+        let timeout = asking.as_ref().and_then(|it| it.timeout);
+        let in_flight = asking.map_or(0, |it| it.begin(&reply.address, Some(number)));
         let is_over = !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
         let rule = context.rule(&service);
         let patient = reply.is_patient().then(|| Patient::new(compact(&body)));
@@ -106,6 +107,7 @@ impl Asks {
             service: service.clone(),
             since: context.now,
             until,
+            margin: timeout.map_or(Margin::NONE, |it| Margin::between(it, time)),
             retry_body,
             patient,
             otherwise,
@@ -117,6 +119,7 @@ impl Asks {
             survey: None,
             is_over,
             is_hasty: time < rule.deadline,
+            is_expired: false,
         };
         let is_greedy = ask.share.as_ref().is_some_and(|(client, bytes)| {
             let request = (&service, *bytes);

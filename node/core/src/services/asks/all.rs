@@ -80,7 +80,7 @@ impl Asks {
             self.last += 1;
             let ask = self.open[&number].for_worker(self.last, node);
             if let Some(client) = context.clients.get_mut(&ask.client) {
-                client.begin(&ask.reply.address);
+                client.begin(&ask.reply.address, Some(self.last));
             }
             let message = Message::WorkFor {
                 id: ask.id,
@@ -88,6 +88,7 @@ impl Asks {
                 patience: Patience(ask.until.saturating_sub(context.now)),
                 service: ask.service.clone(),
                 body: body.clone().into(),
+                margin: ask.margin,
             };
             context.send(node, message);
             self.deadlines

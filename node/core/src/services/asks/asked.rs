@@ -160,6 +160,16 @@ impl Asked {
         self.change(service, |it| it.count(Some(Code::Timeout), now));
     }
 
+    /// Counts a request that was given up at its requester's timeout. It might have succeeded by
+    /// the service's deadline, so it matters only if no request at all succeeds.
+    pub(super) fn count_expired(&mut self, service: &Bytes, now: Time) {
+        self.change(service, |it| {
+            it.count(Some(Code::Timeout), now);
+            it.last_code = Some(Code::Timeout);
+            it.unsuccessful = Some(Streak::extend(it.unsuccessful, now));
+        });
+    }
+
     fn change(&mut self, service: &Bytes, change: impl FnOnce(&mut Counts)) {
         if let Some(counts) = self.services.get_mut(service) {
             change(counts);

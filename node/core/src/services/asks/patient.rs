@@ -21,7 +21,7 @@ use crate::services::timers::ASK_FOR_WORKER_EVERY;
 use crate::services::workers::Workers;
 use crate::settings::MAX_DEADLINE;
 use crate::wire::RequestSeq;
-use crate::wire::services::{Code, Message, Patience, RequestId};
+use crate::wire::services::{Code, Margin, Message, Patience, RequestId};
 
 /// The requests without a deadline that wait at this node until their service has a worker.
 #[derive(Debug, Default)]
@@ -233,6 +233,7 @@ impl Asks {
                 patience: Patience(ASK_FOR_WORKER_EVERY),
                 service: Bytes::from_static(IS_SERVED),
                 body: last_frame(service).into(),
+                margin: Margin::NONE,
             };
             if waits && workers.serves(service) && !context.needs_owner(service) {
                 let body = last_frame(b"200").into();

@@ -229,6 +229,7 @@ impl Asks {
                     patience: Patience(ask.until.saturating_sub(context.now)),
                     service: ask.service.clone(),
                     body: body.into(),
+                    margin: ask.margin,
                 };
                 context.send(owner, message);
             }
@@ -236,14 +237,15 @@ impl Asks {
                 (ask.owner, ask.worker) = (Some(me), Some(me));
                 context.note(id, Step::Asked(me));
                 context.note(id, Step::Given(me));
-                let request = Queued::new(id, Some(caller), ask.until, body.into());
+                let request = Queued::new(id, Some(caller), ask.until, ask.margin, body.into());
                 workers.give(context, worker, &ask.service, request);
             }
             Route::Host(node, series) => ask.send_direct(context, node, series, body),
             Route::Hub => {
                 (ask.owner, ask.worker) = (Some(me), Some(me));
                 ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
-                let until = ask.patient.is_none().then_some(ask.until);
+                // An uplink carries only one time, after which the request must not begin.
+                let until = ask.patient.is_none().then(|| ask.margin.before(ask.until));
                 context.forward(id, ask.service.clone(), body, until);
             }
             Route::Hold if routes.held_bytes >= context.limits.bytes => {
@@ -359,6 +361,7 @@ impl Ask {
             patience: Patience(self.until.saturating_sub(context.now)),
             service: self.service.clone(),
             body: body.into(),
+            margin: self.margin,
         };
         context.send(node, Message::Direct(direct));
     }

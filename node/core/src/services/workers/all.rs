@@ -22,6 +22,7 @@ impl Workers {
             patience,
             service,
             body,
+            margin,
         } = message
         else {
             return;
@@ -40,6 +41,7 @@ impl Workers {
             id,
             caller: None,
             until: now + patience.0,
+            margin,
             body: compact(&body).into(),
             is_pinned: true,
         });

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Answer, Workers};
+use super::{Answer, Queued, Workers};
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::services::Step;
@@ -16,7 +16,7 @@ use crate::services::context::Context;
 use crate::services::reply::Reply;
 use crate::services::verbs::Sender;
 use crate::settings::{Right, Scope};
-use crate::wire::services::{Code, Message, RequestId};
+use crate::wire::services::{Code, Message, Patience, RequestId};
 
 const UNASKED: &str =
     "it answers no request: send one reply to each, after all frames up to the empty one";
@@ -193,7 +193,8 @@ impl Workers {
 }
 
 /// Writes a request in the format that its worker expects.
-pub(super) fn write_request(context: &mut Context, worker: ClientId, id: RequestId, body: &Bytes) {
+pub(super) fn write_request(context: &mut Context, worker: ClientId, request: &Queued) {
+    let (id, body) = (request.id, &request.body);
     let Some(client) = context.clients.get_mut(&worker) else {
         return;
     };
@@ -203,6 +204,12 @@ pub(super) fn write_request(context: &mut Context, worker: ClientId, id: Request
     let id = id.show();
     if client.sender == Sender::Router {
         return context.write(worker, &[id.as_bytes(), b""], body);
+    }
+    let left = request.until.saturating_sub(context.now);
+    if client.gets_deadlines && !Patience(left).is_endless() {
+        let times = [request.margin.before(left), left];
+        let head = id.with_numbers(times.map(|it| it.as_millis() as u32));
+        return context.write(worker, &[head.as_bytes()], body);
     }
     match &mut client.majordomo {
         Some(ready) => {

@@ -59,7 +59,7 @@ impl Workers {
             return context.send(requester, Message::Declined { id, body });
         };
         let (service, until) = (direct.service, context.now + direct.patience.0);
-        let request = Queued::new(id, Some(direct.caller), until, direct.body);
+        let request = Queued::new(id, Some(direct.caller), until, direct.margin, direct.body);
         let served = self.service(client, &service).expect("it was picked");
         served.queue.push_back(request);
         served.direct.unreported += 1;

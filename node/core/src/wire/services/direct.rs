@@ -4,7 +4,7 @@
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
-use super::{Caller, Patience, RequestId};
+use super::{Caller, Margin, Patience, RequestId};
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame};
 
@@ -53,6 +53,8 @@ pub struct Direct {
     pub service: Bytes,
     /// The frames of the request after the name of the service.
     pub body: Body,
+    /// How much earlier the requester gives up.
+    pub margin: Margin,
 }
 
 /// A marker that keeps requests in order when they switch to or from a shortcut. The requester's

@@ -15,7 +15,8 @@ pub enum Waiting {
     /// Worker's node → requester's node: workers with ROUTER sockets have not answered these
     /// requests yet. Asks whether the requesters still wait for the replies.
     Unanswered(Vec<RequestId>),
-    /// Answers [`Waiting::Unanswered`]: no client waits for these requests any more.
+    /// Answers [`Waiting::Unanswered`]: no client waits for these requests any more. The
+    /// requester's node also sends it unasked for all attempts of a withdrawn request.
     Abandoned(Vec<RequestId>),
     /// Any node → requester's node: the sender has forwarded a request that has no deadline. This
     /// tells the requester's node where the request is now.

@@ -9,7 +9,7 @@ use zmesh_core::output::Output;
 use zmesh_core::services::{Limits, Services};
 use zmesh_core::settings::ServiceRule;
 use zmesh_core::wire::RequestSeq;
-use zmesh_core::wire::services::{Message, Patience, Registration, RequestId};
+use zmesh_core::wire::services::{Margin, Message, Patience, Registration, RequestId};
 use zmesh_zmtp::frames::{Item, item_at};
 
 use crate::mesh::Driven;
@@ -91,6 +91,7 @@ impl Alone {
             id: request(number),
             worker: CLIENT,
             patience: Patience(Duration::from_secs(5)),
+            margin: Margin::NONE,
             service: "risk".into(),
             body: Bytes::new().into(),
         };
@@ -199,6 +200,7 @@ fn requests_of_the_previous_owner_wait_until_this_node_knows_that_it_is_the_owne
         },
         passed_on: true,
         patience: Patience(Duration::from_secs(5)),
+        margin: Margin::NONE,
         service: service.into(),
         body: message(body).into(),
     };
@@ -228,6 +230,7 @@ fn a_request_at_a_node_that_does_not_become_the_owner_goes_to_the_owner() {
         id: request(1),
         passed_on: true,
         patience: Patience(Duration::from_secs(5)),
+        margin: Margin::NONE,
         service: "risk".into(),
         body: Bytes::new().into(),
     };
@@ -247,6 +250,7 @@ fn a_worker_gets_no_request_whose_deadline_has_passed() {
         id: request(number),
         worker: CLIENT,
         patience: Patience(Duration::from_secs(seconds)),
+        margin: Margin::NONE,
         service: "risk".into(),
         body: Bytes::new().into(),
     };
@@ -308,6 +312,7 @@ fn a_worker_behind_a_blocked_link_gets_no_requests() {
             id: request(number),
             passed_on: false,
             patience: Patience(Duration::from_secs(5)),
+            margin: Margin::NONE,
             service: "risk".into(),
             body: Bytes::new().into(),
         };

@@ -6,7 +6,7 @@ use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::names::groups;
 use zmesh_core::output::Grouped;
 use zmesh_core::queues::Limits;
-use zmesh_core::wire::queues::{Change, Message};
+use zmesh_core::wire::queues::{Affinity, Change, Message};
 
 use super::net::{Net, nodes, owners};
 use crate::support::message;
@@ -363,7 +363,7 @@ fn a_sticky_member_gets_a_backlog_that_is_indexed_in_steps() {
         net.at(1, |it, now| it.handle_grouped(&[grouped], now));
     }
     net.at(1, |it, now| {
-        it.handle_member(ClientId(WORKER), queue, Some(1000), true, now)
+        it.handle_member(ClientId(WORKER), queue, Some(1000), Affinity::Sticky, now)
     });
     assert_eq!(net.nodes[&1].stats().given, 0);
     net.pass(Time::from_secs(3));

@@ -9,7 +9,7 @@ use rand::RngExt;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
-use zmesh_core::wire::queues::Message;
+use zmesh_core::wire::queues::{Affinity, Message};
 
 use super::net::{Net, nodes, owners, start};
 use crate::each_seed;
@@ -77,7 +77,7 @@ impl Run {
         for node in net.ids() {
             for group in groups.clone() {
                 net.at(node, |it, now| {
-                    it.handle_member(ClientId(WORKER), group, Some(1), false, now);
+                    it.handle_member(ClientId(WORKER), group, Some(1), Affinity::None, now);
                 });
             }
         }

@@ -1,6 +1,7 @@
 //! Groups whose members or owner are lost with a node.
 
 use std::time::Duration;
+use zmesh_core::wire::queues::Affinity;
 
 use bytes::Bytes;
 use zmesh_core::core::{ClientKind, Core, Input};
@@ -71,7 +72,7 @@ fn a_new_owner_waits_for_a_replica_at_a_third_node() {
         panic!("three nodes")
     };
     net.at(third, |it, now| {
-        it.handle_member(MEMBER, group.clone(), Some(10), false, now)
+        it.handle_member(MEMBER, group.clone(), Some(10), Affinity::None, now)
     });
     net.publish_once(third, &group, 7);
     net.pass(Duration::from_secs(1));

@@ -9,7 +9,7 @@ use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::Body;
 use zmesh_core::wire::queues::{
-    Attempts, Carried, Change, Entry, FinishedIds, Message, Piece, Standing, TaskId,
+    Affinity, Attempts, Carried, Change, Entry, FinishedIds, Message, Piece, Standing, TaskId,
 };
 
 use super::net::{Net, nodes, owners};
@@ -64,7 +64,7 @@ fn heal(net: &mut Net) {
 
 fn join_group(net: &mut Net, node: u64) {
     net.at(node, |it, now| {
-        it.handle_member(ClientId(WORKER), group(), Some(100), false, now);
+        it.handle_member(ClientId(WORKER), group(), Some(100), Affinity::None, now);
     });
 }
 
@@ -238,7 +238,7 @@ fn a_message_is_finished_when_any_of_its_tasks_is_done() {
 fn an_id_that_is_used_again_after_two_minutes_makes_a_task_of_its_own() {
     let (mut net, [owner, _, other]) = three("$group.g");
     net.at(other, |it, now| {
-        it.handle_member(ClientId(WORKER), group(), Some(1), false, now);
+        it.handle_member(ClientId(WORKER), group(), Some(1), Affinity::None, now);
     });
     // The member keeps the first message, so that the others wait.
     net.publish_once(other, &group(), 1);

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{
-    Attempts, Carried, Entry, FailureKind, Message, NewEntry, Piece, Pushed, Registration,
-    Standing, TaskId,
+    Affinity, Attempts, Carried, Entry, FailureKind, Message, NewEntry, Piece, Pushed,
+    Registration, Standing, TaskId,
 };
 use zmesh_partition::Partition;
 
@@ -169,7 +169,7 @@ fn a_worker_registered_before_the_hand_off_arrives_has_its_task() {
         queue: queue.clone(),
         worker: WORKER,
         credit: 1,
-        sticky: false,
+        affinity: Affinity::None,
         silent: false,
         leaves: false,
         holding: vec![task(1)],
@@ -196,7 +196,7 @@ fn new_tasks_wait_for_those_of_the_former_owner() {
         queue: queue.clone(),
         worker: WORKER,
         credit: 10,
-        sticky: false,
+        affinity: Affinity::None,
         silent: false,
         leaves: false,
         holding: Vec::new(),
@@ -247,7 +247,7 @@ fn a_failure_reported_by_the_old_owner_causes_a_redelivery() {
         queue: queue.clone(),
         worker: WORKER,
         credit: 1,
-        sticky: false,
+        affinity: Affinity::None,
         silent: false,
         leaves: false,
         holding: vec![task(1)],
@@ -308,7 +308,7 @@ fn an_outdated_copy_waits_for_the_finished_ids_of_each_former_owner() {
             queue: queue.clone(),
             worker: WORKER,
             credit: 10,
-            sticky: false,
+            affinity: Affinity::None,
             silent: false,
             leaves: false,
             holding: Vec::new(),

@@ -9,7 +9,7 @@ use zmesh_core::names::groups;
 use zmesh_core::output::{Grouped, Output};
 use zmesh_core::queues::Limits;
 use zmesh_core::settings::WorkQueueRule;
-use zmesh_core::wire::queues::{Change, Message, Piece};
+use zmesh_core::wire::queues::{Affinity, Change, Message, Piece};
 use zmesh_core::wire::{MessageSeq, StreamId};
 
 use super::net::{Net, nodes, owners};
@@ -26,8 +26,13 @@ fn group() -> Bytes {
 
 /// Makes a client a member of this group.
 fn join(net: &mut Net, client: u32, credit: Option<u32>, sticky: bool) {
+    let affinity = if sticky {
+        Affinity::Sticky
+    } else {
+        Affinity::None
+    };
     net.at(1, |it, now| {
-        it.handle_member(ClientId(client), group(), credit, sticky, now);
+        it.handle_member(ClientId(client), group(), credit, affinity, now);
     });
 }
 
@@ -261,7 +266,7 @@ fn workers_with_new_names_leave_no_data_behind() {
     for number in 0..20_000 {
         let name = groups::name(format!("g{number}").as_bytes(), b"");
         net.at(1, |it, now| {
-            it.handle_member(ClientId(7), name.clone(), None, true, now);
+            it.handle_member(ClientId(7), name.clone(), None, Affinity::Sticky, now);
             it.handle_member_left(ClientId(7), name, now);
         });
     }
@@ -278,7 +283,7 @@ fn messages_in_flight_to_a_leaving_member_go_to_others() {
     let owners = owners("$group.g", &nodes(3));
     let (owner, replica, member) = (owners[0], owners[1], owners[2]);
     net.at(member, |it, now| {
-        it.handle_member(ClientId(7), group(), None, false, now);
+        it.handle_member(ClientId(7), group(), None, Affinity::None, now);
     });
     net.carry_all();
     let grouped = Grouped {
@@ -333,7 +338,7 @@ fn a_group_keeps_its_messages_while_its_members_node_drains() {
     let owners = owners("$group.g", &all);
     let (owner, leaves) = (owners[0], owners[2]);
     net.at(leaves, |it, now| {
-        it.handle_member(ClientId(7), group(), None, false, now);
+        it.handle_member(ClientId(7), group(), None, Affinity::None, now);
     });
     net.carry_all();
     net.at(leaves, |it, now| it.handle_leaving(now));
@@ -378,7 +383,7 @@ fn moved_to_members(members: &[u32]) -> usize {
     let longer = groups::name(b"g", b"A");
     for member in members {
         net.at(owner, |it, now| {
-            it.handle_member(ClientId(*member), group(), Some(1), false, now);
+            it.handle_member(ClientId(*member), group(), Some(1), Affinity::None, now);
         });
     }
     let grouped = Grouped {

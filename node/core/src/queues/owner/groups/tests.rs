@@ -6,6 +6,7 @@ use super::*;
 use crate::mesh::{ClientId, Instance};
 use crate::output::Grouped;
 use crate::queues::{Limits, Operation, Queues};
+use crate::wire::queues::Affinity;
 
 fn grouped(receipt: Option<crate::output::Receipt>) -> Grouped {
     Grouped {
@@ -25,10 +26,16 @@ fn messages_of_an_abandoned_prefix_go_to_members_with_a_shorter_one() {
     // Begin the grace period that follows a node's start. Groups drop no messages during it,
     // but must still move them to queues that have clients.
     queues.keep_groups(Time::MAX, second(0));
-    queues.handle_member(ClientId(1), queue.clone(), Some(9), false, second(0));
+    queues.handle_member(
+        ClientId(1),
+        queue.clone(),
+        Some(9),
+        Affinity::None,
+        second(0),
+    );
     queues.handle_client_closed(ClientId(1), second(10));
     queues.handle_grouped(&vec![grouped(None); 5], second(10));
-    queues.handle_member(ClientId(2), shorter, Some(9), false, second(11));
+    queues.handle_member(ClientId(2), shorter, Some(9), Affinity::None, second(11));
     (11..45).for_each(|at| queues.handle_timeout(second(at)));
     assert_eq!(queues.stats().given, 5);
     queues.handle_grouped(&[grouped(None)], second(45));
@@ -40,7 +47,13 @@ fn messages_of_an_abandoned_prefix_go_to_members_with_a_shorter_one() {
 /// Five messages of a prefix whose client does not ack, and has left in the first second.
 fn with_former_prefix() -> Queues {
     let mut queues = Queues::new(Instance(1), Limits::default());
-    queues.handle_member(ClientId(1), grouped(None).queue, None, false, Time::ZERO);
+    queues.handle_member(
+        ClientId(1),
+        grouped(None).queue,
+        None,
+        Affinity::None,
+        Time::ZERO,
+    );
     queues.handle_client_closed(ClientId(1), Time::ZERO);
     queues.handle_grouped(&vec![grouped(None); 5], Time::ZERO);
     queues
@@ -54,7 +67,7 @@ fn pass(queues: &mut Queues, seconds: Range<u64>) {
 fn messages_of_a_paused_prefix_neither_move_nor_go_while_a_member_wants_them() {
     let (mut queues, now) = (with_former_prefix(), Time::from_secs(1));
     queues.operate(&grouped(None).queue, Operation::Pause(now), now);
-    queues.handle_member(ClientId(2), name(b"g", b""), Some(9), false, now);
+    queues.handle_member(ClientId(2), name(b"g", b""), Some(9), Affinity::None, now);
     pass(&mut queues, 1..100);
     assert_eq!((queues.stats().ready, queues.stats().given), (5, 0));
 }
@@ -63,7 +76,13 @@ fn messages_of_a_paused_prefix_neither_move_nor_go_while_a_member_wants_them() {
 fn inherited_messages_stay_as_long_as_the_backlog_of_their_heir() {
     const DAY: u64 = 24 * 3600;
     let (mut queues, second) = (with_former_prefix(), Time::from_secs);
-    queues.handle_member(ClientId(2), name(b"g", b""), Some(1), false, second(1));
+    queues.handle_member(
+        ClientId(2),
+        name(b"g", b""),
+        Some(1),
+        Affinity::None,
+        second(1),
+    );
     pass(&mut queues, 1..45);
     assert_eq!((queues.stats().ready, queues.stats().given), (4, 1));
 

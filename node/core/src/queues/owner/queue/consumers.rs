@@ -139,7 +139,7 @@ impl Consumers {
             };
             self.leaving.insert(worker_id, leaving);
         }
-        let mut worker = Worker::new(credit, registration.sticky, registration.silent);
+        let mut worker = Worker::new(credit, registration.affinity, registration.silent);
         let before = self.pool.remove(&worker_id);
         worker.record = before.as_ref().map_or(Record::new(now), |it| it.record);
         let before = before.unwrap_or_default();

@@ -82,6 +82,7 @@ impl Sticky {
                 Lane::Idle(bucket) => {
                     first_for(store, workers, lane, self.choose(workers, bucket)?)
                 }
+                Lane::Held(holder) if is_serial(workers, holder) => None,
                 Lane::Held(holder) => first_for(store, workers, lane, holder),
             };
             if next.is_some() {
@@ -131,7 +132,11 @@ fn redelivered(
 ) -> Option<(TaskId, WorkerId)> {
     let mut tasks = store.in_lane(Lane::Redelivered).take(MAX_EXAMINED);
     tasks.find_map(|(id, task)| {
-        let retry = Retry::new(store, task, workers, attempts).only_at(topics.holder_of(task));
+        let holder = topics.holder_of(task);
+        if holder.is_some_and(|it| is_serial(workers, it)) {
+            return None;
+        }
+        let retry = Retry::new(store, task, workers, attempts).only_at(holder);
         let load = Load::of(store, id);
         let chosen = retry.choose(workers, load);
         if chosen.is_none() && load.is_suspect {
@@ -139,6 +144,10 @@ fn redelivered(
         }
         Some((id, chosen?))
     })
+}
+
+fn is_serial(workers: &WorkerPool, worker_id: WorkerId) -> bool {
+    workers.get(&worker_id).is_some_and(|it| it.is_serial())
 }
 
 /// The score of a worker for a hash bucket of topics, in rendezvous hashing. The worker with the

@@ -11,7 +11,7 @@ use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::queues::copy::{State, Store};
 use crate::queues::sequences::DeliverySeq;
-use crate::wire::queues::{ReportedTask, TaskId};
+use crate::wire::queues::{Affinity, ReportedTask, TaskId};
 
 /// The most bytes of one queue's tasks that a worker may have in flight. With more, one worker
 /// would hoard tasks that others could run, and it could be disconnected for having too many unread
@@ -61,8 +61,7 @@ pub(super) struct Worker {
     /// The value of the pool's delivery counter when this worker last got a task. Among equally
     /// busy workers, the one with the lowest value is next.
     picked: u64,
-    /// The worker has asked that all messages of one topic go to the same worker of its group.
-    sticky: bool,
+    affinity: Affinity,
     /// The worker does not ack tasks, so a task counts as done once it is written to the worker's
     /// socket.
     pub(super) silent: bool,
@@ -72,10 +71,10 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(credit: u32, sticky: bool, silent: bool) -> Self {
+    pub(super) fn new(credit: u32, affinity: Affinity, silent: bool) -> Self {
         Self {
             credit,
-            sticky,
+            affinity,
             silent,
             ..Self::default()
         }
@@ -94,6 +93,11 @@ impl Worker {
             .iter()
             .min_by_key(|(id, (number, _))| (*number, **id));
         first.map(|(id, _)| *id)
+    }
+
+    /// Whether the worker gets no message while it has another one of the same topic.
+    pub(super) fn is_serial(&self) -> bool {
+        self.affinity == Affinity::Serial
     }
 
     pub(super) fn busy(&self) -> usize {
@@ -238,7 +242,7 @@ impl WorkerPool {
         self.remove(&worker_id);
         worker.picked = self.picked;
         self.version += 1;
-        self.sticky += usize::from(worker.sticky);
+        self.sticky += usize::from(worker.affinity != Affinity::None);
         self.workers.insert(worker_id, worker);
         self.change(&worker_id, |_| {});
     }
@@ -247,7 +251,7 @@ impl WorkerPool {
         let worker = self.workers.remove(worker_id)?;
         self.free.remove(&rank(*worker_id, &worker));
         self.version += 1;
-        self.sticky -= usize::from(worker.sticky);
+        self.sticky -= usize::from(worker.affinity != Affinity::None);
         invariant("a removed worker is neither free nor sticky", || {
             self.free.len().max(self.sticky) <= self.workers.len()
         });
@@ -425,8 +429,8 @@ mod tests {
     #[test]
     fn the_least_busy_worker_that_has_waited_longest_is_next() {
         let mut pool = WorkerPool::default();
-        pool.insert(worker(1), Worker::new(2, false, false));
-        pool.insert(worker(2), Worker::new(3, false, false));
+        pool.insert(worker(1), Worker::new(2, Affinity::None, false));
+        pool.insert(worker(2), Worker::new(3, Affinity::None, false));
         let all = [1, 2, 1, 2, 2].map(Some);
         assert_eq!(picked(&mut pool, &[1; 5]), all);
         assert_eq!(pool.choose(load(1)), None);
@@ -438,11 +442,11 @@ mod tests {
     #[test]
     fn a_worker_has_64_mib_at_most_or_one_task() {
         let mut pool = WorkerPool::default();
-        pool.insert(worker(1), Worker::new(100, false, false));
+        pool.insert(worker(1), Worker::new(100, Affinity::None, false));
         let mib = 1 << 20;
         assert_eq!(picked(&mut pool, &[60 * mib, 5 * mib]), [Some(1), None]);
         assert_eq!(picked(&mut pool, &[4 * mib, 1]), [Some(1), None]);
-        pool.insert(worker(2), Worker::new(100, false, false));
+        pool.insert(worker(2), Worker::new(100, Affinity::None, false));
         assert_eq!(picked(&mut pool, &[200 * mib, 1]), [Some(2), None]);
     }
 }

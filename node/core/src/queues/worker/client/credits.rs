@@ -1,13 +1,14 @@
 //! A worker's credit for each queue, and the sequence number of the last delivery of tasks that it
 //! has received from each queue's owner.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 
 use super::in_flight::Tasks;
 use crate::mesh::Instance;
 use crate::queues::sequences::DeliverySeq;
+use crate::wire::queues::Affinity;
 
 /// How many queues one worker may work for. Its registration for another queue is refused.
 const MAX_QUEUES: usize = 1000;
@@ -27,7 +28,7 @@ pub(in crate::queues::worker) struct Credits {
     credits: BTreeMap<Bytes, u32>,
     /// The groups in which this worker has asked that all messages of a topic go to the same
     /// worker.
-    sticky: BTreeSet<Bytes>,
+    sticky: BTreeMap<Bytes, Affinity>,
     /// For each queue: its recent owners, each with the sequence number of its last delivery of
     /// tasks to this worker. Former owners are included, because one that was wrongly declared dead
     /// can return. It must then learn which of its deliveries have arrived.
@@ -56,17 +57,17 @@ impl Credits {
         Ok(self.credits.insert(queue.clone(), credit) != Some(credit))
     }
 
-    pub(super) fn is_sticky(&self, queue: &Bytes) -> bool {
-        self.sticky.contains(queue)
+    pub(super) fn affinity(&self, queue: &Bytes) -> Affinity {
+        self.sticky.get(queue).copied().unwrap_or_default()
     }
 
-    /// Sets whether the worker asks its group to give all messages of a topic to the same worker.
     /// Returns whether the setting has changed.
-    pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
-        match sticky {
-            true => self.sticky.insert(queue.clone()),
-            false => self.sticky.remove(queue),
-        }
+    pub(super) fn set_affinity(&mut self, queue: &Bytes, affinity: Affinity) -> bool {
+        let before = match affinity {
+            Affinity::None => self.sticky.remove(queue),
+            _ => self.sticky.insert(queue.clone(), affinity),
+        };
+        before.unwrap_or_default() != affinity
     }
 
     /// Records `seq` as the sequence number of the last delivery of `queue`'s tasks from `owner` to
