@@ -29,7 +29,7 @@ const FRAMES: FrameLimits = FrameLimits {
 };
 
 /// Frames that clients often send.
-const COMMON_FRAMES: [&[u8]; 27] = [
+const COMMON_FRAMES: [&[u8]; 31] = [
     b"",
     b"$zmesh.serve",
     b"$zmesh.unserve",
@@ -57,6 +57,10 @@ const COMMON_FRAMES: [&[u8]; 27] = [
     b"now",
     b"$zmesh.request-all",
     b"$zmesh.fail-request",
+    b"$zmesh.timeout",
+    b"$zmesh.withdraw",
+    b"$zmesh.expired",
+    b"deadlines",
 ];
 
 struct Trial<'a> {

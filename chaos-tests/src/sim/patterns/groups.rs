@@ -72,6 +72,8 @@ pub struct GroupPlan {
     pub absence: Option<Time>,
     /// The length of a cut that follows the last round.
     pub long_cut: Option<Time>,
+    /// Whether the members of sticky groups ask for one message of a topic at a time.
+    pub is_serial: bool,
 }
 
 impl GroupPlan {
@@ -87,6 +89,7 @@ impl GroupPlan {
             turn: dice.time(ms(5_000), ms(60_000)),
             absence: None,
             long_cut: None,
+            is_serial: false,
         }
     }
 
@@ -101,6 +104,7 @@ impl GroupPlan {
             turn: Duration::from_secs(1000),
             absence: None,
             long_cut: None,
+            is_serial: false,
         }
     }
 
@@ -183,7 +187,7 @@ impl Member {
     fn join(&mut self, node: &mut Node<'_, '_>) {
         self.is_in = true;
         for share in &self.shares {
-            node.join_group(*share, self.credit);
+            node.join_group(*share, self.credit, self.plan.is_serial);
         }
     }
 
@@ -267,14 +271,15 @@ impl Program for Member {
 
 impl Node<'_, '_> {
     /// Joins a group from a DEALER socket.
-    fn join_group(&mut self, share: usize, credit: Option<u32>) {
+    fn join_group(&mut self, share: usize, credit: Option<u32>, is_serial: bool) {
         self.outside.watch.changes_group(self.at(), share, true);
         let share = SHARES[share];
         let Share { group, prefix, .. } = share;
         let credit = credit.map(|credit| credit.to_string());
         let mut frames = vec!["$zmesh.subscribe", prefix, group];
         frames.extend(credit.as_deref());
-        frames.extend(share.sticky.then_some("sticky"));
+        let affinity = if is_serial { "serial" } else { "sticky" };
+        frames.extend(share.sticky.then_some(affinity));
         let frames: Vec<&[u8]> = frames.into_iter().map(str::as_bytes).collect();
         self.send(&frames);
     }

@@ -49,6 +49,8 @@ pub struct RequestPlan {
     pub work: Time,
     /// Share of the requests that a worker answers much later, or never.
     pub late: f64,
+    /// How long requesters with DEALER sockets wait, if they tell their nodes.
+    pub timeout: Option<Time>,
 }
 
 impl RequestPlan {
@@ -72,6 +74,7 @@ impl RequestPlan {
             deadline: dice.time(ms(300), ms(4000)),
             work: dice.time(ms(1), ms(300)),
             late: dice.pick(&[0.0, 0.02, 0.1]).unwrap_or(0.0),
+            timeout: None,
         }
     }
 
@@ -86,6 +89,7 @@ impl RequestPlan {
             deadline: Duration::from_secs(2),
             work: Duration::from_millis(5),
             late: 0.0,
+            timeout: None,
         }
     }
 
@@ -173,6 +177,13 @@ impl Requester {
         }
     }
 
+    /// Tells the node how long it waits for its later requests. Empty means without a limit.
+    fn set_timeout(&self, milliseconds: &str, node: &mut Node<'_, '_>) {
+        if self.protocol != Protocol::Req {
+            node.send(&[b"$zmesh.timeout", milliseconds.as_bytes()]);
+        }
+    }
+
     /// Sends a request to each of these services. Returns `false` if the requester is throttled.
     fn ask(&mut self, services: &[usize], node: &mut Node<'_, '_>) -> bool {
         if !node.core.may_read(node.client) {
@@ -219,6 +230,9 @@ impl Program for Requester {
 
     fn begin(&mut self, node: &mut Node<'_, '_>) {
         self.next_at = node.now + node.outside.dice.wait(self.plan.ask_every);
+        if let Some(timeout) = self.plan.timeout {
+            self.set_timeout(&timeout.as_millis().to_string(), node);
+        }
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -256,6 +270,9 @@ impl Program for Requester {
     }
 
     fn send_final_round(&mut self, node: &mut Node<'_, '_>) {
+        if self.plan.timeout.is_some() {
+            self.set_timeout("", node);
+        }
         let first = node.outside.dice.below(SERVICES.len());
         let services = [0, 1, 2, 3].map(|it| (first + it) % SERVICES.len());
         self.ask(&services, node);

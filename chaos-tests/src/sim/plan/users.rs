@@ -30,10 +30,10 @@ impl Plan {
             let hosts = (0..self.hosts as u16).map(HostId);
             self.site.older = hosts.filter(|_| dice.chance(0.5)).collect();
         }
-        match self.nodes >= OWNERS && dice.chance(0.25) {
-            true => self.with_init(),
-            false => self,
-        }
+        let has_init = self.nodes >= OWNERS && dice.chance(0.25);
+        self.groups.is_serial = dice.chance(0.25);
+        self.requests.timeout = dice.chance(0.25).then_some(self.requests.deadline / 4);
+        if has_init { self.with_init() } else { self }
     }
 
     /// Gives all nodes the settings of `zmesh init`: a key, a disk, its rules for queues and
