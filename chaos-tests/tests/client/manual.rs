@@ -1,45 +1,33 @@
 //! The test of docs/testing.md.
 
-use zmesh_client::Client;
-use zmesh_node::{Config, Node};
+use std::process::Command;
 
-struct Mesh(Vec<Node>);
+use chaos_tests::live::options::program;
 
-impl Mesh {
-    fn start(nodes: usize) -> Self {
-        let mut mesh = Self(Vec::new());
-        for number in 0..nodes {
-            let mut config = Config::named(format!("node{number}"));
-            config.port = 0;
-            config.seeds = mesh.0.iter().map(|it| it.gossip().to_string()).collect();
-            mesh.0.push(zmesh_node::start(config, || 0).unwrap());
-            assert!(mesh.0[number].wait_ready().unwrap());
-        }
-        mesh
-    }
-}
-
-impl Drop for Mesh {
-    fn drop(&mut self) {
-        for node in self.0.drain(..) {
-            node.stop_handle().stop();
-            // The last node fails if tasks are left.
-            let _ = node.wait();
-        }
-    }
-}
-
+/// A test cannot set a variable of its own process safely.
 #[test]
-fn news_reach_another_node() {
-    let mesh = Mesh::start(2);
-    send_news(mesh.0[0].client(), mesh.0[1].client()).unwrap();
+fn the_test_of_the_manual_passes() {
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    test.args(["--ignored", "--exact", "manual::a_task_survives_a_restart"]);
+    let output = test.env("TEST_ZMESH", program()).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains(" 1 passed"), "{output:?}");
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn send_news(from: &str, to: &str) -> zmesh_client::Result<()> {
-    let (sender, receiver) = (Client::connect(from).await?, Client::connect(to).await?);
-    let mut news = receiver.subscribe("news").await?;
-    sender.publish("news", "hello").await?;
-    assert_eq!(news.receive().await?.unwrap().frames().text(1), "hello");
+#[ignore = "the test above runs it"]
+#[tokio::test]
+async fn a_task_survives_a_restart() -> Result<(), Box<dyn std::error::Error>> {
+    let mut mesh = zmesh_client::testing::Mesh::start_with_init(3, &[]).await?;
+    let client = mesh.options().connect().await?;
+    client.push("thumbs", "cat.jpg").await?;
+
+    for node in &mut mesh.nodes {
+        node.restart().await?;
+    }
+
+    let worker = client.worker("thumbs", 1).await?;
+    let (task, ack) = worker.receive().await?.unwrap();
+    assert_eq!(task.body.text(0), "cat.jpg");
+    ack.done();
     Ok(())
 }

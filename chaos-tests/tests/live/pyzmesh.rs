@@ -85,3 +85,18 @@ fn its_watchers_reconcile_snapshots() {
 fn it_starts_nodes_for_the_tests_of_users() {
     passes("tests/test_testing.py");
 }
+
+#[test]
+fn its_timeouts_reach_its_workers() {
+    passes("tests/test_deadlines.py");
+}
+
+#[test]
+fn it_loses_nothing_in_silence_at_its_end() {
+    passes("tests/test_endings.py");
+}
+
+#[test]
+fn it_has_a_status_gaps_and_a_buffer() {
+    passes("tests/test_outages.py");
+}

@@ -1,12 +1,25 @@
 //! A worker with a key, which fails over between two nodes.
 
+use std::time::Duration;
+
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> zmesh_client::Result<()> {
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = zmesh_client::Options::new("127.0.0.1:5555,127.0.0.1:5565");
     let mesh = options.key_file("mesh.key_secret").connect().await?;
-    mesh.work("thumbs", 4, |task| async move {
+
+    #[cfg(unix)]
+    let mut signal = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut signal = tokio::signal::windows::ctrl_c()?;
+    let stopping = async {
+        signal.recv().await;
+        mesh.stop_within(Duration::from_secs(20));
+        mesh.close().await
+    };
+    let working = mesh.work("thumbs", 4, |task| async move {
         println!("{}", str::from_utf8(&task.body[0])?);
         Ok(())
-    })
-    .await
+    });
+    tokio::try_join!(working, stopping)?;
+    Ok(())
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::client::Lane;
-use crate::repeat::PASSING;
 use crate::requests::{Question, digest};
 use crate::{Body, Client, ErrorKind, Result};
 
@@ -95,7 +93,7 @@ impl Client {
             }
             identity => self.question("$zmesh.publish", identity, topic.as_ref(), body),
         };
-        Ok(self.ask(Lane::Acks, question, PASSING).await?.number(2))
+        Ok(self.send_acked(question).await?.number(2))
     }
 
     /// Adds a task to a queue, and returns when it is committed.
@@ -121,7 +119,7 @@ impl Client {
                 (self.question(command, identity, queue.as_ref(), (delay, body))).for_queue_at(2)
             }
         };
-        self.ask(Lane::Acks, question, PASSING).await.map(drop)
+        self.send_acked(question).await.map(drop)
     }
 
     /// Like [`Self::push_with`], but returns the id of the task, for [`Self::cancel`]. There is
@@ -141,7 +139,7 @@ impl Client {
             identity => self.named(COMMAND, identity, queue, (no_key, rest)),
         };
         let question = question.for_queue_at(3).needing("the id of a task");
-        let ack = self.ask(Lane::Acks, question, PASSING).await?;
+        let ack = self.send_acked(question).await?;
         Ok(Some(ack.text(2).into_owned()).filter(|it| !it.is_empty()))
     }
 

@@ -40,11 +40,12 @@ impl CallOptions {
 }
 
 impl Client {
-    /// Sends a request, which is executed at most once, and returns the reply.
+    /// Sends a request, which is executed at most once, and returns the reply. No worker begins it
+    /// after the timeout, or after this future is dropped.
     pub async fn call(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Frames> {
         // Without the loop of `ask`, the future is much smaller, and the request needs no clone.
         let link = self.session.lane(Lane::Calls);
-        let mut answers = Answers::to(request(service.as_ref(), body)?, link)?;
+        let mut answers = Answers::to(self.request(service.as_ref(), body)?, link)?;
         let reply = tokio::time::timeout(self.timeout, answers.next()).await;
         reply.unwrap_or_else(|_| Err(link.lock().timeout(self.timeout)))
     }
@@ -56,7 +57,8 @@ impl Client {
         service: impl AsRef<[u8]>,
         body: impl Body,
     ) -> Result<Frames> {
-        (self.ask(Lane::Calls, request(service.as_ref(), body)?, RETRIED)).await
+        let question = self.request(service.as_ref(), body)?;
+        self.ask(Lane::Calls, question, RETRIED).await
     }
 
     /// Like [`Self::call`], with a deadline or retries.
@@ -71,36 +73,38 @@ impl Client {
             if options.retries { RETRIED } else { &[] },
         );
         let Some(deadline) = options.deadline else {
-            let question = request(service, body)?;
+            let question = self.request(service, body)?;
             return self.ask(Lane::Calls, question, passing).await;
         };
         check_name(service)?;
         let terms = (service, deadline.as_millis().to_string());
         let question = Question::request(("$zmesh.request-within", "", terms, body));
         let patient = self.with_timeout(self.timeout.max(deadline.saturating_add(MARGIN)));
-        let asking = patient.ask(Lane::Calls, question.needing("a deadline"), passing);
+        let question = question.within(patient.timeout).needing("a deadline");
+        let asking = patient.ask(Lane::Calls, question, passing);
         Ok(asking.await.map_err(Error::with_request_id)?.skip(2))
     }
 
     /// Asks every worker of a service.
     pub fn call_all(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Replies> {
-        let question = Question::request(("$zmesh.request-all", "", service.as_ref(), body));
+        let question = Question::request_to_all(("$zmesh.request-all", "", service.as_ref(), body));
         let answers = Answers::to(question, self.session.lane(Lane::Calls))?;
         Ok(Replies {
             series: Series::new(answers, self.timeout),
             asked: None,
         })
     }
-}
 
-/// In this form, an error has the id that the mesh has given the request.
-fn request(service: &[u8], body: impl Body) -> Result<Question> {
-    check_name(service).map(|()| Question::request(("", service, body)))
+    /// In this form, an error has the id that the mesh has given the request.
+    fn request(&self, service: &[u8], body: impl Body) -> Result<Question> {
+        check_name(service)?;
+        Ok(Question::request(("", service, body)).within(self.timeout))
+    }
 }
 
 /// The replies to [`Client::call_all`], also as a `Stream`.
 #[derive(Debug)]
-#[must_use = "dropping it withdraws a request that is not sent yet"]
+#[must_use = "dropping it withdraws the request"]
 pub struct Replies {
     series: Series,
     asked: Option<u64>,

@@ -1,7 +1,5 @@
 //! Cancels tasks.
 
-use crate::client::Lane;
-use crate::repeat::PASSING;
 use crate::requests::Question;
 use crate::{Client, Result};
 
@@ -40,7 +38,7 @@ impl Client {
         let rest = (queue.as_ref(), task_id.as_ref());
         let question = Question::with_id("$zmesh.cancel", self.session.new_id(), rest);
         let question = question.needing("a cancellation");
-        Ok(match self.ask(Lane::Acks, question, PASSING).await?.at(2) {
+        Ok(match self.send_acked(question).await?.at(2) {
             b"cancelled" => Cancellation::Cancelled,
             b"removed" => Cancellation::Removed,
             b"running" => Cancellation::Running,

@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
+use crate::ending::Ending;
 use crate::follower::MAX_WAITING_READS;
 use crate::link::{Dialer, Link, Nodes, Phase};
 use crate::requests::Requests;
 use crate::sender::Unacked;
-use crate::{ErrorKind, Options, Result};
+use crate::{ErrorKind, Options, Result, Status};
 
 /// A node accepts 100 gets of a client, and 1000 in all.
 const MAX_GETS: usize = 32;
@@ -24,6 +25,7 @@ pub struct Client {
     pub(crate) timeout: Duration,
     pub(crate) retries: bool,
     pub(crate) has_plain_ids: bool,
+    pub(crate) cancels_at_deadline: bool,
 }
 
 /// Each kind of operation has its own connection, so that a large or throttled one delays no other.
@@ -42,8 +44,8 @@ pub(crate) struct Session {
     pub(crate) name: String,
     pub(crate) gets: Semaphore,
     pub(crate) reads: Semaphore,
-    /// Each running `work` and `serve` has a receiver.
-    pub(crate) workers: watch::Sender<()>,
+    pub(crate) ending: Ending,
+    pub(crate) publish_buffer: usize,
     pub(crate) unacked: OnceLock<Link<Unacked>>,
     lanes: [OnceLock<Arc<Link<Requests>>>; 4],
     random: u64,
@@ -56,6 +58,10 @@ impl Session {
             let dialer = Dialer::new(&self.nodes, "DEALER").with("Identity", self.name.as_bytes());
             Arc::new(Link::open(dialer, Requests::default()))
         })
+    }
+
+    pub(crate) fn opened_lane(&self, lane: Lane) -> Option<&Arc<Link<Requests>>> {
+        self.lanes[lane as usize].get()
     }
 
     /// Opens the connections that a job may need, unless there is another node for them. A leaving
@@ -79,13 +85,19 @@ impl Client {
         Options::new(nodes).connect().await
     }
 
-    pub(crate) fn new(nodes: Nodes, name: String, timeout: Duration) -> Self {
+    pub(crate) fn new(
+        nodes: Nodes,
+        name: String,
+        timeout: Duration,
+        publish_buffer: usize,
+    ) -> Self {
         let session = Arc::new(Session {
             nodes: Arc::new(nodes),
             name,
             gets: Semaphore::new(MAX_GETS),
             reads: Semaphore::new(MAX_WAITING_READS),
-            workers: watch::Sender::new(()),
+            ending: Ending::default(),
+            publish_buffer,
             unacked: OnceLock::new(),
             lanes: Default::default(),
             random: u64::from_le_bytes(zmesh_handshake::random_bytes()),
@@ -95,6 +107,7 @@ impl Client {
             session,
             timeout,
             has_plain_ids: false,
+            cancels_at_deadline: false,
             retries: true,
         }
     }
@@ -114,6 +127,16 @@ impl Client {
     pub fn without_retries(&self) -> Self {
         Self {
             retries: false,
+            ..self.clone()
+        }
+    }
+
+    /// A clone whose [`Self::serve`] cancels each handler at [its deadline](crate::deadline), so
+    /// that a backend that hangs cannot occupy all handlers for ever.
+    #[must_use]
+    pub fn cancelling_at_deadline(&self) -> Self {
+        Self {
+            cancels_at_deadline: true,
             ..self.clone()
         }
     }
@@ -145,25 +168,11 @@ impl Client {
             .map(String::from)
     }
 
-    /// Lets all workers finish what they have received, and return. Later ones return at once.
-    pub fn stop(&self) {
-        self.session.nodes.advance(Phase::Stopped);
-    }
-
-    /// Stops, waits for [`Self::work`] and [`Self::serve`], and closes the connections of all
-    /// clones. Fails if messages of any sender or the last acks of a worker may not have arrived.
-    /// The timeout begins when the handlers have ended.
-    pub async fn close(&self) -> Result<()> {
-        if self.is_in_handler() {
-            let text = "a handler cannot wait for its own worker: call `stop` instead of `close`";
-            return Err(ErrorKind::BadRequest.because(text));
-        }
-        self.stop();
-        self.session.workers.closed().await;
-        self.session.nodes.advance(Phase::Closed);
-        let ended = tokio::time::timeout(self.timeout, self.session.nodes.ended()).await;
-        let text = "no node has confirmed the last messages and acks in time: check the nodes";
-        ended.unwrap_or_else(|_| Err(ErrorKind::Timeout.because(text)))
+    /// The state of the whole client, at once. A client without a connection begins to connect.
+    /// Each change of the state is also an [`Event::Status`](crate::Event::Status).
+    pub fn status(&self) -> Status {
+        self.session.lane(Lane::Calls);
+        self.session.nodes.health.status()
     }
 
     pub(crate) fn dialer(&self, socket_type: &'static str) -> Dialer {

@@ -115,6 +115,11 @@ impl Error {
         self
     }
 
+    pub(crate) fn and_because(mut self, reason: &str) -> Self {
+        self.text = format!("{}; {reason}", self.text);
+        self
+    }
+
     pub(crate) fn closed() -> Self {
         ErrorKind::Closed.because("the client is closed, or its runtime has ended")
     }

@@ -5,14 +5,34 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use tokio::task::JoinSet;
+use tokio::time::timeout_at;
 
-use crate::{Ack, Body, Client, Failure, Frames, Reply, Result, Server, Source, Task, Worker};
+use crate::ending::Running;
+use crate::jobs::{Affinity, Jobs};
+use crate::link::Link;
+use crate::{
+    Ack, Body, Client, ErrorKind, Failure, Frames, Reply, Result, Server, Source, Task, Worker,
+};
 
 tokio::task_local! {
-    /// The address of the session whose handler is running.
-    static SESSION: usize;
+    static SCOPE: Scope;
+}
+
+/// What is known about the handler that is running.
+#[derive(Clone, Copy)]
+struct Scope {
+    /// The address of its session.
+    session: usize,
+    deadline: Option<Instant>,
+}
+
+/// Within a handler of [`Client::serve`]: when the caller stops waiting for the reply. It is `None`
+/// in other tokio tasks, for a request without a deadline, and if the node is too old to tell.
+pub fn deadline() -> Option<Instant> {
+    SCOPE.try_with(|it| it.deadline).ok()?
 }
 
 impl Client {
@@ -42,30 +62,31 @@ impl Client {
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
     {
-        let running = self.session.workers.subscribe();
-        let worker = Worker::open(self, &source.into(), concurrency)?;
+        let running = self.session.begin_worker();
+        let worker = Worker::open(self, &source.into(), concurrency, Affinity::Serial)?;
         let begin = |(task, ack): (Task, Ack)| {
             let job = guarded(catch(|| handler(task)));
-            async move {
+            SCOPE.scope(self.scope(None), async move {
                 let outcome = tokio::select! {
                     biased;
-                    outcome = job => outcome,
+                    outcome = job => outcome.inspect_err(|it| warn(ack.id(), it)),
                     () = ack.expired() => Err("the job has exceeded its time limit".into()),
                 };
                 match outcome {
                     Ok(()) => ack.done(),
                     Err(failure) => ack.fail(failure),
                 }
-            }
+            })
         };
-        let ran = self.run(concurrency, || worker.receive(), begin).await;
-        drop(running);
+        let receive = || worker.receive();
+        let ran = (self.run(&worker.0, running, concurrency, receive, begin)).await;
         ran.and(worker.close().await)
     }
 
     /// Replies with the result of the handler, `concurrency` at a time, until [`Self::stop`].
     ///
-    /// An error or a panic fails the request, and so does cancelling this future.
+    /// An error or a panic fails the request, and so does cancelling this future. A handler that
+    /// runs past its [`deadline`] finishes, unless the client is [`Self::cancelling_at_deadline`].
     pub async fn serve<F, B: Body + 'static>(
         &self,
         service: impl AsRef<[u8]>,
@@ -88,24 +109,36 @@ impl Client {
     where
         F: Future<Output = Result<B, E>> + Send + 'static,
     {
-        let running = self.session.workers.subscribe();
+        let running = self.session.begin_worker();
         let server = Server::open(self, service.as_ref(), concurrency)?;
         let begin = |(request, reply): (Frames, Reply)| {
-            let job = guarded(catch(|| handler(request)));
-            async move {
-                match job.await {
-                    Ok(body) => reply.send(body),
-                    Err(failure) => reply.fail(failure),
+            let scope = self.scope(reply.deadline());
+            let limit = scope.deadline.filter(|_| self.cancels_at_deadline);
+            let job = guarded(SCOPE.sync_scope(scope, || catch(|| handler(request))));
+            SCOPE.scope(scope, async move {
+                let outcome = match limit {
+                    Some(limit) => timeout_at(limit.into(), job).await,
+                    None => Ok(job.await),
+                };
+                match outcome {
+                    Ok(Ok(body)) => reply.send(body),
+                    Ok(Err(failure)) => {
+                        warn(reply.id(), &failure);
+                        reply.fail(failure);
+                    }
+                    Err(_) => reply.expire(),
                 }
-            }
+            })
         };
-        let ran = self.run(concurrency, || server.receive(), begin).await;
-        drop(running);
+        let receive = || server.receive();
+        let ran = (self.run(&server.0, running, concurrency, receive, begin)).await;
         ran.and(server.close().await)
     }
 
     async fn run<J, R, F>(
         &self,
+        link: &Link<Jobs>,
+        mut running: Running,
         concurrency: usize,
         receive: impl Fn() -> R,
         mut begin: impl FnMut(J) -> F,
@@ -115,26 +148,51 @@ impl Client {
         F: Future<Output = ()> + Send + 'static,
     {
         self.session.prepare_for_jobs();
-        let (mut running, session) = (JoinSet::new(), Arc::as_ptr(&self.session).addr());
-        loop {
-            while running.try_join_next().is_some() {}
-            if running.len() >= concurrency {
-                running.join_next().await;
+        let mut jobs = JoinSet::new();
+        let all_jobs = async {
+            loop {
+                while jobs.try_join_next().is_some() {}
+                if jobs.len() >= concurrency {
+                    jobs.join_next().await;
+                }
+                match receive().await {
+                    Ok(Some(job)) => drop(jobs.spawn(begin(job))),
+                    end if jobs.is_empty() => return end.map(drop),
+                    _ => drop(jobs.join_next().await),
+                }
             }
-            match receive().await {
-                Ok(Some(job)) => drop(running.spawn(SESSION.scope(session, begin(job)))),
-                end if running.is_empty() => return end.map(drop),
-                _ => drop(running.join_next().await),
-            }
+        };
+        tokio::select! {
+            biased;
+            result = all_jobs => return result,
+            () = running.grace_over() => {}
+        }
+
+        // This precedes the drop of the handlers, which would report failures.
+        match link.abandon() {
+            0 => Ok(()),
+            count => Err(ErrorKind::Timeout.because(format!(
+                "the grace period has ended with {count} of the worker's jobs still running"
+            ))),
         }
     }
 
+    fn scope(&self, deadline: Option<Instant>) -> Scope {
+        let session = Arc::as_ptr(&self.session).addr();
+        Scope { session, deadline }
+    }
+
     pub(crate) fn is_in_handler(&self) -> bool {
-        SESSION.try_with(|it| *it) == Ok(Arc::as_ptr(&self.session).addr())
+        SCOPE.try_with(|it| it.session) == Ok(self.scope(None).session)
     }
 }
 
-/// Turns a panic into a failure, and logs failures.
+fn warn(id: &[u8], failure: &Failure) {
+    let id = id.escape_ascii();
+    tracing::warn!(%id, reason = failure.reason(), "a handler has failed");
+}
+
+/// Turns a panic into a failure.
 async fn guarded<T, E: Into<Failure>>(
     job: Result<impl Future<Output = Result<T, E>>, Failure>,
 ) -> Result<T, Failure> {
@@ -142,8 +200,7 @@ async fn guarded<T, E: Into<Failure>>(
     let step = |context: &mut Context<'_>| -> Poll<Result<T, Failure>> {
         catch(|| job.as_mut().poll(context).map_err(Into::into))?
     };
-    let outcome = poll_fn(step).await;
-    outcome.inspect_err(|it| tracing::warn!(reason = it.reason(), "a handler has failed"))
+    poll_fn(step).await
 }
 
 fn catch<T>(step: impl FnOnce() -> T) -> Result<T, Failure> {

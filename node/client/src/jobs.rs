@@ -1,8 +1,10 @@
 //! The connections of a worker: its registration, its tasks or requests, and their outcomes.
 
 mod channel;
+mod deadlines;
 mod handle;
 mod outcomes;
+mod topics;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,10 +12,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::HashMap;
 use tokio::sync::Notify;
+use tokio::time::Instant;
+use zmesh_handshake::greeting::{DEADLINES, SERIAL};
 
 use self::channel::{Channel, Standing};
+use self::deadlines::{Overruns, take_deadline};
 use self::outcomes::is_repeatable;
-pub(crate) use self::outcomes::{DONE, FAIL_REQUEST, FAILED, REJECT, RETRY};
+pub(crate) use self::outcomes::{DONE, EXPIRED, FAIL_REQUEST, FAILED, REJECT, RETRY};
+use self::topics::BusyTopics;
 use crate::error::ERROR;
 use crate::link::{Batch, Link, Loss, Nodes, Notice, Outbox, Phase, Protocol, TICKS_PER_SECOND};
 use crate::subscription::SUBSCRIBED;
@@ -28,11 +34,21 @@ const MAX_CREDIT: usize = 10_000;
 /// The waiting jobs at which a worker that has more than its credit stops reading.
 const WAITING_BYTES: usize = 16 << 20;
 
+/// How the messages of a topic reach the members of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Affinity {
+    None,
+    /// They go to one member, in order.
+    Sticky,
+    /// The same, and the member runs one at a time.
+    Serial,
+}
+
 /// What a worker tells its node.
 pub(crate) struct Registration {
     /// The frames before the credit, for each message.
     pub(crate) joining: Vec<Frames>,
-    pub(crate) is_sticky: bool,
+    pub(crate) affinity: Affinity,
     pub(crate) is_service: bool,
     pub(crate) is_group: bool,
     pub(crate) leaving: Vec<Frames>,
@@ -40,11 +56,27 @@ pub(crate) struct Registration {
     pub(crate) reports_progress: bool,
 }
 
+impl Registration {
+    /// The frame after the credit.
+    fn option(&self, outbox: &Outbox) -> Option<&'static str> {
+        let features = outbox.features();
+        match self.affinity {
+            Affinity::None => (self.is_service && features.has_deadlines).then_some(DEADLINES),
+            Affinity::Serial if features.has_serial => Some(SERIAL),
+            Affinity::Serial | Affinity::Sticky => Some("sticky"),
+        }
+    }
+}
+
 /// A task or request that the program has taken.
 #[derive(Debug)]
 pub(crate) struct Job {
     /// As it has arrived, with any redelivery mark.
     pub(crate) id: Bytes,
+    /// When the caller of a request stops waiting.
+    pub(crate) deadline: Option<Instant>,
+    /// Set while it keeps the later messages of its topic waiting.
+    topic: Option<Vec<u8>>,
     /// Tells it from a later run of the same task.
     number: u64,
     connection: u64,
@@ -58,6 +90,8 @@ struct Held {
     connection: u64,
     number: u64,
     has_begun: bool,
+    /// The deadline of a request, until its overrun is counted.
+    deadline: Option<Instant>,
 }
 
 /// Invariant: each waiting job is held, and `running` counts the [`Job`]s of the program.
@@ -67,11 +101,15 @@ pub(crate) struct Jobs {
     current: Channel,
     retired: Vec<Channel>,
     is_stopped: bool,
+    /// Whether the running jobs get no outcome, so that the mesh counts a lost worker.
+    is_abandoned: bool,
     waiting: VecDeque<(Job, Frames)>,
     /// By the ids without a mark.
     held: HashMap<Bytes, Held>,
     /// Notified when a job exceeds its time limit.
     expiries: Arc<Notify>,
+    topics: BusyTopics,
+    overruns: Overruns,
     waiting_bytes: usize,
     running: usize,
     received: u64,
@@ -99,9 +137,12 @@ impl Jobs {
             current: Channel::new(credit),
             retired: Vec::new(),
             is_stopped: false,
+            is_abandoned: false,
             waiting: VecDeque::new(),
             held: HashMap::default(),
             expiries: Arc::default(),
+            topics: BusyTopics::default(),
+            overruns: Overruns::default(),
             waiting_bytes: 0,
             running: 0,
             received: 0,
@@ -190,7 +231,11 @@ impl Jobs {
         }
     }
 
-    fn accept(&mut self, id: Bytes, body: Frames, connection: u64) {
+    fn accept(&mut self, mut id: Bytes, body: Frames, connection: u64) {
+        let deadline = match self.registration.is_service {
+            true => take_deadline(&mut id),
+            false => None,
+        };
         let key = id.slice_ref(unmarked(&id));
         if let Some(held) = self.held.get_mut(&key) {
             (held.id, held.connection) = (id, connection);
@@ -208,9 +253,12 @@ impl Jobs {
             connection,
             number,
             has_begun: false,
+            deadline,
         };
         let job = Job {
             id,
+            deadline,
+            topic: None,
             number,
             connection,
         };
@@ -258,10 +306,7 @@ impl Jobs {
         let is_needed = registration.is_service || registration.is_group && is_missing;
         if (has_room || is_needed) && !self.is_stopping() {
             self.current.standing = Standing::Joined(credit);
-            let terms = (
-                credit.to_string(),
-                registration.is_sticky.then_some("sticky"),
-            );
+            let terms = (credit.to_string(), registration.option(outbox));
             let mut joining = registration.joining.iter();
             if let Some(error) = joining.find_map(|it| outbox.send(&(it, &terms)).err()) {
                 self.handle_error(error, outbox.number());
@@ -313,6 +358,7 @@ impl Protocol for Jobs {
     fn handle_tick(&mut self, outbox: &mut Outbox) {
         self.ticks = (self.ticks + 1) % TICKS_PER_SECOND;
         self.current.tick(outbox);
+        self.report_overruns();
         if outbox.has_room() {
             self.report_progress(outbox);
             // A node forgets a worker that was paused.

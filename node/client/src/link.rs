@@ -14,6 +14,7 @@ mod notice;
 mod open;
 mod outbox;
 mod pace;
+mod reporter;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -85,6 +86,11 @@ pub(crate) trait Protocol: Send + 'static {
     fn poll_event(&mut self) -> Option<Event> {
         None
     }
+
+    /// Why `fill` has dropped a message that the program takes for sent.
+    fn take_loss(&mut self) -> Option<Error> {
+        None
+    }
 }
 
 /// The end of a connection.
@@ -125,6 +131,9 @@ impl<P: Protocol> State<P> {
         for outbox in &mut self.retired {
             self.protocol.fill_retired(outbox);
         }
+        if let Some(error) = self.protocol.take_loss() {
+            self.losses.add(error);
+        }
     }
 
     pub(crate) fn outboxes(&mut self) -> impl Iterator<Item = &mut Outbox> {
@@ -140,9 +149,22 @@ impl<P: Protocol> State<P> {
     /// Moves to the next node that is ready. Until then, the current connection stays in use.
     pub(crate) fn prefer_another_node(&mut self) {
         if let Some(outbox) = &mut self.outbox {
-            outbox.note(Notice::Unreachable);
+            outbox.is_unsuitable = true;
             self.wake();
         }
+    }
+
+    /// Ends the link as if its handle were dropped.
+    pub(crate) fn end(&mut self) {
+        self.is_dropped = true;
+        self.wake();
+    }
+
+    /// Why the node can ack nothing, if it has said so.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let outbox = self.outbox.as_ref().filter(|it| it.is_unreachable())?;
+        let status = reporter::status_at(outbox.node(), crate::State::Unreachable);
+        Some(status.reason().into())
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -171,6 +193,9 @@ impl<P: Protocol> State<P> {
     }
 
     pub(crate) fn timeout(&self, time: Duration) -> Error {
+        if let Some(trouble) = self.trouble() {
+            return ErrorKind::Timeout.because(format!("no answer within {time:?}: {trouble}"));
+        }
         ErrorKind::Timeout.because(match (&self.failure, &self.outbox) {
             (Some(failure), _) => format!("after {time:?}, {}", failure.text()),
             (_, Some(outbox)) if outbox.is_throttled() => format!(
@@ -316,9 +341,7 @@ impl<P: Protocol> Link<P> {
 
 impl<P: Protocol> Drop for Link<P> {
     fn drop(&mut self) {
-        let mut state = self.lock();
-        state.is_dropped = true;
-        state.wake();
+        self.lock().end();
     }
 }
 

@@ -1,17 +1,17 @@
 //! The addresses, keys and other options of a client.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
-use std::{env, fmt, fs};
+use std::{env, fs};
 
 use zmesh_handshake::handshake::Keys;
 use zmesh_handshake::keys::{KeyError, KeyPair, PublicKey, public_key};
 use zmesh_handshake::program::Program;
 
 use crate::ErrorKind::BadOption;
+use crate::events::Observer;
 use crate::link::Nodes;
-use crate::{Client, Error, Result};
+use crate::{Client, Event, Result};
 
 /// Half the time for which nodes remember ids.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,64 +20,6 @@ const LIBRARY: &str = concat!("zmesh-client ", env!("CARGO_PKG_VERSION"));
 
 /// Leaves room for a suffix within the 255 bytes of a subscriber's name.
 const MAX_NAME_BYTES: usize = 200;
-
-/// What happens to the connections of a client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Event {
-    /// A connection to this node is open.
-    Connected(String),
-    /// A connection to this node has ended, or was given up for another one.
-    Lost(String),
-    /// A connection has tried its nodes in vain, and goes on trying.
-    Unreachable(Error),
-    /// A message of a worker was refused. The worker continues.
-    Refused(Error),
-    /// Every node knows the group of a worker.
-    Joined,
-    /// A worker has joined a prefix of its group, also after a reconnect. This needs nodes of
-    /// 0.2.2 or later.
-    #[non_exhaustive]
-    Group {
-        /// The name of the group.
-        group: Vec<u8>,
-        /// The prefix.
-        prefix: Vec<u8>,
-        /// Whether the group begins now. It then lacks what was published since its absence ended.
-        is_new: bool,
-    },
-    /// A follower has got only errors or no answer for 15 s, and goes on trying.
-    Stalled(Error),
-}
-
-/// Logs events, and passes them to the program.
-#[derive(Clone, Default)]
-pub(crate) struct Observer(Option<Arc<dyn Fn(Event) + Send + Sync>>);
-
-impl Observer {
-    pub(crate) fn tell(&self, event: Event) {
-        match &event {
-            Event::Connected(node) => tracing::debug!(node, "connected"),
-            Event::Lost(node) => tracing::info!(node, "connection lost"),
-            Event::Unreachable(error) => tracing::warn!(%error, "cannot connect"),
-            Event::Refused(error) => tracing::warn!(%error, "a worker's message was refused"),
-            Event::Stalled(error) => tracing::warn!(%error, "a follower keeps trying"),
-            Event::Joined => tracing::debug!("every node knows the group"),
-            Event::Group { group, is_new, .. } => {
-                tracing::info!(group = %group.escape_ascii(), is_new, "joined a group");
-            }
-        }
-        if let Some(observer) = &self.0 {
-            observer(event);
-        }
-    }
-}
-
-impl fmt::Debug for Observer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Observer").finish_non_exhaustive()
-    }
-}
 
 #[derive(Clone, Debug)]
 enum Key<T> {
@@ -106,6 +48,7 @@ pub struct Options {
     server_key: Option<Key<PublicKey>>,
     name: Option<String>,
     timeout: Duration,
+    publish_buffer: usize,
     observer: Observer,
 }
 
@@ -119,6 +62,7 @@ impl Options {
             server_key: None,
             name: None,
             timeout: TIMEOUT,
+            publish_buffer: 0,
             observer: Observer::default(),
         }
     }
@@ -176,9 +120,17 @@ impl Options {
         self
     }
 
-    /// Calls a function with the events of each connection. It must not block or panic.
+    /// Lets [`Client::publish_unacked`] and each [`Sender`](crate::Sender) keep so many bytes while
+    /// no node takes their messages. They then return at once, and fail with `Busy` when the buffer
+    /// is full. By default, they wait for a node.
+    pub fn publish_buffer(mut self, bytes: usize) -> Self {
+        self.publish_buffer = bytes;
+        self
+    }
+
+    /// Calls a function with the events of the client. It must not block or panic.
     pub fn on_event(mut self, observer: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        self.observer = Observer(Some(Arc::new(observer)));
+        self.observer = Observer::new(observer);
         self
     }
 
@@ -211,6 +163,6 @@ impl Options {
             return Err(BadOption.because(rule));
         }
         let nodes = Nodes::new(&self.nodes, keys, program, self.observer)?;
-        Ok(Client::new(nodes, name, self.timeout))
+        Ok(Client::new(nodes, name, self.timeout, self.publish_buffer))
     }
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::ErrorKind::{self, Busy, NodeLost, Timeout};
 use crate::client::Lane;
-use crate::link::Link;
+use crate::link::{Link, State};
 use crate::requests::{Answers, Question, Requests};
-use crate::{Client, Frames, Result};
+use crate::{Client, Error, Frames, Result};
 
 /// After these errors, it is safe to repeat what is deduplicated or changes nothing.
 pub(crate) const PASSING: &[ErrorKind] = &[Busy, Timeout, NodeLost];
@@ -14,6 +14,12 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 impl Client {
+    pub(crate) async fn send_acked(&self, question: Question) -> Result<Frames> {
+        let send = self.session.begin_send()?;
+        let ack = self.ask(Lane::Acks, question, PASSING).await;
+        ack.inspect_err(|_| send.note_failure())
+    }
+
     pub(crate) async fn ask(
         &self,
         lane: Lane,
@@ -50,21 +56,25 @@ impl Client {
                 pause = MAX_PAUSE.min(2 * pause);
             }
         };
-        let (time, result) = (
-            self.timeout,
-            tokio::time::timeout(self.timeout, attempts).await,
-        );
-        result.unwrap_or_else(|_| {
-            let state = link.lock();
-            Err(
-                last.unwrap_or_else(|| match (question.queue(), state.node()) {
-                    (Some(_), Some(node)) => Timeout.because(format!(
-                        "{node} has not acked the task within {time:?}: is the queue full? \
-                     `zmesh queues` shows it"
-                    )),
-                    _ => state.timeout(time),
-                }),
-            )
-        })
+        let result = tokio::time::timeout(self.timeout, attempts).await;
+        result.unwrap_or_else(|_| Err(explain(&link.lock(), question, last, self.timeout)))
+    }
+}
+
+/// Says why an operation has not succeeded in time. `last` is the error of an earlier attempt.
+fn explain(
+    link: &State<Requests>,
+    question: &Question,
+    last: Option<Error>,
+    time: Duration,
+) -> Error {
+    match (last, link.trouble(), link.node()) {
+        (Some(last), Some(trouble), _) => last.and_because(&trouble),
+        (Some(last), None, _) => last,
+        (None, None, Some(node)) if question.queue().is_some() => Timeout.because(format!(
+            "{node} has not acked the task within {time:?}: is the queue full? `zmesh queues` \
+             shows it"
+        )),
+        _ => link.timeout(time),
     }
 }

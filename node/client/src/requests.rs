@@ -3,6 +3,7 @@
 mod answers;
 mod attempt;
 mod question;
+mod timeouts;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ pub(crate) use self::answers::{Answers, Series};
 use self::attempt::Attempt;
 use self::question::{Kind, number_of};
 pub(crate) use self::question::{Question, digest};
+use self::timeouts::Timeout;
 use self::window::Window;
 use crate::error::ERROR;
 use crate::link::{Batch, Loss, Notice, Outbox, Protocol};
@@ -78,6 +80,7 @@ pub(crate) struct Requests {
     schedule: Schedule,
     /// The connection for new messages.
     current: Option<u64>,
+    timeout: Timeout,
     count: u64,
     /// The bytes of unread answers, if they are limited.
     unread: Option<usize>,
@@ -109,20 +112,28 @@ impl Requests {
         Poll::Ready(answer)
     }
 
-    /// Returns whether it was given up, while others are unsent.
-    fn remove(&mut self, number: u64) -> bool {
-        let Some(attempt) = self.attempts.remove(&number) else {
-            return false;
-        };
+    /// Whether there are so many attempts, and each has its ack.
+    pub(crate) fn has_only_acks(&self, count: usize) -> bool {
+        self.attempts.len() == count && self.attempts.values().all(Attempt::has_succeeded)
+    }
+
+    pub(crate) fn count_acks(&self) -> usize {
+        let attempts = self.attempts.values();
+        attempts.filter(|it| it.has_succeeded()).count()
+    }
+
+    /// Returns the attempt if its caller has given it up.
+    fn remove(&mut self, number: u64) -> Option<Attempt> {
+        let attempt = self.attempts.remove(&number)?;
         if let Some(id) = attempt.question.id() {
             self.ids.remove(&(id, number));
         }
-        if attempt.is_answered {
-            return false;
+        if attempt.is_answered && !attempt.question.has_several_answers {
+            return None;
         }
         self.schedule.unsent.remove(&number);
         self.schedule.end(number, &attempt.question, false);
-        !self.schedule.unsent.is_empty()
+        Some(attempt)
     }
 
     fn receive(&mut self, message: Frames, connection: u64) {
@@ -210,14 +221,19 @@ fn send(question: &Question, number: u64, outbox: &mut Outbox) -> Result<()> {
         let text = format!("{feature} needs a newer zmesh than {node} has: upgrade the node");
         return Err(ErrorKind::BadRequest.because(text));
     }
-    let [.., a, b, c, d] = number.to_be_bytes();
-    let address = question.id().is_none().then_some([0, a, b, c, d]);
+    let address = question.id().is_none().then_some(address_of(number));
     outbox.send(&(address, &question.message))
+}
+
+fn address_of(number: u64) -> [u8; 5] {
+    let [.., a, b, c, d] = number.to_be_bytes();
+    [0, a, b, c, d]
 }
 
 impl Protocol for Requests {
     fn handle_connect(&mut self, outbox: &mut Outbox) {
         self.current = Some(outbox.number());
+        self.timeout = Timeout::default();
         self.schedule.handover_ticks = 0;
     }
 
@@ -289,6 +305,11 @@ impl Protocol for Requests {
             && let Some(number) = schedule.unsent.pop_first()
             && let Some(attempt) = self.attempts.get_mut(&number)
         {
+            let question = &attempt.question;
+            if question.kind == Kind::Request && !self.timeout.announce(question.deadline, outbox) {
+                continue;
+            }
+
             let mut window = None;
             if let Some(queue) = attempt.question.queue() {
                 let window = window.insert(schedule.window(queue));

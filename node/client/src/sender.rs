@@ -1,36 +1,109 @@
 //! Messages and tasks without an ack.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::task::coop::consume_budget;
 use zmesh_handshake::greeting::{QUEUE, TOPIC};
 
 use crate::client::check_name;
-use crate::link::{Link, Protocol, State};
-use crate::{Body, Client, Result};
+use crate::link::{Link, Outbox, Protocol, State};
+use crate::{Body, Client, Error, ErrorKind, Frames, Result};
 
 /// So many messages use one unit of a task's budget in tokio. A loop of sends then lets other tasks
 /// run after a full batch of small messages.
 pub(crate) const MESSAGES_PER_UNIT: u64 = 8;
 
 /// A connection that only sends.
-pub(crate) struct Unacked;
+#[derive(Default)]
+pub(crate) struct Unacked {
+    /// The messages that no connection has taken yet.
+    buffer: VecDeque<Frames>,
+    /// Their memory, and its limit.
+    bytes: usize,
+    limit: usize,
+    loss: Option<Error>,
+}
+
+impl Unacked {
+    fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            ..Self::default()
+        }
+    }
+}
+
+fn memory(message: &Frames) -> usize {
+    message.bytes() + size_of::<Frames>()
+}
 
 impl Protocol for Unacked {
     const LINGERS: bool = true;
     const REPORTS_LOSS: bool = true;
+
+    fn fill(&mut self, outbox: &mut Outbox) {
+        while outbox.has_room()
+            && let Some(message) = self.buffer.pop_front()
+        {
+            self.bytes -= memory(&message);
+            if let Err(error) = outbox.send(&message) {
+                self.loss = Some(error);
+            }
+        }
+    }
+
+    fn has_unsent(&self) -> bool {
+        !self.buffer.is_empty()
+    }
+
+    fn take_loss(&mut self) -> Option<Error> {
+        self.loss.take()
+    }
+}
+
+impl State<Unacked> {
+    /// Returns `None` if the message must wait.
+    #[inline]
+    fn offer(&mut self, message: &impl Body) -> Option<Result<()>> {
+        match &mut self.outbox {
+            Some(outbox) if outbox.has_room() && self.protocol.buffer.is_empty() => {
+                Some(outbox.send(message))
+            }
+            _ if self.protocol.limit == 0 => None,
+            _ => self.keep(Frames::new(message)),
+        }
+    }
+
+    /// A full buffer only slows the program down while a node reads it.
+    fn keep(&mut self, message: Frames) -> Option<Result<()>> {
+        if let Err(error) = self.check() {
+            return Some(Err(error));
+        }
+        let bytes = self.protocol.bytes + memory(&message);
+        let limit = self.protocol.limit;
+        if bytes <= limit {
+            self.protocol.bytes = bytes;
+            self.protocol.buffer.push_back(message);
+            return Some(Ok(()));
+        }
+        self.node().is_none().then(|| {
+            Err(ErrorKind::Busy.because(format!(
+                "no node takes messages, and the publish buffer of {limit} bytes is full: check \
+                 the nodes, or raise `publish_buffer`"
+            )))
+        })
+    }
 }
 
 impl Link<Unacked> {
     async fn send(&self, message: impl Body, time: Duration) -> Result<()> {
-        let attempt = |state: &mut State<Unacked>| {
-            let outbox = state.outbox.as_mut().filter(|it| it.has_room())?;
-            Some(outbox.send(&message))
-        };
+        let attempt = |state: &mut State<Unacked>| state.offer(&message);
         {
             let mut state = self.lock();
             let sent = state.outbox.as_ref().map_or(0, |it| it.sent());
             if !sent.is_multiple_of(MESSAGES_PER_UNIT)
+                && state.protocol.buffer.is_empty()
                 && let Some(result) = attempt(&mut state)
             {
                 return result;
@@ -52,17 +125,23 @@ impl Link<Unacked> {
 }
 
 impl Client {
-    /// Publishes like a PUB socket, but waits for a connection and for room in it. Call
-    /// [`Self::flush`] or [`Self::close`] before the program ends.
+    /// Publishes like a PUB socket, but waits for a connection and for room in it, unless it has
+    /// [a buffer](crate::Options::publish_buffer). Call [`Self::flush`] or
+    /// [`Self::close`] before the program ends.
     pub async fn publish_unacked(&self, topic: impl AsRef<[u8]>, body: impl Body) -> Result<()> {
         check_name(topic.as_ref())?;
-        let open = || Link::open(self.dialer("XPUB"), Unacked);
+        let open = || {
+            Link::open(
+                self.dialer("XPUB"),
+                Unacked::new(self.session.publish_buffer),
+            )
+        };
         let link = self.session.unacked.get_or_init(open);
         link.send((topic.as_ref(), body), self.timeout).await
     }
 
     /// Waits until a node has read the messages of [`Self::publish_unacked`]. Fails with
-    /// [`NodeLost`](crate::ErrorKind::NodeLost) if some since the last flush may not have arrived.
+    /// [`NodeLost`](ErrorKind::NodeLost) if some since the last flush may not have arrived.
     pub async fn flush(&self) -> Result<()> {
         match self.session.unacked.get() {
             Some(link) => link.confirm(self.timeout).await,
@@ -87,7 +166,8 @@ impl Client {
         name: &[u8],
     ) -> Result<Sender> {
         check_name(name)?;
-        let link = Link::open(self.dialer(socket).with(kind, name), Unacked);
+        let protocol = Unacked::new(self.session.publish_buffer);
+        let link = Link::open(self.dialer(socket).with(kind, name), protocol);
         link.connected(self.timeout).await?;
         let (name, timeout) = (name.to_vec(), self.timeout);
         Ok(Sender {

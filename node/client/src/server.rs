@@ -3,8 +3,9 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
-use crate::jobs::{FAIL_REQUEST, Job, Jobs, Registration};
+use crate::jobs::{Affinity, EXPIRED, FAIL_REQUEST, Job, Jobs, Registration};
 use crate::link::Link;
 use crate::{Body, Client, Failure, Frames, Result};
 
@@ -20,13 +21,13 @@ impl Client {
 /// Receives the requests of a service, also as a `Stream`. Dropping it is like [`Self::close`],
 /// without waiting.
 #[derive(Debug)]
-pub struct Server(Arc<Link<Jobs>>);
+pub struct Server(pub(crate) Arc<Link<Jobs>>);
 
 impl Server {
     pub(crate) fn open(client: &Client, service: &[u8], credit: usize) -> Result<Self> {
         let registration = Registration {
             joining: vec![Frames::new(("$zmesh.serve", service))],
-            is_sticky: false,
+            affinity: Affinity::None,
             is_service: true,
             is_group: false,
             leaving: vec![Frames::new(("$zmesh.unserve", service))],
@@ -85,6 +86,17 @@ impl Reply {
     /// The id of the request.
     pub fn id(&self) -> &[u8] {
         self.job.as_ref().map_or(&[], |it| &it.id)
+    }
+
+    /// When the caller stops waiting. It is `None` if the request has no deadline, or if its node
+    /// is too old to tell.
+    pub fn deadline(&self) -> Option<Instant> {
+        Some(self.job.as_ref()?.deadline?.into_std())
+    }
+
+    /// Gives the request up at its deadline.
+    pub(crate) fn expire(mut self) {
+        self.finish(|id| Frames::new([EXPIRED, id]));
     }
 
     /// Replies. If the body is over the limits of the node, the request fails.

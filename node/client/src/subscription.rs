@@ -1,6 +1,7 @@
 //! Subscriptions. A program that reads slowly leaves its messages in the queues of the nodes.
 
 mod feed;
+mod gaps;
 mod opening;
 mod reconciler;
 mod terms;
@@ -17,7 +18,8 @@ use tokio::time::timeout;
 use zmesh_handshake::printable;
 
 use self::feed::Feed;
-use self::opening::subscription;
+use self::gaps::Gaps;
+use self::opening::{subscription, widest};
 use self::reconciler::Reconciler;
 use self::terms::Terms;
 pub use self::watcher::{Change, Watcher};
@@ -55,6 +57,7 @@ enum Kind {
 pub struct Subscription {
     kind: Kind,
     terms: Terms,
+    gaps: Gaps,
     early: VecDeque<Message>,
     /// Gets all messages of a watcher.
     reconciler: Box<Reconciler>,
@@ -62,7 +65,7 @@ pub struct Subscription {
     /// The topic that names it at several nodes.
     name: Option<Vec<u8>>,
     is_name_denied: bool,
-    /// The permitted parts of its prefix, until they are ready.
+    /// Its prefixes or their permitted parts, until they are ready.
     awaited: BTreeSet<Vec<u8>>,
     is_ready: bool,
     /// A prefix that it may subscribe to.
@@ -76,11 +79,12 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    fn new(kind: Kind, terms: Terms, prefixes: &[&[u8]], id: u128) -> Self {
+    fn new(kind: Kind, terms: Terms, gaps: Gaps, prefixes: &[&[u8]], id: u128) -> Self {
         let ordinary = prefixes.iter().find(|it| !it.starts_with(SYSTEM));
-        Self {
+        let mut subscription = Self {
             kind,
             terms,
+            gaps,
             early: VecDeque::new(),
             reconciler: Box::new(Reconciler::new(ordinary.copied().unwrap_or_default())),
             prefixes: prefixes.iter().map(|it| it.to_vec()).collect(),
@@ -94,6 +98,16 @@ impl Subscription {
             received: 0,
             dropped: 0,
             is_new_group: None,
+        };
+        subscription.await_prefixes();
+        subscription
+    }
+
+    fn await_prefixes(&mut self) {
+        if self.kind == Kind::Subscriber {
+            let prefixes = widest(&self.prefixes).into_iter();
+            let ordinary = prefixes.filter(|it| !it.starts_with(SYSTEM));
+            self.awaited = ordinary.map(<[u8]>::to_vec).collect();
         }
     }
 
@@ -126,6 +140,12 @@ impl Subscription {
     /// because this subscriber was too slow.
     pub fn dropped(&self) -> u64 {
         self.dropped
+    }
+
+    /// How often the subscription was interrupted, and may have missed messages. Each time is also
+    /// an [`Event::Gap`](crate::Event::Gap). It stays 0 for a raw subscription.
+    pub fn gaps(&self) -> u64 {
+        self.gaps.count()
     }
 
     /// Whether any join of this member has begun its group anew. It is `None` without a group, and
@@ -175,6 +195,9 @@ impl Subscription {
 
     /// Whether the message is a notice that the program does not get.
     fn takes_notice(&mut self, frames: &Frames) -> Result<bool> {
+        if matches!(frames.at(0), READY | DENIED | SUBSCRIBED) && self.gaps.take_interruption() {
+            self.await_prefixes();
+        }
         match frames.at(0) {
             TERM => self.terms.handle_mark(frames),
             READY if self.end.as_deref() == Some(frames.at(1)) => self.terms.note_drained(),
@@ -185,7 +208,7 @@ impl Subscription {
             SUBSCRIBED => {
                 let is_new = (!frames.at(3).is_empty()).then(|| frames.at(3) == b"new");
                 self.is_new_group = self.is_new_group.max(is_new);
-                self.is_ready = true;
+                self.note_ready();
                 (self.terms).with_current(|it, connection| it.protocol.note_joined(connection));
             }
             DROPPED => {
@@ -208,10 +231,30 @@ impl Subscription {
         self.end.is_some() || self.terms.with_current(is_retired)
     }
 
+    fn is_from_working_connection(&self) -> bool {
+        let (link, connection, _) = self.terms.source();
+        self.gaps.is_working(link, connection)
+    }
+
+    /// Every node knows the subscription.
+    fn note_ready(&mut self) {
+        let was_ready = std::mem::replace(&mut self.is_ready, true);
+        if self.is_from_working_connection()
+            && let Some(since) = self.gaps.end()
+            && was_ready
+        {
+            self.gaps.report(since, &self.prefixes);
+        }
+    }
+
     fn takes_ready(&mut self, prefix: &[u8]) -> bool {
         if self.prefixes.iter().any(|it| prefix.starts_with(it)) {
-            self.awaited.remove(prefix);
-            self.is_ready |= self.awaited.is_empty();
+            if self.kind != Kind::Subscriber || self.is_from_working_connection() {
+                self.awaited.remove(prefix);
+            }
+            if self.awaited.is_empty() {
+                self.note_ready();
+            }
             self.permitted = prefix.to_vec();
         }
         if self.kind == Kind::Watcher {
@@ -234,6 +277,7 @@ impl Subscription {
             let text = format!("this client may not subscribe to {prefix}: add it to its rule");
             return Err(ErrorKind::Denied.because(text));
         }
+        self.awaited.remove(prefix);
         let ordinary = parts.filter(|it| !it.starts_with(SYSTEM));
         self.awaited.extend(ordinary.map(<[u8]>::to_vec));
         Ok(true)

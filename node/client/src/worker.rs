@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::jobs::{DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked};
+use crate::jobs::{Affinity, DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked};
 use crate::link::{Link, Protocol};
 use crate::{Body, Client, Frames, Result};
 
@@ -48,6 +48,8 @@ impl Source {
     }
 
     /// Like [`Self::group`], but the messages of a topic go to the same member, in order.
+    /// [`Client::work`] runs one message of a topic at a time, also after a failure. A loop over
+    /// [`Client::worker`] receives several at a time, and must keep their order itself.
     pub fn sticky_group(
         prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
         group: impl AsRef<[u8]>,
@@ -58,7 +60,8 @@ impl Source {
         }
     }
 
-    fn registration(&self, credit: usize) -> Registration {
+    /// `affinity` applies if the group is sticky.
+    fn registration(&self, credit: usize, affinity: Affinity) -> Registration {
         let (join, leave) = match self.group {
             Some(_) => ("$zmesh.subscribe", "$zmesh.unsubscribe"),
             None => ("$zmesh.work", "$zmesh.unwork"),
@@ -66,7 +69,11 @@ impl Source {
         let subjects = || self.names.iter().map(|name| (name, &self.group));
         Registration {
             joining: subjects().map(|it| Frames::new((join, it))).collect(),
-            is_sticky: self.is_sticky,
+            affinity: if self.is_sticky {
+                affinity
+            } else {
+                Affinity::None
+            },
             is_service: false,
             is_group: self.group.is_some(),
             leaving: subjects().map(|it| Frames::new((leave, it))).collect(),
@@ -196,7 +203,7 @@ impl Failure {
 impl Client {
     /// Connects a worker that takes up to `credit` tasks at a time. [`Self::work`] runs one.
     pub async fn worker(&self, source: impl Into<Source>, credit: usize) -> Result<Worker> {
-        let worker = Worker::open(self, &source.into(), credit)?;
+        let worker = Worker::open(self, &source.into(), credit, Affinity::Sticky)?;
         worker.0.connected(self.timeout).await?;
         Ok(worker)
     }
@@ -204,15 +211,20 @@ impl Client {
 
 /// Receives tasks, also as a `Stream`. Dropping it is like [`Self::close`], without waiting.
 #[derive(Debug)]
-pub struct Worker(Arc<Link<Jobs>>);
+pub struct Worker(pub(crate) Arc<Link<Jobs>>);
 
 impl Worker {
-    pub(crate) fn open(client: &Client, source: &Source, credit: usize) -> Result<Self> {
+    pub(crate) fn open(
+        client: &Client,
+        source: &Source,
+        credit: usize,
+        affinity: Affinity,
+    ) -> Result<Self> {
         if source.names.is_empty() {
             let text = "a group needs a prefix: \"\" matches all topics";
             return Err(crate::ErrorKind::BadRequest.because(text));
         }
-        Jobs::open(client, source.registration(credit)).map(Self)
+        Jobs::open(client, source.registration(credit, affinity)).map(Self)
     }
 
     /// Sends no progress reports, so a task goes to another worker after the `time` of its queue.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::{Job, Jobs, unmarked};
+use super::deadlines::has_passed;
+use super::{Affinity, EXPIRED, Job, Jobs, unmarked};
 use crate::link::{Link, Protocol, State};
 use crate::{Frames, Result};
 
@@ -49,6 +50,15 @@ impl Link<Jobs> {
         state.wake();
     }
 
+    /// Gives up all jobs without an outcome, and ends the link after the earlier outcomes. Returns
+    /// how many were running.
+    pub(crate) fn abandon(&self) -> usize {
+        let mut state = self.lock();
+        state.protocol.is_abandoned = true;
+        state.end();
+        state.protocol.running
+    }
+
     /// Stops, and waits until the nodes have read the outcomes. Fails if one is lost meanwhile.
     pub(crate) async fn close(&self) -> Result<()> {
         let earlier_losses = {
@@ -64,18 +74,55 @@ impl Link<Jobs> {
     pub(crate) fn finish(&self, job: Job, outcome: impl FnOnce(&[u8]) -> Frames) {
         let mut state = self.lock();
         let jobs = &mut state.protocol;
+        if jobs.is_abandoned {
+            return;
+        }
         let held = (!jobs.is_expired(&job)).then(|| jobs.held.remove(unmarked(&job.id)));
         let was_full = jobs.is_overbooked();
         jobs.running -= 1;
         jobs.uncount(&job);
+        let frees_topic = jobs.topics.end(&job) && !jobs.waiting.is_empty();
         match held.flatten() {
-            Some(held) => jobs.report(held.connection, outcome(&held.id)),
+            Some(held) => {
+                jobs.overruns.count += u64::from(has_passed(held.deadline));
+                jobs.report(held.connection, outcome(&held.id));
+            }
             None => jobs.report(job.connection, outcome(&job.id)),
         }
         state.fill();
-        if was_full {
+        if was_full || frees_topic {
             state.wake();
         }
+    }
+}
+
+impl Jobs {
+    fn next_waiting(&mut self) -> Option<(Job, Frames)> {
+        if self.is_overbooked() {
+            return None;
+        }
+        let next = (self.waiting.iter()).position(|(_, body)| self.topics.admits(body))?;
+        let (job, body) = self.waiting.remove(next)?;
+        self.waiting_bytes -= job.id.len() + body.bytes();
+        Some((job, body))
+    }
+
+    fn begin(&mut self, mut job: Job, body: Frames) -> (Job, Frames) {
+        self.running += 1;
+        if let Some(held) = self.held.get_mut(unmarked(&job.id)) {
+            held.has_begun = true;
+        }
+        if self.registration.affinity == Affinity::Serial {
+            self.topics.begin(&mut job, &body);
+        }
+        (job, body)
+    }
+
+    /// Ends a request whose caller no longer waits.
+    fn skip(&mut self, job: &Job) {
+        self.held.remove(unmarked(&job.id));
+        self.uncount(job);
+        self.report(job.connection, Frames::new([EXPIRED, &job.id]));
     }
 }
 
@@ -94,17 +141,15 @@ fn take_job(state: &mut State<Jobs>) -> Option<Result<Option<(Job, Frames)>>> {
     if !state.protocol.has_room() {
         state.wake();
     }
-    let jobs = &mut state.protocol;
-    if !jobs.is_overbooked()
-        && let Some((job, body)) = jobs.waiting.pop_front()
-    {
-        jobs.running += 1;
-        jobs.waiting_bytes -= job.id.len() + body.bytes();
-        if let Some(held) = jobs.held.get_mut(unmarked(&job.id)) {
-            held.has_begun = true;
+    while let Some((job, body)) = state.protocol.next_waiting() {
+        if !has_passed(job.deadline) {
+            return Some(Ok(Some(state.protocol.begin(job, body))));
         }
-        return Some(Ok(Some((job, body))));
+        state.protocol.skip(&job);
+        state.fill();
     }
+
+    let jobs = &mut state.protocol;
     let has_left = jobs.waiting.is_empty()
         && jobs.is_stopping()
         && (state.outbox.iter_mut().chain(&mut state.retired))

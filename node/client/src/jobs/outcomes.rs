@@ -12,6 +12,7 @@ pub(crate) const DONE: &[u8] = b"$zmesh.done";
 pub(crate) const FAILED: &[u8] = b"$zmesh.failed";
 pub(crate) const RETRY: &[u8] = b"$zmesh.retry";
 pub(crate) const REJECT: &[u8] = b"$zmesh.reject";
+pub(crate) const EXPIRED: &[u8] = b"$zmesh.expired";
 pub(crate) const FAIL_REQUEST: &[u8] = b"$zmesh.fail-request";
 
 /// A node that dies takes its last acks with it. Those of this time go to the next node again.
@@ -66,6 +67,10 @@ impl Outcomes {
         while outbox.has_room()
             && let Some(outcome) = self.repeats.pop_front().or_else(|| self.unsent.pop_front())
         {
+            // It is left from a lost connection, whose requests have ended.
+            if outcome.at(0) == EXPIRED && !outbox.features().has_deadlines {
+                continue;
+            }
             if let Err(error) = outbox.send(&outcome) {
                 self.unsent.extend(shortened(&outcome, &error));
                 return Err(error);

@@ -38,7 +38,7 @@ pub(super) struct Opened {
 pub(crate) struct Dialer {
     pub(super) nodes: Arc<Nodes>,
     choice: Range<usize>,
-    socket_type: &'static str,
+    pub(super) socket_type: &'static str,
     property: Option<(&'static str, Vec<u8>)>,
     /// The process of each link, or 0, if links must not share one.
     instances: Arc<[AtomicU64]>,
@@ -82,6 +82,11 @@ impl Dialer {
         }))
     }
 
+    /// Whether it is one of several dialers from [`Self::each`].
+    pub(super) fn has_rivals(&self) -> bool {
+        self.instances.len() > 1
+    }
+
     /// Notes the node of this link. Returns false if another link has it.
     fn claim(&self, metadata: &[u8]) -> bool {
         let Some(own) = self.instances.get(self.slot) else {
@@ -108,14 +113,19 @@ impl Dialer {
         last: Option<Target>,
         is_connected: impl Fn() -> bool,
         report: impl Fn(Error),
+        count_failure: impl Fn(),
     ) -> Opened {
         self.claim(&[]);
         let (mut refusals, mut patience) = (0, HANDSHAKE_TIMEOUT);
         loop {
-            let errors = match self.round(last, patience).await {
-                Ok(it) if it.connection.outbox.notice() != Notice::Ready && is_connected() => {
-                    Vec::new()
-                }
+            let round = self.round(last, patience).await;
+            let is_ready = |it: &Opened| it.connection.outbox.notice() == Notice::Ready;
+            if !round.as_ref().is_ok_and(is_ready) {
+                count_failure();
+            }
+
+            let errors = match round {
+                Ok(it) if !is_ready(&it) && is_connected() => Vec::new(),
                 Ok(opened) if !self.instances.is_empty() => return opened,
                 Ok(opened) => {
                     *self.nodes.preferred() = opened.connection.outbox.peer.target;

@@ -18,6 +18,7 @@ use super::dial::{Opened, pause};
 use super::inbox::Inbox;
 use super::open::Connection;
 use super::outbox::SILENT_TICKS;
+use super::reporter::Reporter;
 use super::{Dialer, Loss, Notice, Outbox, Phase, Protocol, Shared, State, TICKS_PER_SECOND};
 use crate::{Error, ErrorKind, Event};
 
@@ -34,6 +35,7 @@ const MAX_PATIENCE: u32 = 8 * SILENT_TICKS;
 pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
     let (runtime, phase) = (dialer.nodes.runtime.clone(), dialer.nodes.phase.subscribe());
     let driver = Driver {
+        reporter: Reporter::new(&dialer),
         dialer,
         shared,
         inboxes: Vec::new(),
@@ -64,6 +66,7 @@ enum End {
 struct Driver<P: Protocol> {
     dialer: Dialer,
     shared: Arc<Shared<P>>,
+    reporter: Reporter,
     inboxes: Vec<Inbox>,
     /// Brings the notices for the current connection, if that gets none.
     monitor: Option<Connection>,
@@ -133,6 +136,9 @@ impl<P: Protocol> Driver<P> {
             None if self.finish_former() => self.dial(false, context),
             None => {}
         }
+
+        let status = self.reporter.look(&self.shared.lock());
+        status.into_iter().for_each(|it| self.reporter.report(it));
         self.shared.notify();
         Poll::Pending
     }
@@ -147,7 +153,14 @@ impl<P: Protocol> Driver<P> {
         if let Some(monitor) = &mut self.monitor {
             monitor.outbox.tick(is_ping_due);
         }
-        let ended = tick(&mut self.shared.lock(), is_ping_due);
+
+        let mut state = self.shared.lock();
+        let ended = tick(&mut state, is_ping_due);
+        let failure = state.failure.clone();
+        let is_blocked = !state.protocol.has_room();
+        drop(state);
+
+        self.reporter.tick(failure, is_blocked);
         for (connection, end) in ended {
             self.lose(connection, end);
         }
@@ -172,6 +185,10 @@ impl<P: Protocol> Driver<P> {
             let mut state = self.shared.lock();
             if let Some(outbox) = state.outboxes().find(|it| it.number() == connection) {
                 outbox.handle_arrival(&arrived);
+                let is_drain = |it| !matches!(it, Notice::Ready | Notice::Unreachable);
+                if arrived.notice.is_some_and(is_drain) && connection == self.connections {
+                    self.reporter.note_drain(outbox.node());
+                }
             }
             if !arrived.batch.is_empty() {
                 state.protocol.handle_batch(arrived.batch);
@@ -279,6 +296,7 @@ impl<P: Protocol> Driver<P> {
         self.is_connected.store(is_connected, Ordering::Relaxed);
         let search = self.search.get_or_insert_with(|| {
             let flag = Arc::clone(&self.is_connected);
+            let count_failure = self.reporter.round_counter();
             let (dialer, shared, last) = (self.dialer.clone(), Arc::clone(&self.shared), self.node);
             // A node can accept a client and close at once, again and again.
             let was_brief = self.connections > 1 && self.ticks < TICKS_PER_SECOND;
@@ -292,7 +310,10 @@ impl<P: Protocol> Driver<P> {
                         observer.tell(Event::Unreachable(error));
                     }
                 };
-                (dialer.search(last, || flag.load(Ordering::Relaxed), report)).await
+                let is_connected = || flag.load(Ordering::Relaxed);
+                dialer
+                    .search(last, is_connected, report, count_failure)
+                    .await
             })
         });
         if let Poll::Ready(opened) = search.as_mut().poll(context) {
@@ -323,9 +344,9 @@ impl<P: Protocol> Driver<P> {
         // A node that has seen a PING sends PONGs while it throttles the client.
         outbox.ping();
         state.protocol.handle_connect(&mut outbox);
-        state.protocol.fill(&mut outbox);
-        outbox.write();
         (state.outbox, state.failure) = (Some(outbox), None);
+        state.fill();
+        state.outboxes().for_each(Outbox::write);
         state.wake();
     }
 

@@ -9,7 +9,8 @@ use zmesh_handshake::handshake::Keys;
 use zmesh_handshake::program::Program;
 
 use super::address;
-use crate::options::Observer;
+use crate::events::Observer;
+use crate::status::Health;
 use crate::{Error, ErrorKind, Result};
 
 /// How far a client has ended.
@@ -18,6 +19,8 @@ pub(crate) enum Phase {
     Running,
     /// Workers accept nothing new.
     Stopped,
+    /// No acked send begins, and a close waits for the open ones.
+    Closing,
     Closed,
 }
 
@@ -33,6 +36,7 @@ pub(crate) struct Nodes {
     /// The first loss that an ended link has not reported.
     pub(super) loss: OnceLock<Error>,
     pub(crate) observer: Observer,
+    pub(crate) health: Health,
     pub(crate) runtime: Handle,
 }
 
@@ -62,6 +66,7 @@ impl Nodes {
             preferred: Mutex::default(),
             phase: watch::Sender::new(Phase::Running),
             loss: OnceLock::new(),
+            health: Health::new(observer.clone()),
             observer,
             runtime: Handle::try_current().map_err(outside)?,
         })

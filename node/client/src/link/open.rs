@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 use zmesh_handshake::dial::{Address, Target};
-use zmesh_handshake::greeting;
+use zmesh_handshake::greeting::{self, DEADLINES, FEATURES, SERIAL};
 use zmesh_handshake::handshake::{HandshakeError, connect_with};
 use zmesh_zmtp::frames::{FrameLimits, WIDEST};
 
@@ -37,8 +37,27 @@ pub(super) struct Peer {
     pub(super) address: String,
     pub(super) limits: FrameLimits,
     pub(super) answers_pings: bool,
+    pub(super) features: Features,
     /// The properties of its handshake.
     pub(super) metadata: Vec<u8>,
+}
+
+/// What a node can do beyond the commands of 0.2.2.
+#[derive(Clone, Copy)]
+pub(crate) struct Features {
+    pub(crate) has_deadlines: bool,
+    pub(crate) has_serial: bool,
+}
+
+impl Features {
+    fn of(metadata: &[u8]) -> Self {
+        let list = greeting::property_of(metadata, FEATURES).unwrap_or_default();
+        let has = |name: &str| list.split(|it| *it == b' ').any(|it| it == name.as_bytes());
+        Self {
+            has_deadlines: has(DEADLINES),
+            has_serial: has(SERIAL),
+        }
+    }
 }
 
 /// A connection after its handshake.
@@ -124,6 +143,7 @@ impl Attempt<'_> {
             address: address.clone(),
             limits: greeting::limits(&[b"\x05READY", &metadata[..]].concat()).unwrap_or(WIDEST),
             answers_pings: remote.answers_pings,
+            features: Features::of(&metadata),
             metadata: metadata.to_vec(),
         };
         let (sealing, opening) = cipher.map(|it| it.split()).unzip();

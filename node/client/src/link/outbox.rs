@@ -13,7 +13,7 @@ use zmesh_zmtp::heartbeat::{numbered_ping, pong, pong_number};
 use super::TICKS_PER_SECOND;
 use super::inbox::Arrived;
 use super::notice::{NOTICES, Notice};
-use super::open::{Peer, Writer};
+use super::open::{Features, Peer, Writer};
 use super::pace::Pace;
 use crate::frames::encode;
 use crate::{Body, Error, ErrorKind, Result};
@@ -35,6 +35,8 @@ pub(crate) struct Outbox {
     pub(super) peer: Peer,
     pub(super) has_notices: bool,
     notice: Notice,
+    /// Whether the node lacks a command that the link needs.
+    pub(super) is_unsuitable: bool,
     number: u64,
     driver: Waker,
     /// Whole messages and commands.
@@ -62,6 +64,7 @@ impl Outbox {
             peer,
             has_notices: false,
             notice: Notice::Ready,
+            is_unsuitable: false,
             number: 0,
             driver,
             queued: BytesMut::new(),
@@ -93,9 +96,25 @@ impl Outbox {
         self.has_notices
     }
 
-    /// The last known state of the node.
+    pub(crate) fn features(&self) -> Features {
+        self.peer.features
+    }
+
+    /// The last known state of the node. An unsuitable one counts as unreachable.
     pub(crate) fn notice(&self) -> Notice {
+        match self.notice {
+            Notice::Ready if self.is_unsuitable => Notice::Unreachable,
+            notice => notice,
+        }
+    }
+
+    /// The state as the node has told it.
+    pub(super) fn told_notice(&self) -> Notice {
         self.notice
+    }
+
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.notice == Notice::Unreachable && !self.is_silent()
     }
 
     pub(super) fn note(&mut self, notice: Notice) {

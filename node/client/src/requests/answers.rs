@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use tokio::time::{Sleep, sleep};
 
-use super::{Question, Requests};
+use super::timeouts::withdraw;
+use super::{Kind, Question, Requests};
 use crate::link::{Link, Protocol};
 use crate::{Frames, Result};
 
-/// The answers to one attempt. Dropping it withdraws a message that is not sent yet.
+/// The answers to one attempt. Dropping it withdraws a message that is not sent yet, and a request
+/// that no worker has.
 #[derive(Debug)]
 pub(crate) struct Answers {
     link: Arc<Link<Requests>>,
@@ -48,8 +50,16 @@ impl Answers {
 impl Drop for Answers {
     fn drop(&mut self) {
         let mut state = self.link.lock();
+        let Some(attempt) = state.protocol.remove(self.number) else {
+            return;
+        };
+
+        let used = (state.outboxes()).find(|it| Some(it.number()) == attempt.connection);
+        if let Some(outbox) = used.filter(|_| attempt.question.kind == Kind::Request) {
+            withdraw(self.number, outbox);
+        }
         // Others may have waited behind it.
-        if state.protocol.remove(self.number) {
+        if !state.protocol.schedule.unsent.is_empty() {
             state.wake();
         }
     }

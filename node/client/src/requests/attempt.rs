@@ -43,6 +43,11 @@ impl Attempt {
         }
     }
 
+    /// Whether its next unread answer is no error.
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(self.next, Some(Ok(_)))
+    }
+
     pub(super) fn poll_answer(&mut self, context: &Context<'_>) -> Poll<Result<Frames>> {
         let Some(answer) = self.next.take() else {
             self.waker = Some(context.waker().clone());

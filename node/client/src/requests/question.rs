@@ -1,5 +1,9 @@
 //! A message that expects answers, and how these are recognized.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use crate::{Body, Frames};
 
 /// Whether a message may be sent again while its outcome is unknown.
@@ -21,6 +25,10 @@ pub(crate) struct Question {
     queue_at: Option<u8>,
     /// The feature that it uses, if nodes without notices lack it.
     pub(super) feature: Option<&'static str>,
+    /// When the caller of a request stops waiting.
+    pub(super) deadline: Option<Instant>,
+    /// Whether a request is still open after its first answer.
+    pub(super) has_several_answers: bool,
 }
 
 impl Question {
@@ -30,6 +38,8 @@ impl Question {
             kind,
             queue_at: None,
             feature: None,
+            deadline: None,
+            has_several_answers: false,
         }
     }
 
@@ -48,6 +58,20 @@ impl Question {
     /// A message that is executed at most once.
     pub(crate) fn request(message: impl Body) -> Self {
         Self::new(Kind::Request, message)
+    }
+
+    /// A request to all workers of a service.
+    pub(crate) fn request_to_all(message: impl Body) -> Self {
+        Self {
+            has_several_answers: true,
+            ..Self::request(message)
+        }
+    }
+
+    /// The caller of a request waits this long from now.
+    pub(crate) fn within(mut self, time: Duration) -> Self {
+        self.deadline = Instant::now().checked_add(time);
+        self
     }
 
     pub(crate) fn get(message: impl Body) -> Self {

@@ -1,8 +1,12 @@
 //! The unread messages of one link, and what a subscription tells its node.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::task::Waker;
 
+use super::READY;
+use super::gaps::Coverage;
+use super::opening::subscription;
 use crate::link::{Batch, Loss, Outbox, Protocol, TICKS_PER_SECOND};
 use crate::{Error, Frames};
 
@@ -23,6 +27,8 @@ pub(super) struct Feed {
     /// Ends the deliveries of a connection, and asks for a notice after the last one.
     farewell: Vec<Frames>,
     is_member: bool,
+    /// With the position of this link, if the subscription reports gaps.
+    coverage: Option<(Arc<Coverage>, usize)>,
     is_draining: bool,
     /// Whether the link has only retired connections.
     is_moving: bool,
@@ -49,6 +55,7 @@ impl Feed {
             greeting: greeting.to_vec(),
             farewell: Vec::new(),
             is_member: false,
+            coverage: None,
             is_draining: false,
             is_moving: false,
             told: BTreeSet::new(),
@@ -72,6 +79,21 @@ impl Feed {
             is_member: true,
             ..Self::subscriber(&[Frames::new(("$zmesh.subscribe", prefix, group))])
         }
+    }
+
+    pub(super) fn covering(mut self, coverage: &Arc<Coverage>, link: usize) -> Self {
+        self.coverage = Some((Arc::clone(coverage), link));
+        self
+    }
+
+    fn note_coverage(&self, connection: u64, works: bool) {
+        if let Some((coverage, link)) = &self.coverage {
+            coverage.note(*link, connection, works);
+        }
+    }
+
+    fn has_gap(&self) -> bool {
+        (self.coverage.as_ref()).is_some_and(|(coverage, _)| coverage.has_gap())
     }
 
     pub(super) fn pop(&mut self) -> Option<Item> {
@@ -147,6 +169,7 @@ impl Feed {
 impl Protocol for Feed {
     fn handle_connect(&mut self, outbox: &mut Outbox) {
         self.is_moving = false;
+        self.note_coverage(outbox.number(), !outbox.is_silent());
         self.refusal = self.greeting.iter().find_map(|it| outbox.send(it).err());
         self.reader.wake_by_ref();
     }
@@ -159,6 +182,7 @@ impl Protocol for Feed {
 
     fn handle_tick(&mut self, outbox: &mut Outbox) {
         self.tick();
+        self.note_coverage(outbox.number(), !outbox.is_silent());
         if !self.ticks.is_multiple_of(TICKS_PER_SECOND) || !outbox.has_room() {
             return;
         }
@@ -171,6 +195,10 @@ impl Protocol for Feed {
             // A full queue can drop the notice.
             self.told.remove(&outbox.number());
             self.take_leave(outbox);
+        } else if !self.is_draining && self.items.is_empty() && self.has_gap() {
+            // It can also drop `$zmesh.ready`, and a node that was only silent sends none.
+            let request = [false, true].map(|it| subscription(READY, it));
+            let _ = request.iter().try_for_each(|it| outbox.send(it));
         }
     }
 
@@ -191,6 +219,7 @@ impl Protocol for Feed {
     }
 
     fn handle_loss(&mut self, loss: &Loss) {
+        self.note_coverage(loss.connection, false);
         self.told.remove(&loss.connection);
         self.unconfirmed.remove(&loss.connection);
         if !matches!(self.items.back(), Some(Item::End)) {

@@ -1,10 +1,15 @@
 //! The ways to subscribe, and what each asks of the nodes.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::feed::Feed;
+use super::gaps::Gaps;
 use super::terms::Terms;
-use super::{CURRENT, DENIED, DROPPED, Kind, MAX_PREFIX_BYTES, READY, Subscription, TERM, Watcher};
+use super::{
+    CURRENT, DENIED, DROPPED, Kind, MAX_PREFIX_BYTES, READY, SYSTEM, Subscription, TERM, Watcher,
+};
 use crate::link::{Dialer, Link};
 use crate::{Client, ErrorKind, Frames, Result};
 
@@ -18,13 +23,28 @@ impl Client {
     /// Subscribes to the topics with a prefix. Returns when every node knows the subscription, or
     /// when 16 MiB of messages wait. One node delivers, and another takes over without loss.
     pub async fn subscribe(&self, prefix: impl AsRef<[u8]>) -> Result<Subscription> {
-        self.subscribe_as(Kind::Subscriber, prefix.as_ref()).await
+        self.subscribe_many([prefix.as_ref()]).await
+    }
+
+    /// Like [`Self::subscribe`], for several prefixes. The messages of a publisher keep their order
+    /// across them. A message that matches several arrives once.
+    pub async fn subscribe_many(
+        &self,
+        prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<Subscription> {
+        let prefixes = BTreeSet::from_iter(prefixes.into_iter().map(|it| it.as_ref().to_vec()));
+        if prefixes.is_empty() {
+            let text = "a subscription needs a prefix: \"\" matches all topics";
+            return Err(ErrorKind::BadRequest.because(text));
+        }
+        let prefixes = Vec::from_iter(prefixes.iter().map(Vec::as_slice));
+        self.subscribe_as(Kind::Subscriber, &prefixes).await
     }
 
     /// Like [`Self::subscribe`], but returns the last values, a mark, and then each change.
     /// After a reconnect or a takeover, it returns what has changed meanwhile, also deletions.
     pub async fn watch(&self, prefix: impl AsRef<[u8]>) -> Result<Watcher> {
-        let subscription = self.subscribe_as(Kind::Watcher, prefix.as_ref()).await;
+        let subscription = self.subscribe_as(Kind::Watcher, &[prefix.as_ref()]).await;
         subscription.map(Watcher)
     }
 
@@ -37,8 +57,8 @@ impl Client {
         group: impl AsRef<[u8]>,
     ) -> Result<Subscription> {
         let feed = Feed::member(prefix.as_ref(), group.as_ref());
-        let terms = Terms::new([Link::open(self.dialer("DEALER"), feed)]);
-        let mut member = self.subscription(Kind::Member, terms, &[prefix.as_ref()]);
+        let links = vec![(self.dialer("DEALER"), feed)];
+        let mut member = self.subscription(Kind::Member, links, &[prefix.as_ref()]);
         member.ready(self.timeout).await?;
         Ok(member)
     }
@@ -51,8 +71,8 @@ impl Client {
     ) -> Result<Subscription> {
         let prefixes = Vec::from_iter(prefixes);
         let prefixes = Vec::from_iter(prefixes.iter().map(AsRef::as_ref));
-        let terms = open(vec![self.dialer("SUB")], &prefixes)?;
-        Ok(self.subscription(Kind::Raw, terms, &prefixes))
+        let links = with_feeds(vec![self.dialer("SUB")], &prefixes)?;
+        Ok(self.subscription(Kind::Raw, links, &prefixes))
     }
 
     /// Like [`Self::subscribe_raw`] with the topics `$zmesh.denied`, `$zmesh.dropped` and
@@ -63,7 +83,7 @@ impl Client {
         if dialers.len() > 1 {
             // Nodes of 0.2.0 report only the denials before the name.
             let topics = [&[CASUAL, DENIED, DROPPED], prefixes, &[&name, TERM, READY]].concat();
-            let mut all = self.subscription(Kind::Raw, open(dialers, &topics)?, prefixes);
+            let mut all = self.subscription(Kind::Raw, with_feeds(dialers, &topics)?, prefixes);
             all.name = Some(name);
             // Other errors come again with the first read.
             if !(all.ready(NAME_TIMEOUT).await).is_err_and(|_| all.is_name_denied) {
@@ -74,13 +94,13 @@ impl Client {
         self.subscribe_raw([&[CASUAL, DENIED, DROPPED, READY], prefixes].concat())
     }
 
-    async fn subscribe_as(&self, kind: Kind, prefix: &[u8]) -> Result<Subscription> {
+    async fn subscribe_as(&self, kind: Kind, prefixes: &[&[u8]]) -> Result<Subscription> {
         let (dialers, name) = (self.dialer("SUB").each().await, self.subscriber_name());
-        let topics = [CURRENT, DENIED, READY, DROPPED, prefix];
+        let topics = [&[CURRENT, DENIED, READY, DROPPED], &widest(prefixes)[..]].concat();
         let topics = &topics[usize::from(kind != Kind::Watcher)..];
         if dialers.len() > 1 {
-            let terms = open(dialers, &[&[&name, TERM], topics].concat())?;
-            let mut all = self.subscription(kind, terms, &[prefix]);
+            let links = with_feeds(dialers, &[&[&name, TERM], topics].concat())?;
+            let mut all = self.subscription(kind, links, prefixes);
             all.name = Some(name);
             let ready = all.ready(self.timeout).await;
             // A program that lists one address needs no permission for its name.
@@ -88,14 +108,28 @@ impl Client {
                 return ready.map(|()| all);
             }
         }
-        let terms = open(vec![self.dialer("SUB")], topics)?;
-        let mut one = self.subscription(kind, terms, &[prefix]);
+        let links = with_feeds(vec![self.dialer("SUB")], topics)?;
+        let mut one = self.subscription(kind, links, prefixes);
         one.ready(self.timeout).await?;
         Ok(one)
     }
 
-    fn subscription(&self, kind: Kind, terms: Terms, prefixes: &[&[u8]]) -> Subscription {
-        Subscription::new(kind, terms, prefixes, self.session.new_id())
+    fn subscription(
+        &self,
+        kind: Kind,
+        links: Vec<(Dialer, Feed)>,
+        prefixes: &[&[u8]],
+    ) -> Subscription {
+        let coverage = Arc::default();
+        // A watcher repairs its gaps, and a raw subscription has no confirmation to end one.
+        let reports_gaps = matches!(kind, Kind::Subscriber | Kind::Member);
+        let open = |(position, (dialer, feed)): (usize, (Dialer, Feed))| match reports_gaps {
+            true => Link::open(dialer, feed.covering(&coverage, position)),
+            false => Link::open(dialer, feed),
+        };
+        let terms = Terms::new(links.into_iter().enumerate().map(open));
+        let gaps = Gaps::new(coverage, Arc::clone(&self.session.nodes));
+        Subscription::new(kind, terms, gaps, prefixes, self.session.new_id())
     }
 
     fn subscriber_name(&self) -> Vec<u8> {
@@ -104,13 +138,23 @@ impl Client {
     }
 }
 
-fn open(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Terms> {
+fn with_feeds(dialers: Vec<Dialer>, prefixes: &[&[u8]]) -> Result<Vec<(Dialer, Feed)>> {
     if prefixes.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
         return Err(ErrorKind::BadRequest.because("a prefix has at most 4096 bytes"));
     }
     let greeting = Vec::from_iter(prefixes.iter().map(|it| subscription(it, true)));
-    let open = |dialer| Link::open(dialer, Feed::subscriber(&greeting));
-    Ok(Terms::new(dialers.into_iter().map(open)))
+    let with_feed = |dialer| (dialer, Feed::subscriber(&greeting));
+    Ok(dialers.into_iter().map(with_feed).collect())
+}
+
+/// Leaves out the prefixes that a shorter one covers, whose last values would arrive twice. System
+/// topics come first, so that the confirmation of the others also holds for them.
+pub(super) fn widest(prefixes: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
+    let is_system = |it: &[u8]| it.starts_with(SYSTEM);
+    let mut widest = Vec::from_iter(prefixes.iter().map(AsRef::as_ref));
+    widest.sort_by_key(|it| (!is_system(it), *it));
+    widest.dedup_by(|it, former| it.starts_with(former) && is_system(it) == is_system(former));
+    widest
 }
 
 /// The message that subscribes to a prefix, or cancels that.

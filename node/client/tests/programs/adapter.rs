@@ -1,15 +1,18 @@
 //! The adapter of the Rust client for the shared scenarios.
 //! chaos-tests/clients/scenarios/clients.py describes its operations.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
-use tokio::task::{JoinHandle, LocalSet, spawn_local};
+use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
 use tokio::time::sleep;
+use zmesh_client::testing::Mesh;
 use zmesh_client::{
     CallOptions, Change, Client, Event, Failure, Frames, Options, PublishOptions, PushOptions,
     Result, Source, Task,
@@ -20,6 +23,12 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The most open operations of a series without a count.
 const WINDOW: usize = 20;
 
+/// How long a burst waits for its close, as in the other libraries.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The operations that report the client's events.
+static LISTENERS: Mutex<Vec<usize>> = Mutex::new(Vec::new());
+
 struct Operation {
     mesh: Client,
     number: usize,
@@ -29,6 +38,9 @@ struct Operation {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
     let (sender, lines) = mpsc::unbounded_channel();
     std::thread::spawn(move || {
         let mut stdin = std::io::stdin().lines().map_while(std::io::Result::ok);
@@ -38,14 +50,10 @@ async fn main() -> Result<()> {
 }
 
 async fn obey(mut lines: mpsc::UnboundedReceiver<String>) -> Result<()> {
-    let mut options = Options::from_env().on_event(|event| {
-        if matches!(event, Event::Joined) {
-            // The event names no worker, and a scenario that waits for it has only one.
-            tell(0, "joined", "");
-        } else if let Event::Group { is_new, .. } = event {
-            tell(0, "group", if is_new { "new" } else { "continued" });
-        }
-    });
+    let mut options = Options::from_env().on_event(report);
+    if let Ok(bytes) = std::env::var("PUBLISH_BUFFER") {
+        options = options.publish_buffer(bytes.parse().expect("it is a number"));
+    }
     if let Ok(name) = std::env::var("CLIENT_NAME") {
         options = options.name(name);
     }
@@ -69,6 +77,20 @@ async fn obey(mut lines: mpsc::UnboundedReceiver<String>) -> Result<()> {
         running.push(spawn_local(Rc::new(operation).run(words[1].into())));
     }
     Ok(())
+}
+
+fn report(event: Event) {
+    let listeners = LISTENERS.lock().expect("nothing panics").clone();
+    let broadcast =
+        |event, text: &dyn Display| listeners.iter().for_each(|it| tell(*it, event, text));
+    match event {
+        // The event names no worker, and a scenario that waits for it has only one.
+        Event::Joined => tell(0, "joined", ""),
+        Event::Group { is_new, .. } => tell(0, "group", if is_new { "new" } else { "continued" }),
+        Event::Status(status) => broadcast("status", &status.state()),
+        Event::Gap { prefix, .. } => broadcast("gap", &prefix.escape_ascii()),
+        _ => {}
+    }
 }
 
 impl Operation {
@@ -97,13 +119,29 @@ impl Operation {
                 for number in 0..self.count("count").unwrap_or(1) {
                     mesh.publish_unacked(name, self.body(number)).await?;
                 }
-                mesh.flush().await?;
+                if !self.keys.contains_key("unflushed") {
+                    mesh.flush().await?;
+                }
             }
+            "flush" => mesh.flush().await?,
+            "burst" => self.burst().await?,
+            "status" => {
+                let status = mesh.status();
+                return Ok(format!("{} {}", status.state(), status.reason()));
+            }
+            "events" => {
+                LISTENERS.lock().expect("nothing panics").push(self.number);
+                std::future::pending().await
+            }
+            "fixture" => return self.pass_restarts().await,
             "subscribe" => self.subscribe().await?,
             "watch" => self.watch().await?,
             "follow" => self.follow().await?,
             "serve" | "work" => self.work(verb).await?,
-            "stop" => mesh.stop(),
+            "stop" => match self.seconds("grace") {
+                Some(grace) => mesh.stop_within(grace),
+                None => mesh.stop(),
+            },
             "cancel" => {}
             "revoke" => {
                 let outcome = mesh.cancel(name, &self.keys["body"]).await?;
@@ -172,8 +210,38 @@ impl Operation {
         outcome
     }
 
+    async fn burst(self: &Rc<Self>) -> Result<()> {
+        let count = self.count("count").unwrap_or(1);
+        let begun = Rc::new(Cell::new(0));
+        for number in 0..count {
+            let (it, begun) = (self.clone(), begun.clone());
+            spawn_local(async move {
+                begun.set(begun.get() + 1);
+                it.send(&it.mesh, &it.keys["of"], &it.body(number)).await
+            });
+        }
+        while begun.get() < count {
+            yield_now().await;
+        }
+        self.mesh.with_timeout(CLOSE_TIMEOUT).close().await
+    }
+
+    async fn pass_restarts(&self) -> Result<String> {
+        let mut mesh = Mesh::start_with_init(3, &[])
+            .await
+            .expect("the nodes start");
+        let client = mesh.options_for(mesh.nodes[0].address()).connect().await?;
+        client.push(&self.name, &self.keys["body"]).await?;
+        for node in &mut mesh.nodes {
+            node.restart().await.expect("the node restarts");
+        }
+        let worker = client.worker(&self.name, 1).await?;
+        let (task, _) = worker.receive().await?.expect("nothing stops the worker");
+        Ok(last(&task.body))
+    }
+
     async fn subscribe(&self) -> Result<()> {
-        let mut subscription = self.mesh.subscribe(&self.name).await?;
+        let mut subscription = self.mesh.subscribe_many(self.name.split(',')).await?;
         tell(self.number, "ready", "");
         if self.keys.contains_key("drain") {
             gate().await;
@@ -214,16 +282,29 @@ impl Operation {
     async fn work(&self, verb: &str) -> Result<()> {
         let (number, concurrency) = (self.number, self.count("concurrency").unwrap_or(1));
         if verb == "serve" {
-            let reply = |request| handle(number, request);
-            return self.mesh.serve(&self.name, concurrency, reply).await;
+            let reply = |request| async move {
+                let left = zmesh_client::deadline().map(|it| it - Instant::now());
+                let left = left.map_or("none".into(), |it| it.as_secs_f64().to_string());
+                tell(number, "deadline", left);
+                handle(number, request, 1).await
+            };
+            let mesh = match self.keys.contains_key("cancels") {
+                true => self.mesh.cancelling_at_deadline(),
+                false => self.mesh.clone(),
+            };
+            return mesh.serve(&self.name, concurrency, reply).await;
         }
         let source = match self.keys.get("group") {
+            Some(group) if self.keys.contains_key("sticky") => {
+                Source::sticky_group(self.name.split(','), group)
+            }
             Some(group) => Source::group(self.name.split(','), group),
             None => Source::from(&self.name),
         };
         let work = |task: Task| async move {
-            tell(number, "delivery", task.delivery());
-            handle(number, task.body).await.map(drop)
+            let delivery = task.delivery();
+            tell(number, "delivery", delivery);
+            handle(number, task.body, delivery).await.map(drop)
         };
         self.mesh.work(source, concurrency, work).await
     }
@@ -243,12 +324,30 @@ impl Operation {
     }
 }
 
-async fn handle(number: usize, frames: Frames) -> Result<String, Failure> {
+/// Reports a handler that is cancelled at the gate.
+struct Held<'a> {
+    number: usize,
+    body: &'a str,
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        if !is_gate_open() {
+            tell(self.number, "cancelled", self.body);
+        }
+    }
+}
+
+async fn handle(number: usize, frames: Frames, delivery: u32) -> Result<String, Failure> {
     let body = last(&frames);
     tell(number, "begin", &body);
     if body.starts_with("hold") {
+        let _held = Held {
+            number,
+            body: &body,
+        };
         gate().await;
-    } else if body == "fail" {
+    } else if body == "fail" || body == "flaky" && delivery == 1 {
         return Err("as the body asks".into());
     }
     tell(number, "end", &body);

@@ -1,10 +1,13 @@
 //! The client against a node that each test plays itself.
 
 mod api;
+mod deadlines;
+mod endings;
 mod following;
 mod full_queues;
 mod moves;
 mod node;
+mod order;
 mod worker_moves;
 
 use std::time::Duration;

@@ -50,10 +50,22 @@ impl Node {
 
     /// Gives this answer to a DEALER socket, which must ask for notices.
     pub(crate) async fn accept_with(listener: &TcpListener, answer: &[&str]) -> Self {
+        Self::greet(listener, "DEALER", answer).await
+    }
+
+    /// The other nodes lack the features, like those of 0.2.2.
+    pub(crate) async fn accept_with_features(listener: &TcpListener) -> Self {
+        Self::greet(listener, "ROUTER", &["$zmesh.notice", "ready"]).await
+    }
+
+    /// Only the handshake of a ROUTER socket lists features.
+    async fn greet(listener: &TcpListener, socket_type: &'static str, answer: &[&str]) -> Self {
         // A slow test can find an attempt that the client has given up.
         let (remote, stream) = loop {
             let (mut stream, _) = soon(listener.accept()).await.unwrap();
-            let shaken = accept(&mut stream, Policy::OPEN, Some(LIMITS), |_, _| Ok("ROUTER"));
+            let shaken = accept(&mut stream, Policy::OPEN, Some(LIMITS), |_, _| {
+                Ok(socket_type)
+            });
             if let Ok((remote, _)) = shaken.await {
                 break (remote, stream);
             }

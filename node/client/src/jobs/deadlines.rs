@@ -1,0 +1,56 @@
+//! The deadlines of the requests that a service has.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::Jobs;
+use crate::Event;
+use crate::link::TICKS_PER_SECOND;
+
+/// The pause between a worker's warnings. An overload would flood the log.
+const PAUSE_TICKS: u32 = 10 * TICKS_PER_SECOND;
+
+/// Cuts the times off a first frame of the form `ID TIMEOUT DEADLINE`. Returns the end of the
+/// timeout.
+pub(super) fn take_deadline(id: &mut Bytes) -> Option<Instant> {
+    let length = id.iter().position(|it| *it == b' ')?;
+    let timeout = id[length + 1..].split(|it| *it == b' ').next();
+    let milliseconds = timeout.and_then(|it| str::from_utf8(it).ok()?.parse().ok());
+    id.truncate(length);
+    Instant::now().checked_add(Duration::from_millis(milliseconds?))
+}
+
+pub(super) fn has_passed(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|it| it <= Instant::now())
+}
+
+/// The handlers that have run past their deadlines since the last warning.
+#[derive(Default)]
+pub(super) struct Overruns {
+    pub(super) count: u64,
+    pause_ticks: u32,
+}
+
+impl Jobs {
+    /// Runs at each tick.
+    pub(super) fn report_overruns(&mut self) {
+        let overruns = &mut self.overruns;
+        for held in self.held.values_mut() {
+            if held.has_begun && has_passed(held.deadline) {
+                held.deadline = None;
+                overruns.count += 1;
+            }
+        }
+
+        overruns.pause_ticks = overruns.pause_ticks.saturating_sub(1);
+        if overruns.count > 0 && overruns.pause_ticks == 0 {
+            overruns.pause_ticks = PAUSE_TICKS;
+            self.events.push_back(Event::Overrun {
+                service: self.registration.joining[0].at(1).into(),
+                count: std::mem::take(&mut overruns.count),
+            });
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The times in which no node had a subscription.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use zmesh_handshake::printable;
+
+use crate::Event;
+use crate::link::Nodes;
+
+/// Which connections of a subscription work. Its links share this with its reader.
+#[derive(Debug, Default)]
+pub(super) struct Coverage(Mutex<Connections>);
+
+#[derive(Debug, Default)]
+struct Connections {
+    /// The position of the link, and the number of its connection.
+    working: BTreeSet<(usize, u64)>,
+    /// How often the last of them has stopped working.
+    interruptions: u64,
+    /// The begin of the gap that is not reported yet.
+    gap_since: Option<Instant>,
+}
+
+impl Coverage {
+    pub(super) fn note(&self, link: usize, connection: u64, works: bool) {
+        let mut all = self.lock();
+        if works {
+            all.working.insert((link, connection));
+        } else if all.working.remove(&(link, connection)) && all.working.is_empty() {
+            all.interruptions += 1;
+            all.gap_since.get_or_insert_with(Instant::now);
+        }
+    }
+
+    pub(super) fn has_gap(&self) -> bool {
+        self.lock().gap_since.is_some()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Connections> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Reports a gap only when every node knows the subscription again. A program that reloads its
+/// data earlier could miss a message.
+#[derive(Debug)]
+pub(super) struct Gaps {
+    coverage: Arc<Coverage>,
+    nodes: Arc<Nodes>,
+    /// The interruptions that the reader knows of.
+    interruptions: u64,
+    count: u64,
+}
+
+impl Gaps {
+    pub(super) fn new(coverage: Arc<Coverage>, nodes: Arc<Nodes>) -> Self {
+        Self {
+            coverage,
+            nodes,
+            interruptions: 0,
+            count: 0,
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Whether an interruption since the last call has made the confirmations so far worthless.
+    pub(super) fn take_interruption(&mut self) -> bool {
+        let interruptions = self.coverage.lock().interruptions;
+        std::mem::replace(&mut self.interruptions, interruptions) != interruptions
+    }
+
+    /// Whether a notice from this connection says something about the present.
+    pub(super) fn is_working(&self, link: usize, connection: u64) -> bool {
+        self.coverage.lock().working.contains(&(link, connection))
+    }
+
+    /// Every node knows the subscription. Returns when the gap before that began, if there was one.
+    pub(super) fn end(&self) -> Option<Instant> {
+        let mut all = self.coverage.lock();
+        let is_confirmed = all.interruptions == self.interruptions;
+        all.gap_since.take_if(|_| is_confirmed)
+    }
+
+    pub(super) fn report(&mut self, since: Instant, prefixes: &[Vec<u8>]) {
+        self.count += 1;
+        if !self.nodes.health.has_restarted_since(since) {
+            let prefixes = Vec::from_iter(prefixes.iter().map(|it| printable(it)));
+            let text = "a subscription was interrupted, and may have missed messages";
+            tracing::warn!(?prefixes, "{text}");
+        }
+        for prefix in prefixes.iter().cloned() {
+            self.nodes.observer.tell(Event::Gap { prefix });
+        }
+    }
+}
