@@ -91,14 +91,14 @@ func (c *Client) prepareForJobs() {
 }
 
 // hasFinished reports whether a stopping worker has no job, and will get none. A job beyond its
-// time limit may hang for ever, and so do the jobs that wait for its runner or its topic.
+// time limit may hang for ever, and so do the jobs that wait for its runner.
 func (w *worker) hasFinished() bool {
 	for _, r := range w.registrations {
 		if !r.hasLeft() {
 			return false
 		}
 	}
-	return w.areHandlersDone() && (w.waiting.len() == 0 || w.expired == w.credit)
+	return w.areHandlersDone() && (w.jobs() == w.expired || w.expired == w.credit)
 }
 
 func (w *worker) areHandlersDone() bool { return len(w.running) == w.expired }

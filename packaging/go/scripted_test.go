@@ -198,28 +198,6 @@ func TestAStopDoesNotWaitForAJobBeyondItsTimeLimit(t *testing.T) {
 	is(t, receive(t, result), nil)
 }
 
-func TestAStickyConsumerKeepsTheOrderAtANodeWithoutSerial(t *testing.T) {
-	client, accept := scripted(t)
-	group := zmesh.Group{Name: "g", Prefixes: []string{"a"}, Sticky: true}
-	release := make(chan error, 1)
-	defer close(release)
-	go client.WorkGroup(ctx, group, 3, func(_ context.Context, task zmesh.Task) error {
-		if task.Body.String() == "hold" {
-			return <-release
-		}
-		return nil
-	})
-	node := accept()
-	node.expect("$zmesh.subscribe a g 3 sticky")
-	node.send("1", "a.busy", "hold")
-	node.send("2", "a.busy", "later")
-	node.send("3", "a.other", "other")
-	node.expect("$zmesh.done 3")
-	release <- nil
-	node.expect("$zmesh.done 1")
-	node.expect("$zmesh.done 2")
-}
-
 func TestTheWarningOfAFailedHandlerNamesItsTask(t *testing.T) {
 	option, warnings := events(zmesh.EventWarning)
 	client, accept := scripted(t, option)

@@ -2,7 +2,13 @@
 
 package zmesh
 
-import "bytes"
+import (
+	"bytes"
+	"time"
+)
+
+// How long a handler that was cancelled at its time limit still holds up its topic.
+const releaseTime = 500 * time.Millisecond
 
 // busyTopics lets one job of each topic wait for a runner or run. It holds the later ones.
 type busyTopics struct {
@@ -54,4 +60,29 @@ func (b *busyTopics) retain(keeps func(*job) bool) {
 		b.later[topic] = kept
 		b.held -= len(later) - len(kept)
 	}
+}
+
+// releaseTopic lets the next message of a job's topic begin.
+func (w *worker) releaseTopic(j *job) {
+	if !w.isSticky || j.hasReleasedTopic {
+		return
+	}
+	j.hasReleasedTopic = true
+	if next := w.topics.release(j); next != nil {
+		w.waiting.push(next)
+	}
+}
+
+// releaseTopicSoon is for a handler that may hang for ever. The later messages of its topic would
+// time out behind it, and become dead letters without having run.
+func (w *worker) releaseTopicSoon(j *job) {
+	if !w.isSticky {
+		return
+	}
+	time.AfterFunc(releaseTime, func() {
+		w.Lock()
+		defer w.Unlock()
+		w.releaseTopic(j)
+		w.wakeRunner()
+	})
 }

@@ -46,7 +46,8 @@ type Group struct {
 	Name     string
 	Prefixes []string
 	// Sticky gives all messages of a topic to the same consumer, which runs them one at a time and
-	// in order. Different topics run side by side.
+	// in order. Different topics run side by side. A handler that exceeds the queue's time-limit
+	// holds up its topic for at most 0.5 s more.
 	Sticky bool
 }
 

@@ -28,8 +28,9 @@ type job struct {
 	cancel context.CancelFunc
 	// The position among the running jobs.
 	slot int
-	// It is set only in a sticky group.
-	topic string
+	// They are set only in a sticky group.
+	topic            string
+	hasReleasedTopic bool
 	// When the handler of a request counts as hung, or zero.
 	hungAt time.Time
 	// Whether a task has exceeded its time limit, or a request its deadline.
@@ -141,16 +142,6 @@ func (w *worker) accept(source *registration, id string, body Body) {
 	}
 }
 
-// releaseTopic lets the next message of a job's topic begin.
-func (w *worker) releaseTopic(j *job) {
-	if !w.isSticky {
-		return
-	}
-	if next := w.topics.release(j); next != nil {
-		w.waiting.push(next)
-	}
-}
-
 // jobs counts those that wait or run.
 func (w *worker) jobs() int { return w.waiting.len() + w.topics.held + len(w.running) }
 
@@ -162,6 +153,7 @@ func (w *worker) expire(id string) {
 		j.cancel()
 		j.isExpired = true
 		w.expired++
+		w.releaseTopicSoon(j)
 		const text = "the task %s of %s has exceeded the time-limit of its queue"
 		w.client.warn(newError(ErrTimeout, text, id, w.name()))
 	}
@@ -287,13 +279,13 @@ func (w *worker) offer(r *registration) {
 	}
 }
 
-// reportProgress keeps the running tasks. At a new node, a report claims its task. It also keeps
-// the messages that wait for their topic, which would otherwise move to another consumer.
+// reportProgress keeps the running tasks. At a new node, a report claims its task. A waiting job
+// gets no report, because the first one starts its time limit.
 func (w *worker) reportProgress(c *conn) {
 	for _, j := range w.tasks {
 		own := w.registrations[j.conn]
 		isClaim := c == w.current && (own == nil || own.isCutOff)
-		if j.cancel != nil && isClaim || j.conn == c && (j.cancel != nil || w.isSticky) {
+		if j.cancel != nil && (isClaim || j.conn == c) {
 			c.command("$zmesh.working", j.id)
 		}
 	}
