@@ -32,6 +32,8 @@ type feed struct {
 	isPaused    bool
 	// The connections that have got the farewell, and whether each has yet to confirm it.
 	parting map[*conn]bool
+	// The last current connection whose node has confirmed the consumer.
+	joined *conn
 }
 
 type heldMessage struct {
@@ -45,10 +47,21 @@ func (f *feed) handleConnect(c *conn) {
 			f.inbox.end(err)
 		}
 	}
+	f.inbox.checkForGap()
+	f.inbox.gaps.noteAsked(c)
 }
 
 // isKnown reports whether the node has read the subscription.
 func (f *feed) isKnown() bool { return f.current != nil && f.current.confirm(f.current.sent) }
+
+// expectsNoConfirmation is true if it must suffice that the node has read the subscription. A node
+// confirms no system topic, and a consumer only once for each connection.
+func (f *feed) expectsNoConfirmation() bool {
+	if f.inbox.isConsumer {
+		return f.joined == f.current
+	}
+	return f.inbox.claims.areAllSystem()
+}
 
 func (f *feed) handleMessage(c *conn, message Body) {
 	if f.quietTicks = 0; f.held.len() == 0 && f.hasTurn() {
@@ -98,7 +111,8 @@ func (f *feed) advance() {
 			}
 		}
 	}
-	if (!in.isReady || in.hasGap()) && in.claims.areAllSystem() && f.isKnown() {
+	isAwaited := !in.isReady || in.gaps.isOpen()
+	if isAwaited && f.expectsNoConfirmation() && f.isKnown() && in.trusts(f.current) {
 		in.noteReady()
 	}
 	in.isReady = in.isReady || f.unreadBytes >= maxEarlyBytes
@@ -124,7 +138,7 @@ func (in *inbox) isDrained() bool {
 }
 
 func (f *feed) handleTick() {
-	if f.isPaused {
+	if f.inbox.checkForGap(); f.isPaused {
 		return
 	}
 	for _, other := range f.inbox.feeds {
@@ -143,10 +157,11 @@ func (f *feed) handleTick() {
 		// A full buffer at the node can drop the confirmation.
 		delete(f.parting, c)
 		f.part(c)
-	case f.inbox.hasGap() && !f.inbox.isDraining:
+	case f.inbox.gaps.awaitsConfirmation() && !f.inbox.isDraining:
 		// It can also drop $zmesh.ready, and a node that was only silent sends none by itself.
 		c.command(unsubscribeFrom("$zmesh.ready")...)
 		c.command(subscribeTo("$zmesh.ready")...)
+		f.inbox.gaps.noteAsked(c)
 	}
 }
 
@@ -168,8 +183,12 @@ func (f *feed) noteParted(c *conn) {
 
 // noteJoined lets a consumer leave its former nodes. Before that, its group could have ended.
 func (f *feed) noteJoined(c *conn) {
+	if c != f.current {
+		return
+	}
+	f.joined = c
 	for _, former := range f.conns {
-		if c == f.current && former != c {
+		if former != c {
 			f.part(former)
 		}
 	}
@@ -179,7 +198,7 @@ func (f *feed) handleRetire(*conn) {}
 
 func (f *feed) handleLoss(c *conn, _ *Error) {
 	delete(f.parting, c)
-	f.inbox.noteLoss()
+	f.inbox.noteLoss(c)
 	f.handleMessage(c, Text("$zmesh.term", ""))
 }
 

@@ -18,6 +18,7 @@ type health struct {
 	client  *Client
 	reports map[*link]Status
 	status  Status
+	outages outages
 	// The state of the last warning in the log, until the recovery.
 	warned State
 	// The codes of the failures that the program knows of, until a link is ready again.
@@ -25,6 +26,22 @@ type health struct {
 	// An orderly restart lasts from `leaving` to `ready`. The node is away for a part of it.
 	isRestarting           bool
 	awaySince, restartedAt time.Time
+}
+
+// outages are the changes of the state to `unreachable` or `disconnected`.
+type outages struct {
+	count uint64
+	// The state of the last one, or "" if the client has recovered.
+	last State
+}
+
+func (o *outages) noteChange(state State) {
+	switch state {
+	case StateUnreachable, StateDisconnected:
+		o.count, o.last = o.count+1, state
+	case StateReady, StateLeaving:
+		o.last = ""
+	}
 }
 
 func newHealth(client *Client) *health {
@@ -40,6 +57,12 @@ func (h *health) get() Status {
 	h.Lock()
 	defer h.Unlock()
 	return h.status
+}
+
+func (h *health) getOutages() outages {
+	h.Lock()
+	defer h.Unlock()
+	return h.outages
 }
 
 func (h *health) report(l *link, status Status) {
@@ -103,6 +126,7 @@ func (h *health) change(status Status) {
 		return
 	}
 	if status.State != h.status.State {
+		h.outages.noteChange(status.State)
 		h.client.tell(status.event())
 	}
 	h.status = status

@@ -2,10 +2,7 @@
 
 package zmesh
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
 // An inbox shares its lock with the links of its feeds.
 type inbox struct {
@@ -30,9 +27,7 @@ type inbox struct {
 	lastTopic string
 	slab      slab
 	dropped   uint64
-	// The gaps that have ended, and the beginning of one that has not.
-	gaps     uint64
-	gapSince time.Time
+	gaps      gaps
 
 	isReady, isNameDenied, isDraining bool
 	// A prefix that the client may subscribe to.
@@ -171,7 +166,7 @@ func (in *inbox) handleSystemTopic(c *conn, message Body) bool {
 		in.client.warn(newError(ErrBusy, text, message.number(1), in.title(), message.Frame(2)))
 	case "$zmesh.subscribed":
 		in.client.tellGroup(message)
-		if !c.hasEnded {
+		if !c.hasEnded && in.trusts(c) {
 			in.noteReady()
 		}
 		in.source.noteJoined(c)
@@ -193,8 +188,7 @@ func (in *inbox) handleReady(c *conn, prefix string) {
 		in.end(ErrClosed)
 		return
 	}
-	// What a lost connection has confirmed does not end a gap.
-	if it := in.claims.find(prefix); it != nil && !(c.hasEnded && in.hasGap()) {
+	if it := in.claims.find(prefix); it != nil && in.trusts(c) {
 		delete(it.awaited, prefix)
 		it.isReady, in.permitted = len(it.awaited) == 0, prefix
 		if in.claims.areReady() {

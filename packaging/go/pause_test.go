@@ -34,4 +34,26 @@ func TestEverythingMovesAwayFromASilentNode(t *testing.T) {
 	is(t, mesh.Nodes[0].Process.Signal(syscall.SIGSTOP), nil)
 	until(t, "the silence", func() bool { return client.Node() != mesh.Nodes[0].Address })
 	check("after")
+	equal(t, subscription.Gaps(), 0)
+}
+
+func TestEachKindOfSubscriptionHasAGapAfterItsOnlyNodeWasSilent(t *testing.T) {
+	t.Parallel()
+	mesh := zmeshtest.Start(t, 1)
+	client := mesh.Client()
+	subscriptions := []*zmesh.Subscription{
+		must(client.SubscribeMany(ctx, "a", "b")),
+		must(client.Subscribe(ctx, "$zmesh.events.")),
+		must(client.SubscribeGroup(ctx, zmesh.Group{Name: "g", Prefixes: []string{"a"}})),
+	}
+	until(t, "the connection", func() bool { return client.Status().Ready() })
+	is(t, mesh.Nodes[0].Process.Signal(syscall.SIGSTOP), nil)
+	until(t, "the silence", func() bool { return !client.Status().Ready() })
+	for _, it := range subscriptions {
+		equal(t, it.Gaps(), 0)
+	}
+	is(t, mesh.Nodes[0].Process.Signal(syscall.SIGCONT), nil)
+	for _, it := range subscriptions {
+		until(t, "the gap", func() bool { return it.Gaps() > 0 })
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sort"
 	"strings"
-	"time"
 )
 
 // A claim is a prefix that the nodes get. It covers the longer prefixes of its subscription.
@@ -78,43 +77,10 @@ func (c claims) areReady() bool {
 	return !c.areAllSystem()
 }
 
-// noteLoss begins a gap if the subscription has no other connection that works.
-func (in *inbox) noteLoss() {
-	for _, f := range in.feeds {
-		for _, c := range f.conns {
-			if !c.isSilent() {
-				return
-			}
-		}
-	}
-	if in.reconciler != nil {
-		return
-	}
-	for _, it := range in.claims {
+func (c claims) reset() {
+	for _, it := range c {
 		it.isReady = false
 	}
-	if in.isReady && !in.hasGap() {
-		in.gapSince = time.Now()
-	}
-}
-
-func (in *inbox) hasGap() bool { return !in.gapSince.IsZero() }
-
-// noteReady is called when every node knows the subscription. Only then does it report a gap,
-// because a program that reloads its data earlier could miss a message.
-func (in *inbox) noteReady() {
-	if in.isReady = true; !in.hasGap() {
-		return
-	}
-	in.gaps++
-	for _, prefix := range in.prefixes {
-		in.client.tell(Event{Kind: EventGap, Prefix: prefix, Group: in.group})
-	}
-	if !in.client.health.hasRestartedSince(in.gapSince) {
-		const text = "zmesh: the subscription to %s was interrupted, and may have missed messages"
-		in.client.log(fmt.Sprintf(text, in.title()))
-	}
-	in.gapSince = time.Time{}
 }
 
 func (in *inbox) title() string { return strings.Trim(fmt.Sprintf("%q", in.prefixes), "[]") }

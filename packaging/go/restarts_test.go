@@ -115,3 +115,25 @@ func TestCloseCountsTheMessagesLeftInThePublishBuffer(t *testing.T) {
 	is(t, client.PublishUnacked(ctx, "t", make([]byte, 40)), zmesh.ErrBusy)
 	contains(t, client.Close(), "2 unacked messages in its buffer")
 }
+
+func TestASubscriptionHasAGapAfterItsNodeWasUnreachable(t *testing.T) {
+	t.Parallel()
+	mesh := zmeshtest.Start(t, 2, "--min-copies=2")
+	client := must(zmesh.Connect(ctx, mesh.Nodes[0].Address, zmesh.WithEventHandler(nil)))
+	defer client.Close()
+	until(t, "the mesh", func() bool { return client.Status().Ready() })
+	subscriptions := []*zmesh.Subscription{
+		must(client.Subscribe(ctx, "a")),
+		must(client.SubscribeGroup(ctx, zmesh.Group{Name: "g", Prefixes: []string{"a"}})),
+	}
+	mesh.Nodes[1].Kill()
+	until(t, "the outage", func() bool { return client.Status().State == zmesh.StateUnreachable })
+	subscriptions = append(subscriptions, must(client.Subscribe(ctx, "late")))
+	for _, it := range subscriptions {
+		equal(t, it.Gaps(), 0)
+	}
+	mesh.Nodes[1].Restart()
+	for _, it := range subscriptions {
+		until(t, "the gap", func() bool { return it.Gaps() > 0 })
+	}
+}

@@ -69,12 +69,12 @@ func (s *Subscription) Dropped() uint64 {
 	return s.inbox.dropped
 }
 
-// Gaps returns how often the subscription was without a connection, and may have missed messages.
-// The count grows just before each [EventGap].
+// Gaps returns how often the subscription may have missed messages: none of its nodes answered, or
+// the client was disconnected or unreachable. The count grows just before each [EventGap].
 func (s *Subscription) Gaps() uint64 {
 	s.inbox.Lock()
 	defer s.inbox.Unlock()
-	return s.inbox.gaps
+	return s.inbox.gaps.count
 }
 
 // Drain unsubscribes, and returns at once. Next still returns the messages that were delivered or
