@@ -91,8 +91,6 @@ pub(super) struct Ask {
     /// Whether the requester has chosen a shorter deadline than the service has. A timeout then
     /// says nothing about the workers.
     is_hasty: bool,
-    /// Whether no worker has finished it, because its requester had given up.
-    is_expired: bool,
 }
 
 /// All requests of this node's clients.
@@ -229,7 +227,6 @@ impl Asks {
             Some(Code::Timeout) if ask.is_hasty => {
                 self.by_service.count_hasty(&ask.service, context.now)
             }
-            _ if ask.is_expired => self.by_service.count_expired(&ask.service, context.now),
             _ => self.by_service.count(&ask.service, code, context.now),
         }
         context.note(ask.id, Step::Ended(code));

@@ -119,7 +119,6 @@ impl Asks {
             survey: None,
             is_over,
             is_hasty: time < rule.deadline,
-            is_expired: false,
         };
         let is_greedy = ask.share.as_ref().is_some_and(|(client, bytes)| {
             let request = (&service, *bytes);

@@ -46,6 +46,8 @@ struct Counts {
     /// An error from a worker is an answer, and ends the run.
     unreplied: Option<Streak>,
     unsuccessful: Option<Streak>,
+    /// The timeouts of requesters that have given up, as far as they are not counted yet.
+    vain_time: Time,
 }
 
 impl Counts {
@@ -160,14 +162,18 @@ impl Asked {
         self.change(service, |it| it.count(Some(Code::Timeout), now));
     }
 
-    /// Counts a request that was given up at its requester's timeout. It might have succeeded by
-    /// the service's deadline, so it matters only if no request at all succeeds.
-    pub(super) fn count_expired(&mut self, service: &Bytes, now: Time) {
+    /// Adds the time for which a requester has waited in vain before it gave up. Returns whether
+    /// these times have added up to another whole `deadline` of the service.
+    pub(super) fn add_vain_time(&mut self, service: &Bytes, time: Time, deadline: Time) -> bool {
+        let mut is_whole = false;
         self.change(service, |it| {
-            it.count(Some(Code::Timeout), now);
-            it.last_code = Some(Code::Timeout);
-            it.unsuccessful = Some(Streak::extend(it.unsuccessful, now));
+            it.vain_time += time.min(deadline);
+            is_whole = it.vain_time >= deadline;
+            if is_whole {
+                it.vain_time -= deadline;
+            }
         });
+        is_whole
     }
 
     fn change(&mut self, service: &Bytes, change: impl FnOnce(&mut Counts)) {

@@ -67,10 +67,24 @@ impl Asks {
     ) {
         // Without a margin, the deadline is about to end the request, and counts its timeout.
         let ask = self.open.get_mut(&number);
-        if let Some(ask) = ask.filter(|it| it.margin != Margin::NONE) {
-            ask.is_expired = true;
-            self.end(context, number, Err((Code::Timeout, text)));
+        let Some(ask) = ask.filter(|it| it.margin != Margin::NONE) else {
+            return;
+        };
+
+        // It might have succeeded by the deadline. But workers that give up early must not hide a
+        // service that hangs. So it counts as a share of a timeout, by how long it was awaited.
+        let waited = ask.margin.before(ask.until).saturating_sub(ask.since);
+        let deadline = context.rule(&ask.service).deadline;
+        let is_counted = ask.survey.is_none()
+            && self
+                .by_service
+                .add_vain_time(&ask.service, waited, deadline);
+        ask.is_hasty = !is_counted;
+        if is_counted {
+            let service = ask.service.clone();
+            self.count_failure(context, &service, number, context.now);
         }
+        self.end(context, number, Err((Code::Timeout, text)));
     }
 
     pub(in crate::services) fn has_margin(&self, number: RequestSeq) -> bool {

@@ -205,3 +205,33 @@ fn both_sides_say_why_a_task_waits() {
     let expected = Some((Item::Tasks, Reason::Offline, 3));
     assert_eq!(world.oldest().map(state), [expected; 2]);
 }
+
+#[test]
+fn the_timeout_of_a_caller_crosses_an_uplink() {
+    for (from, to) in [(A, HUB), (HUB, A)] {
+        let mut world = World::new(&[1, 1]);
+        let worker = world.dealer(to, "$zmesh.serve s 1");
+        world.pass(1);
+        let requester = world.dealer(from, "s first");
+        let first = world.receive(worker).remove(0);
+        world.send(requester, "$zmesh.timeout 1000");
+        world.send(requester, "s late");
+        world.pass(2);
+
+        world.send(worker, &format!("{} answer", split(&first).0));
+        assert_eq!(world.receive(worker), NOTHING, "from {from}");
+    }
+}
+
+#[test]
+fn an_older_hub_takes_a_serial_consumer_for_a_sticky_one() {
+    for (version, in_flight) in [(4, 1), (3, 2)] {
+        let mut world = World::new(&[1, 1]);
+        world.reconnect_as(version);
+        let member = world.dealer(A, "$zmesh.subscribe t g 5 serial");
+        assert_eq!(world.receive(member), ["$zmesh.subscribed t g"]);
+        world.publish(HUB, "t 1");
+        world.publish(HUB, "t 2");
+        assert_eq!(world.receive(member).len(), in_flight, "{version}");
+    }
+}

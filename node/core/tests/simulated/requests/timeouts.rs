@@ -133,3 +133,26 @@ fn invalid_commands_for_timeouts_get_an_error() {
         assert!(error.contains(&b"bad_request".to_vec()), "{command:?}");
     }
 }
+
+#[test]
+fn requests_that_workers_give_up_count_by_their_share_of_the_deadline() {
+    let mut world = World::new();
+    let (requester, worker) = (world.dealer(world.here), world.dealer(world.there));
+    world.send(worker, &["$zmesh.serve", SERVICE, "1", "deadlines"]);
+    world.send(requester, &["$zmesh.timeout", "1000"]);
+    world.mesh.carry_all();
+
+    // The breaker opens after 20 deadlines of 5 s.
+    for _ in 0..100 {
+        assert_eq!(refusal(&mut world, requester), None);
+        world.mesh.pass(SECOND);
+        let head = first_frames(&mut world, worker).remove(0);
+        world.send(worker, &["$zmesh.expired", head.split(' ').next().unwrap()]);
+        world.mesh.carry_all();
+    }
+    assert!(
+        refusal(&mut world, requester)
+            .unwrap()
+            .contains("try again")
+    );
+}
