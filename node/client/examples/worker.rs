@@ -11,15 +11,17 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut signal = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
     let mut signal = tokio::signal::windows::ctrl_c()?;
-    let stopping = async {
+    let stopping = mesh.clone();
+    tokio::spawn(async move {
         signal.recv().await;
-        mesh.stop_within(Duration::from_secs(20));
-        mesh.close().await
-    };
+        stopping.stop_within(Duration::from_secs(20));
+    });
+
     let working = mesh.work("thumbs", 4, |task| async move {
         println!("{}", str::from_utf8(&task.body[0])?);
         Ok(())
     });
-    tokio::try_join!(working, stopping)?;
-    Ok(())
+    let worked = working.await;
+    mesh.close().await?;
+    Ok(worked?)
 }

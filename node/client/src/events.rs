@@ -17,6 +17,12 @@ pub enum Event {
     Unreachable(Error),
     /// A message of a worker was refused. The worker continues.
     Refused(Error),
+    /// A node has read the registration of a worker, also after a reconnect.
+    #[non_exhaustive]
+    Registered {
+        /// The service, the queue, or the first prefix of the group.
+        name: Vec<u8>,
+    },
     /// Every node knows the group of a worker.
     Joined,
     /// A worker has joined a prefix of its group, also after a reconnect. This needs nodes of
@@ -68,6 +74,9 @@ impl Observer {
             Event::Unreachable(error) => tracing::debug!(%error, "cannot connect"),
             Event::Refused(error) => tracing::warn!(%error, "a worker's message was refused"),
             Event::Stalled(error) => tracing::warn!(%error, "a follower keeps trying"),
+            Event::Registered { name } => {
+                tracing::debug!(name = %name.escape_ascii(), "a worker has registered");
+            }
             Event::Joined => tracing::debug!("every node knows the group"),
             Event::Group { group, is_new, .. } => match is_new {
                 true => tracing::info!(group = %group.escape_ascii(), "began a group"),

@@ -305,12 +305,24 @@ impl Jobs {
         let is_missing = self.current.standing == Standing::Unknown && self.retired.is_empty();
         let is_needed = registration.is_service || registration.is_group && is_missing;
         if (has_room || is_needed) && !self.is_stopping() {
+            let is_first = self.current.standing == Standing::Unknown;
             self.current.standing = Standing::Joined(credit);
             let terms = (credit.to_string(), registration.option(outbox));
             let mut joining = registration.joining.iter();
             if let Some(error) = joining.find_map(|it| outbox.send(&(it, &terms)).err()) {
                 self.handle_error(error, outbox.number());
+            } else if is_first {
+                self.current.registration = Some(outbox.sent());
             }
+        }
+    }
+
+    /// A refusal arrives before the receipt, and stops the worker.
+    fn report_registration(&mut self, outbox: &mut Outbox) {
+        let read = self.current.registration.take_if(|it| outbox.confirm(*it));
+        if read.is_some() && !self.is_stopping() {
+            let name = self.registration.joining[0].at(1).into();
+            self.events.push_back(Event::Registered { name });
         }
     }
 
@@ -424,6 +436,7 @@ impl Protocol for Jobs {
             Standing::Joined(credit) if credit < self.free_credit() => self.join(outbox),
             _ => {}
         }
+        self.report_registration(outbox);
     }
 
     fn has_unsent(&self) -> bool {

@@ -203,10 +203,18 @@ impl<P: Protocol> State<P> {
                  blocking, or the line slow? Give such traffic a client of its own",
                 outbox.node()
             ),
-            (_, Some(outbox)) => format!("{} has not answered within {time:?}", outbox.node()),
+            (_, Some(outbox)) if outbox.is_silent() => {
+                format!("{} has not answered within {time:?}", outbox.node())
+            }
+            (_, Some(outbox)) => format!("no answer through {} within {time:?}", outbox.node()),
             _ => format!("no node has accepted the client within {time:?}: check the nodes"),
         })
     }
+}
+
+/// The error of a link that has ended before its node has read everything.
+pub(crate) fn unconfirmed() -> Error {
+    ErrorKind::NodeLost.because("no node has confirmed the last messages or acks: they may be lost")
 }
 
 /// The connections that have lost messages. Invariant: `reported <= count`.

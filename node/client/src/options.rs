@@ -122,7 +122,7 @@ impl Options {
 
     /// Lets [`Client::publish_unacked`] and each [`Sender`](crate::Sender) keep so many bytes while
     /// no node takes their messages. They then return at once, and fail with `Busy` when the buffer
-    /// is full. By default, they wait for a node.
+    /// is full. A message counts 32 bytes more than its frames. By default, they wait for a node.
     pub fn publish_buffer(mut self, bytes: usize) -> Self {
         self.publish_buffer = bytes;
         self

@@ -71,28 +71,23 @@ impl State<Unacked> {
                 Some(outbox.send(message))
             }
             _ if self.protocol.limit == 0 => None,
-            _ => self.keep(Frames::new(message)),
+            _ => Some(self.keep(Frames::new(message))),
         }
     }
 
-    /// A full buffer only slows the program down while a node reads it.
-    fn keep(&mut self, message: Frames) -> Option<Result<()>> {
-        if let Err(error) = self.check() {
-            return Some(Err(error));
-        }
+    fn keep(&mut self, message: Frames) -> Result<()> {
+        self.check()?;
         let bytes = self.protocol.bytes + memory(&message);
         let limit = self.protocol.limit;
-        if bytes <= limit {
-            self.protocol.bytes = bytes;
-            self.protocol.buffer.push_back(message);
-            return Some(Ok(()));
+        if bytes > limit {
+            return Err(ErrorKind::Busy.because(format!(
+                "the publish buffer of {limit} bytes is full, because no node takes its messages: \
+                 check the nodes, or raise `publish_buffer`"
+            )));
         }
-        self.node().is_none().then(|| {
-            Err(ErrorKind::Busy.because(format!(
-                "no node takes messages, and the publish buffer of {limit} bytes is full: check \
-                 the nodes, or raise `publish_buffer`"
-            )))
-        })
+        self.protocol.bytes = bytes;
+        self.protocol.buffer.push_back(message);
+        Ok(())
     }
 }
 

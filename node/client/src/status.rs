@@ -112,6 +112,7 @@ struct Board {
     reports: BTreeMap<u64, Report>,
     links: u64,
     status: Status,
+    cuts: u64,
     /// The state of the last warning in the log, until the recovery.
     warned: Option<State>,
     restart: Restart,
@@ -142,6 +143,7 @@ impl Health {
             reports: BTreeMap::new(),
             links: 0,
             status: Status::new(State::Disconnected, "no node has accepted the client yet"),
+            cuts: 0,
             warned: None,
             restart: Restart::None,
             restarted_at: None,
@@ -153,6 +155,15 @@ impl Health {
 
     pub(crate) fn status(&self) -> Status {
         self.lock().status.clone()
+    }
+
+    /// How often the state has become [`State::Unreachable`].
+    pub(crate) fn cuts(&self) -> u64 {
+        self.lock().cuts
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.lock().status.state == State::Unreachable
     }
 
     /// Returns the number under which a new link reports.
@@ -238,6 +249,7 @@ impl Board {
             return;
         }
         if status.state != self.status.state {
+            self.cuts += u64::from(status.state == State::Unreachable);
             self.untold.push_back(News::Event(status.clone()));
         }
         self.status = status;

@@ -239,7 +239,8 @@ impl Subscription {
     /// Every node knows the subscription.
     fn note_ready(&mut self) {
         let was_ready = std::mem::replace(&mut self.is_ready, true);
-        if self.is_from_working_connection()
+        if matches!(self.kind, Kind::Subscriber | Kind::Member)
+            && self.is_from_working_connection()
             && let Some(since) = self.gaps.end()
             && was_ready
         {

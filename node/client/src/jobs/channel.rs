@@ -25,6 +25,8 @@ pub(super) struct Channel {
     /// The number of the connection, or 0 before it opens.
     pub(super) connection: u64,
     pub(super) standing: Standing,
+    /// The number of its first registration, until the node has read that.
+    pub(super) registration: Option<u64>,
     /// How many of its jobs wait or run.
     pub(super) open: usize,
     pub(super) outcomes: Outcomes,

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::deadlines::has_passed;
 use super::{Affinity, EXPIRED, Job, Jobs, unmarked};
-use crate::link::{Link, Protocol, State};
-use crate::{Frames, Result};
+use crate::link::{Link, Protocol, State, unconfirmed};
+use crate::{ErrorKind, Frames, Result};
 
 /// How long a worker that ends looks for a node that takes its outcomes.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,7 +66,12 @@ impl Link<Jobs> {
             are_outcomes_at_risk(&mut state).then(|| state.losses.count())
         };
         self.stop();
-        self.flush(FLUSH_TIMEOUT).await?;
+        if let Err(error) = self.flush(FLUSH_TIMEOUT).await {
+            return Err(match error.kind() {
+                ErrorKind::Closed => unconfirmed(),
+                _ => error,
+            });
+        }
         earlier_losses.map_or(Ok(()), |it| self.lock().losses.report(it))
     }
 

@@ -19,7 +19,9 @@ use super::inbox::Inbox;
 use super::open::Connection;
 use super::outbox::SILENT_TICKS;
 use super::reporter::Reporter;
-use super::{Dialer, Loss, Notice, Outbox, Phase, Protocol, Shared, State, TICKS_PER_SECOND};
+use super::{
+    Dialer, Loss, Notice, Outbox, Phase, Protocol, Shared, State, TICKS_PER_SECOND, unconfirmed,
+};
 use crate::{Error, ErrorKind, Event};
 
 /// How long the last messages of a connection or a link may take.
@@ -365,8 +367,7 @@ impl<P: Protocol> Drop for Driver<P> {
         (state.outbox, state.retired) = (None, Vec::new());
         let is_cut_off = P::LINGERS && (state.is_in_doubt || state.protocol.has_unsent());
         if is_cut_off {
-            let text = "no node has confirmed the last messages or acks: they may be lost";
-            state.losses.add(ErrorKind::NodeLost.because(text));
+            state.losses.add(unconfirmed());
             state.is_in_doubt = !P::REPORTS_LOSS;
         }
         if (is_cut_off || P::REPORTS_LOSS)

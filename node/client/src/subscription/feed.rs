@@ -92,8 +92,8 @@ impl Feed {
         }
     }
 
-    fn has_gap(&self) -> bool {
-        (self.coverage.as_ref()).is_some_and(|(coverage, _)| coverage.has_gap())
+    fn awaits_confirmation(&self) -> bool {
+        (self.coverage.as_ref()).is_some_and(|(coverage, _)| coverage.awaits_confirmation())
     }
 
     pub(super) fn pop(&mut self) -> Option<Item> {
@@ -195,7 +195,7 @@ impl Protocol for Feed {
             // A full queue can drop the notice.
             self.told.remove(&outbox.number());
             self.take_leave(outbox);
-        } else if !self.is_draining && self.items.is_empty() && self.has_gap() {
+        } else if !self.is_draining && self.items.is_empty() && self.awaits_confirmation() {
             // It can also drop `$zmesh.ready`, and a node that was only silent sends none.
             let request = [false, true].map(|it| subscription(READY, it));
             let _ = request.iter().try_for_each(|it| outbox.send(it));

@@ -10,36 +10,62 @@ use crate::Event;
 use crate::link::Nodes;
 
 /// Which connections of a subscription work. Its links share this with its reader.
-#[derive(Debug, Default)]
-pub(super) struct Coverage(Mutex<Connections>);
+#[derive(Debug)]
+pub(super) struct Coverage {
+    connections: Mutex<Connections>,
+    nodes: Arc<Nodes>,
+}
 
 #[derive(Debug, Default)]
 struct Connections {
     /// The position of the link, and the number of its connection.
     working: BTreeSet<(usize, u64)>,
-    /// How often the last of them has stopped working.
+    /// How often the last of them has stopped working, or their nodes were cut off from the mesh.
     interruptions: u64,
+    /// The cuts of the client that are counted.
+    cuts: u64,
     /// The begin of the gap that is not reported yet.
     gap_since: Option<Instant>,
 }
 
+impl Connections {
+    fn interrupt(&mut self) {
+        self.interruptions += 1;
+        self.gap_since.get_or_insert_with(Instant::now);
+    }
+}
+
 impl Coverage {
+    pub(super) fn new(nodes: &Arc<Nodes>) -> Self {
+        let connections = Mutex::new(Connections {
+            cuts: nodes.health.cuts(),
+            ..Connections::default()
+        });
+        let nodes = Arc::clone(nodes);
+        Self { connections, nodes }
+    }
+
     pub(super) fn note(&self, link: usize, connection: u64, works: bool) {
         let mut all = self.lock();
         if works {
             all.working.insert((link, connection));
         } else if all.working.remove(&(link, connection)) && all.working.is_empty() {
-            all.interruptions += 1;
-            all.gap_since.get_or_insert_with(Instant::now);
+            all.interrupt();
         }
     }
 
-    pub(super) fn has_gap(&self) -> bool {
-        self.lock().gap_since.is_some()
+    /// Whether a gap waits for a new confirmation.
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.lock().gap_since.is_some() && !self.nodes.health.is_cut_off()
     }
 
     fn lock(&self) -> MutexGuard<'_, Connections> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut all = (self.connections.lock()).unwrap_or_else(PoisonError::into_inner);
+        let cuts = self.nodes.health.cuts();
+        if std::mem::replace(&mut all.cuts, cuts) != cuts {
+            all.interrupt();
+        }
+        all
     }
 }
 
@@ -48,17 +74,15 @@ impl Coverage {
 #[derive(Debug)]
 pub(super) struct Gaps {
     coverage: Arc<Coverage>,
-    nodes: Arc<Nodes>,
     /// The interruptions that the reader knows of.
     interruptions: u64,
     count: u64,
 }
 
 impl Gaps {
-    pub(super) fn new(coverage: Arc<Coverage>, nodes: Arc<Nodes>) -> Self {
+    pub(super) fn new(coverage: Arc<Coverage>) -> Self {
         Self {
             coverage,
-            nodes,
             interruptions: 0,
             count: 0,
         }
@@ -81,20 +105,22 @@ impl Gaps {
 
     /// Every node knows the subscription. Returns when the gap before that began, if there was one.
     pub(super) fn end(&self) -> Option<Instant> {
+        let is_cut_off = self.coverage.nodes.health.is_cut_off();
         let mut all = self.coverage.lock();
-        let is_confirmed = all.interruptions == self.interruptions;
+        let is_confirmed = all.interruptions == self.interruptions && !is_cut_off;
         all.gap_since.take_if(|_| is_confirmed)
     }
 
     pub(super) fn report(&mut self, since: Instant, prefixes: &[Vec<u8>]) {
         self.count += 1;
-        if !self.nodes.health.has_restarted_since(since) {
+        let nodes = &self.coverage.nodes;
+        if !nodes.health.has_restarted_since(since) {
             let prefixes = Vec::from_iter(prefixes.iter().map(|it| printable(it)));
             let text = "a subscription was interrupted, and may have missed messages";
             tracing::warn!(?prefixes, "{text}");
         }
         for prefix in prefixes.iter().cloned() {
-            self.nodes.observer.tell(Event::Gap { prefix });
+            nodes.observer.tell(Event::Gap { prefix });
         }
     }
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::feed::Feed;
-use super::gaps::Gaps;
+use super::gaps::{Coverage, Gaps};
 use super::terms::Terms;
 use super::{
     CURRENT, DENIED, DROPPED, Kind, MAX_PREFIX_BYTES, READY, SYSTEM, Subscription, TERM, Watcher,
 };
+use crate::client::Lane;
 use crate::link::{Dialer, Link};
 use crate::{Client, ErrorKind, Frames, Result};
 
@@ -38,6 +39,8 @@ impl Client {
             return Err(ErrorKind::BadRequest.because(text));
         }
         let prefixes = Vec::from_iter(prefixes.iter().map(Vec::as_slice));
+        // Only its notices tell of a node that is cut off from the mesh.
+        self.session.lane(Lane::Calls);
         self.subscribe_as(Kind::Subscriber, &prefixes).await
     }
 
@@ -120,7 +123,7 @@ impl Client {
         links: Vec<(Dialer, Feed)>,
         prefixes: &[&[u8]],
     ) -> Subscription {
-        let coverage = Arc::default();
+        let coverage = Arc::new(Coverage::new(&self.session.nodes));
         // A watcher repairs its gaps, and a raw subscription has no confirmation to end one.
         let reports_gaps = matches!(kind, Kind::Subscriber | Kind::Member);
         let open = |(position, (dialer, feed)): (usize, (Dialer, Feed))| match reports_gaps {
@@ -128,7 +131,7 @@ impl Client {
             false => Link::open(dialer, feed),
         };
         let terms = Terms::new(links.into_iter().enumerate().map(open));
-        let gaps = Gaps::new(coverage, Arc::clone(&self.session.nodes));
+        let gaps = Gaps::new(coverage);
         Subscription::new(kind, terms, gaps, prefixes, self.session.new_id())
     }
 

@@ -3,6 +3,7 @@
 mod api;
 mod deadlines;
 mod endings;
+mod events;
 mod following;
 mod full_queues;
 mod moves;
