@@ -186,8 +186,10 @@ impl Member {
     /// Joins the groups, or repeats its credit.
     fn join(&mut self, node: &mut Node<'_, '_>) {
         self.is_in = true;
+        // At the end, a round trip for each message would take too long for the backlog.
+        let is_serial = self.plan.is_serial && !self.quiet;
         for share in &self.shares {
-            node.join_group(*share, self.credit, self.plan.is_serial);
+            node.join_group(*share, self.credit, is_serial);
         }
     }
 
