@@ -77,6 +77,23 @@ def only_an_interrupted_subscription_reports_a_gap(stage: Stage) -> None:
     assert not unbroken.texts("gap")
 
 
+@scenario(nodes=3, **LIBRARIES)
+def a_subscription_reports_a_gap_after_its_only_node_has_hung(stage: Stage) -> None:
+    own, prefixes = stage.nodes[0], [stage.name(suffix=it) for it in "ab"]
+    client = stage.client(own)
+    events, subscription = client.start("events"), client.start("subscribe", ",".join(prefixes))
+    subscription.expect("ready")
+    wait_for_state(client, "ready")
+    # The system keeps the connections of a paused node open.
+    stage.together(own.process.pause)
+    wait_for_state(client, "disconnected")
+    assert not events.texts("gap")
+    stage.together(own.process.resume)
+    assert sorted(events.expect("gap", 2)[:2]) == prefixes
+    stage.peer().publish(prefixes[1], "after")
+    assert subscription.expect("message") == ["after"]
+
+
 @scenario(nodes=2, **LIBRARIES)
 def a_buffer_keeps_unacked_messages_while_the_node_is_away(stage: Stage) -> None:
     own, topic = stage.nodes[0], stage.name()

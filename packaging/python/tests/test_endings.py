@@ -6,6 +6,7 @@ import sys
 import textwrap
 from collections.abc import Iterator
 from contextlib import closing
+from unittest.mock import patch
 
 import pytest
 from conftest import TIMEOUT, Mesh, Program, in_thread, until
@@ -13,6 +14,7 @@ from fakes import FakeNode
 from lab import LocalNode
 
 import pyzmesh
+from pyzmesh.workers import Worker
 
 PRELUDE = """
 import asyncio, sys, threading, time, pyzmesh
@@ -127,6 +129,24 @@ def test_sigterm_ends_a_blocked_handler_after_the_grace_period(mesh: Mesh) -> No
     assert "grace period" in worker.line()
     assert worker.process.wait(TIMEOUT) == 0
     assert reason_of_task(mesh, node) == "its worker went"
+
+
+def test_a_worker_with_unsent_acks_does_not_spin_after_its_grace_period(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyzmesh.workers.FLUSH_SECONDS", 1)
+    monkeypatch.setattr("pyzmesh.queue_workers.RESEND_SECONDS", TIMEOUT)
+    with pyzmesh.Client(node.address) as client:
+        worker = in_thread(client.work, "jobs", print)
+        node.expect("work")
+        node.send("17", "")
+        node.expect("done")
+        node.close()
+        until(lambda: client.status.state == "disconnected")
+        with patch.object(Worker, "_tick", autospec=True, side_effect=Worker._tick) as tick:
+            client.stop(grace=0)
+            worker.join(TIMEOUT)
+    assert not worker.is_alive() and tick.call_count < 50
 
 
 def test_a_job_that_the_end_of_its_loop_cancels_has_not_failed(mesh: Mesh) -> None:

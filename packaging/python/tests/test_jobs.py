@@ -126,6 +126,25 @@ def test_a_sticky_consumer_keeps_a_topic_in_order_at_a_node_without_serial() -> 
         assert [expect(node, b"$zmesh.done")[2] for _ in range(2)] == [b"1", b"2"]
 
 
+def test_a_sticky_handler_that_hangs_beyond_its_time_limit_loses_its_topic() -> None:
+    gate = threading.Event()
+
+    def handle(task: pyzmesh.Task) -> None:
+        if task.body[1] == b"hang":
+            gate.wait(2 * TIMEOUT)
+
+    with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
+        in_thread(client.work, "", handle, 4, group="billing", sticky=True)
+        worker = expect(node, b"$zmesh.subscribe")[0]
+        for message in [(b"1", b"a", b"hang"), (b"2", b"a", b"")]:
+            node.send_multipart([worker, *message])
+        assert expect(node, b"$zmesh.working")[2] == b"1"
+        node.send_multipart([worker, b"$zmesh.error", b"time_limit", b"too long", b"1"])
+        assert expect(node, b"$zmesh.done")[2] == b"2"
+        gate.set()
+        assert expect(node, b"$zmesh.failed")[2] == b"1"
+
+
 def test_the_log_names_the_task_of_a_failed_handler(caplog: pytest.LogCaptureFixture) -> None:
     with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
         in_thread(client.work, "jobs", lambda _: 1 / 0)

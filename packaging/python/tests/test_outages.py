@@ -1,6 +1,8 @@
 """The status, the gaps and the publish buffer of a client whose node is away."""
 
+import asyncio
 import queue
+import signal
 import threading
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -10,6 +12,7 @@ from conftest import TIMEOUT, until
 from fakes import FakeNode
 
 import pyzmesh
+from pyzmesh.status import ClientState, Health
 from pyzmesh.testing import Mesh
 
 
@@ -61,6 +64,17 @@ def test_a_refused_key_is_a_state() -> None:
         assert "server_key" in client.status.reason
 
 
+def test_the_status_is_the_best_state_of_the_connections() -> None:
+    async def main() -> None:
+        health, reports = Health(None, lambda: None), []
+        for state in ["refused", "disconnected", "unreachable", "leaving", "ready"]:
+            reports.append(health.new_report())
+            reports[-1].status = pyzmesh.Status(ClientState(state), "")
+            assert health.status().state == state
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize("group", [None, "billing"])
 def test_a_blocking_subscription_counts_its_gaps_and_tells_its_reader(
     lone: Mesh, group: str | None
@@ -81,6 +95,46 @@ def test_a_blocking_subscription_counts_its_gaps_and_tells_its_reader(
         client.publish("b.1")
         assert messages.receive(TIMEOUT) == [b"b.1"]
     assert gaps == [(it, threading.main_thread()) for it in [b"a.", b"b."] * 2]
+
+
+def test_each_pause_of_the_only_node_is_one_gap(lone: Mesh) -> None:
+    async def main() -> None:
+        gaps: asyncio.Queue[bytes] = asyncio.Queue()
+        async with lone.async_client(on_gap=gaps.put_nowait) as client:
+            await client.connect()
+            messages = await client.subscribe(["a.", "b."])
+            for count in [1, 2]:
+                message = asyncio.create_task(messages.receive())
+                lone.nodes[0].process.send_signal(signal.SIGSTOP)
+                await asyncio.to_thread(until, lambda: client.status.state == "disconnected")
+                assert gaps.empty()
+                lone.nodes[0].process.send_signal(signal.SIGCONT)
+                for prefix in [b"a.", b"b."]:
+                    assert await asyncio.wait_for(gaps.get(), TIMEOUT) == prefix
+                await client.publish("b.1")
+                assert await message == [b"b.1"] and messages.gaps == count
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_there_before", [True, False])
+def test_a_gap_ends_when_an_unreachable_node_has_recovered(is_there_before: bool) -> None:
+    def count_gaps() -> int:
+        with suppress(pyzmesh.Timeout):
+            raise AssertionError(messages.receive(0))
+        return messages.gaps
+
+    with Mesh(2, "--min-copies=2") as mesh, mesh.client(nodes=mesh.nodes[0].address) as client:
+        until(lambda: client.status.ready)
+        if is_there_before:
+            messages = client.subscribe("news")
+        mesh.nodes[1].kill()
+        until(lambda: client.status.state == "unreachable")
+        if not is_there_before:
+            messages = client.subscribe("news")
+        assert count_gaps() == 0
+        mesh.nodes[1].restart()
+        until(count_gaps)
 
 
 def test_a_buffer_empties_without_further_calls() -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import logging
+import math
 import time
 import uuid
 from collections.abc import Callable
@@ -14,11 +15,17 @@ from . import sockets
 from .frames import readable
 from .loops import announce
 from .sockets import Socket
-from .status import Health
+from .status import ClientState, Health
 
 log = logging.getLogger("pyzmesh")
 
 GapHandler = Callable[[bytes], object]
+
+# How often a reader looks for the end of an outage.
+CHECK_SECONDS = 0.1
+# Unread confirmations can be older than the end of an outage, so a reader catches up first. One
+# that is always behind does so only for this long.
+CATCH_UP_SECONDS = 1.0
 
 
 class Connections:
@@ -62,25 +69,66 @@ class Connections:
 
 
 class Gaps:
-    """A gap ends when the nodes have confirmed all prefixes again."""
+    """A gap begins with the loss of all connections, or with an outage in the client's status.
+
+    It ends when the outage is over, and the nodes have confirmed all prefixes again. The status
+    also shows a silent node, which the socket of a subscription cannot notice without heartbeats.
+    """
 
     def __init__(self, prefixes: list[bytes], health: Health, on_gap: GapHandler | None) -> None:
+        # Whether a gap waits for the end of an outage.
+        self.is_held = False
         self._prefixes, self._health, self._on_gap = prefixes, health, on_gap
         self._loop = asyncio.get_running_loop()
         self._confirmed: set[bytes] = set()
         self._missing: set[bytes] = set()
         self._complete_at = time.monotonic()
+        self._check_at, self._release_at = 0.0, math.inf
 
-    def confirm(self, prefix: bytes, connections: Connections | None) -> bool:
-        """Returns whether a gap has ended. With one node, only a new connection confirms again."""
-        is_repeated = prefix in self._confirmed and prefix not in self._missing
+    @property
+    def is_unconfirmed(self) -> bool:
+        """Whether a gap waits only for confirmations."""
+        return bool(self._missing) and not self.is_held
+
+    def note_outage(self) -> None:
+        """Any thread can call it."""
+        if self._confirmed and not self.is_held:
+            self.is_held = True
+            self.forget_confirmations()
+
+    def forget_confirmations(self) -> None:
+        self._missing = self._confirmed.copy()
+
+    def release(self, has_caught_up: Callable[[], bool]) -> bool:
+        """Returns whether the outage is over, so that the gap is no longer held."""
+        now = time.monotonic()
+        if now < self._check_at:
+            return False
+        self._check_at = now + CHECK_SECONDS
+        # In this order, an outage that another thread notes meanwhile is not missed.
+        self.is_held = False
+        if self._health.has_outage():
+            self.is_held, self._release_at = True, math.inf
+            return False
+        self._release_at = min(self._release_at, now + CATCH_UP_SECONDS)
+        if now < self._release_at and not has_caught_up():
+            self.is_held = True
+            return False
+        self._release_at = math.inf
+        return True
+
+    def confirm(self, prefix: bytes, connections: Connections | None, is_answer: bool) -> bool:
+        """Returns whether a gap has ended. With one node, only a new connection repeats unasked."""
+        is_repeated = prefix in self._confirmed and prefix not in self._missing and not is_answer
         if connections.have_returned() if connections else is_repeated:
-            self._missing = self._confirmed.copy()
-        self._confirmed.add(prefix)
+            self.forget_confirmations()
+        if prefix not in self._confirmed:
+            self._confirmed.add(prefix)
+            self.is_held |= self._health.status().state is ClientState.UNREACHABLE
         if prefix not in self._missing:
             return False
         self._missing.remove(prefix)
-        return not self._missing
+        return not self._missing and not self.is_held
 
     def report(self) -> None:
         """Runs in the reader's thread, so that a blocking program can reload before it reads on."""

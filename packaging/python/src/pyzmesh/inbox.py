@@ -6,16 +6,16 @@ import os
 import threading
 import time
 import uuid
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
 
 import zmq
 
-from . import errors, sockets
+from . import sockets
 from .connection import close_monitored
 from .errors import Denied, Error
-from .frames import ERROR, SUBSCRIBED, Frames
-from .gaps import Connections, Gaps
+from .frames import Frames
+from .gaps import CHECK_SECONDS, Connections, Gaps
 from .link import log
 from .loops import BATCH
 from .nodes import Nodes
@@ -90,7 +90,9 @@ class Inbox:
     @property
     def patience(self) -> float:
         """A reader that waits calls `take` at least this often, in seconds."""
-        is_polled = self._is_polled or self._should_drain
+        if self._gaps and self._gaps.is_held:
+            return min(self._reader.patience, CHECK_SECONDS)
+        is_polled = self._is_polled or self._should_drain or self._is_unconfirmed()
         return min(self._reader.patience, REPEAT_SECONDS if is_polled else math.inf)
 
     def read_ahead(self) -> bool:
@@ -136,10 +138,29 @@ class Inbox:
             finally:
                 self._lock.release()
 
-    def _confirm(self, prefix: bytes) -> None:
-        if self._gaps and self._gaps.confirm(prefix, self._connections) and self.is_ready:
+    def note_outage(self) -> None:
+        if self._gaps:
+            self._gaps.note_outage()
+
+    def _confirm(self, prefix: bytes, is_answer: bool = False) -> None:
+        if self._gaps and self._gaps.confirm(prefix, self._connections, is_answer):
+            self._count_gap()
+
+    def _count_gap(self) -> None:
+        if self.is_ready:
             self.gaps += 1
             self._unreported_gaps += 1
+
+    def _is_unconfirmed(self) -> bool:
+        return self._gaps is not None and self._gaps.is_unconfirmed
+
+    def _follow_outage(self, gaps: Gaps) -> None:
+        if self._is_draining:
+            # No confirmation will follow.
+            gaps.is_held = False
+            self._count_gap()
+        elif gaps.release(self._reader.is_empty):
+            self._handle_recovery(gaps)
 
     def _report_gaps(self) -> None:
         """The program's function runs without the lock."""
@@ -175,6 +196,8 @@ class Inbox:
         if self._should_drain:
             self._begin_drain()
         while not self.is_closed:
+            if self._gaps and self._gaps.is_held:
+                self._follow_outage(self._gaps)
             if not (message := self._reader.read()):
                 if not self._handle_idle():
                     return None
@@ -188,7 +211,8 @@ class Inbox:
 
     def _handle_idle(self) -> bool:
         """Returns whether it has used the socket, which can consume the signal of a message."""
-        if self._reader.patience < math.inf or not (self._is_polled or self._is_draining):
+        is_polled = self._is_polled or self._is_draining or self._is_unconfirmed()
+        if self._reader.patience < math.inf or not is_polled:
             return False
         now = time.monotonic()
         if self._is_draining:
@@ -206,6 +230,10 @@ class Inbox:
 
     def _handle_notice(self, message: Frames) -> Frames | None:
         """Returns what the program gets instead."""
+        raise NotImplementedError
+
+    def _handle_recovery(self, gaps: Gaps) -> None:
+        """An outage has ended."""
         raise NotImplementedError
 
     def _repeat(self) -> None:
@@ -237,7 +265,7 @@ class Subscriber(Inbox):
         gaps: Gaps | None,
         *marks: bytes,
     ) -> None:
-        self._prefixes = _widest(prefixes)
+        self._prefixes = widest(prefixes)
         self._known = frozenset(self._prefixes)
         self._name = NAME + name if name else None
         # The prefixes, or their permitted parts, until they are ready.
@@ -246,6 +274,9 @@ class Subscriber(Inbox):
         self._parts: dict[bytes, set[bytes]] = {}
         self._end: bytes | None = None
         self._confirmations, self._is_drained = 0, False
+        # How often it has asked for confirmations, the answers by prefix, and their connection.
+        self._asks, self._answers = 0, Counter[bytes]()
+        self._confirmer: object = None
         reader, per_name = (TermReader, ADDRESSES_PER_NAME) if name else (Reader, 1)
         super().__init__(nodes, zmq.XSUB, reader, per_name, gaps)
         named = [self._name, TERM] if self._name else []
@@ -270,17 +301,26 @@ class Subscriber(Inbox):
         if own is None or prefix == self._end:
             return
         self._permitted = prefix
+        is_answer = self._count_answer(prefix)
         has_no_marks = isinstance(self._reader, TermReader) and not self._reader.has_marks
-        if has_no_marks and own == self._prefixes[0]:
+        if has_no_marks and own == self._prefixes[0] and not is_answer:
             self._confirmations += 1
             if self._confirmations >= REPLACEMENTS:
                 self._targets.per_name = 1
         parts = self._parts.get(own, set())
         parts.discard(prefix)
         if prefix == own or not parts:
-            self._confirm(own)
+            self._confirm(own, is_answer)
         self._awaited -= {prefix, own}
         self.is_ready |= not self._awaited
+
+    def _count_answer(self, prefix: bytes) -> bool:
+        """Returns whether a confirmation was asked for, and so is no sign of a new connection."""
+        source = self._reader.source
+        former, self._confirmer = self._confirmer, source.identity if source else None
+        is_answer = former == self._confirmer and self._answers[prefix] < self._asks
+        self._answers[prefix] += is_answer
+        return is_answer
 
     def _own_prefix(self, part: bytes) -> bytes | None:
         """The subscribed prefix that a confirmed one is, or is a permitted part of."""
@@ -296,11 +336,25 @@ class Subscriber(Inbox):
             text = f"this client may not subscribe to {prefix.decode(errors='replace')}"
             raise (NameDenied if prefix == self._name else Denied)(f"{text}: add it to its rule")
 
+    def _handle_recovery(self, gaps: Gaps) -> None:
+        gaps.forget_confirmations()
+        # See `_begin_drain`.
+        self._reader.read_ahead(BUFFERED_BYTES)
+        self._ask_for_confirmations()
+
+    def _ask_for_confirmations(self) -> None:
+        self._asks += 1
+        self._send(CANCEL, READY)
+        self._send(SUBSCRIBE, READY)
+        self._repeat_at = time.monotonic() + REPEAT_SECONDS
+
     def _repeat(self) -> None:
         # A full queue can drop the notice.
         if self._end:
             self._send(CANCEL, self._end)
             self._send(SUBSCRIBE, self._end)
+        elif self._is_unconfirmed():
+            self._ask_for_confirmations()
 
     def _leave(self) -> None:
         for prefix in self._prefixes:
@@ -362,71 +416,13 @@ class WatchingSubscriber(Subscriber):
         return message[0] == CURRENT and self._reconciler.handle_mark(message[-1])
 
 
-class Member(Inbox):
-    """A member of a group without a credit. It joins repeatedly, as it may have reconnected.
-
-    With `immediate`, libzmq would drop the unread messages of a node that closes.
-    """
-
-    def __init__(self, nodes: Nodes, prefixes: list[bytes], group: bytes, gaps: Gaps) -> None:
-        self._prefixes, self._group = _widest(prefixes), group
-        self._awaited = set(self._prefixes)
-        self._has_old_node, self._is_notice_due = False, True
-        super().__init__(nodes, zmq.DEALER, Reader, ADDRESSES_PER_NAME, gaps)
-        self._connect()
-
-    def _handle_notice(self, message: Frames) -> Frames | None:
-        if message[0] == SUBSCRIBED:
-            self._confirm(message[1])
-            self._awaited.discard(message[1])
-            self.is_ready, self._is_notice_due = not self._awaited, True
-            if message[3:]:
-                self.is_new_group = self.is_new_group or message[3] == b"new"
-        elif message[0] == ERROR and b"is not a command" in message[2]:
-            self._has_old_node = self._is_draining
-        elif message[0] == ERROR and message[1] != b"busy" and not self._is_draining:
-            raise errors.from_frames(message[1], message[2])
-        return None
-
-    def _repeat(self) -> None:
-        """Only an idle member writes: see `_begin_drain`."""
-        if self._is_draining:
-            return
-        if self._is_notice_due:
-            # The node then sends no PINGs, whose answers would be writes, too.
-            self._tell_nodes(b"$zmesh.notices")
-            self._is_notice_due = False
-        for prefix in self._prefixes:
-            self._tell_nodes(b"$zmesh.subscribe", prefix, self._group)
-
-    def _leave(self) -> None:
-        for prefix in self._prefixes:
-            self._tell_nodes(b"$zmesh.unsubscribe", prefix, self._group)
-
-    def _ask_for_end(self) -> None:
-        self._tell_nodes(b"$zmesh.sync", b"drain")
-
-    def _drain_seconds(self) -> float:
-        synced = self._reader.synced
-        if len(synced) >= len(self._targets):
-            return 0.0
-        # Others may be down. A node of 0.2.0 cannot confirm, but sends its last messages at once.
-        is_awaited = any(it.key not in synced for it in self._reader.sources())
-        return DRAIN_SECONDS if is_awaited and not self._has_old_node else REPEAT_SECONDS
-
-    def _tell_nodes(self, *message: bytes) -> None:
-        """The socket uses its connections in turn, and keeps messages for those that are down."""
-        for _ in range(len(self._targets)):
-            sockets.send(self._socket, list(message))
-
-
-def _widest(prefixes: list[bytes]) -> list[bytes]:
+def widest(prefixes: list[bytes]) -> list[bytes]:
     """Omits the prefixes that others include, whose last values or tasks would arrive twice."""
-    widest: list[bytes] = []
+    kept: list[bytes] = []
     # Only a prefix that begins like the system topics matches them.
     for is_system in (False, True):
         wider = None
         for prefix in sorted(it for it in prefixes if it.startswith(SYSTEM) is is_system):
             if wider is None or not prefix.startswith(wider):
-                widest.append(wider := prefix)
-    return widest
+                kept.append(wider := prefix)
+    return kept

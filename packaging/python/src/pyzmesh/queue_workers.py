@@ -24,6 +24,9 @@ Sent = tuple[float, Channel, Frames]
 # A node that dies takes its last acks with it. They are sent again to the next one.
 RESEND_SECONDS = 10.0
 EXTRA_RESENDS = 100
+# How long a sticky handler keeps its topic after its time limit. It may never return, and the
+# messages behind it would become dead letters without having run.
+RELEASE_SECONDS = 0.5
 DONE, FAILED, REJECT, RETRY = b"$zmesh.done", b"$zmesh.failed", b"$zmesh.reject", b"$zmesh.retry"
 SUBSCRIBE, UNSUBSCRIBE = b"$zmesh.subscribe", b"$zmesh.unsubscribe"
 
@@ -103,6 +106,9 @@ class QueueWorker(Worker):
             "task %s of %r has exceeded its time limit", plain.decode(), readable(self._name)
         )
         del self._held[plain]
+        self._interrupt(job)
+
+    def _interrupt(self, job: Job) -> None:
         job.interrupt()
 
     def _abort(self) -> None:
@@ -225,14 +231,20 @@ class StickyWorker(GroupWorker):
                 await turn
             await super()._do(id, job, task)
         finally:
-            del line[job]
-            if not line:
-                del self._lines[topic]
-            elif following := next(iter(line.values())):
-                wake(following)
+            self._release(topic, job)
 
-    def _has_jobs(self) -> bool:
-        """A handler beyond its time limit may never return, and holds its topic up."""
-        lines = (it for it in self._lines.values() if next(iter(it)).is_expired)
-        stuck = {job for line in lines for job in line}
-        return not all(it in stuck for it in self._running.values())
+    def _interrupt(self, job: Job) -> None:
+        super()._interrupt(job)
+        for topic, line in self._lines.items():
+            if job in line:
+                self.loop.call_later(RELEASE_SECONDS, self._release, topic, job)
+
+    def _release(self, topic: bytes, job: Job) -> None:
+        line = self._lines.get(topic, {})
+        if job not in line:
+            return
+        del line[job]
+        if not line:
+            del self._lines[topic]
+        elif following := next(iter(line.values())):
+            wake(following)

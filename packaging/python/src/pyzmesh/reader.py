@@ -46,6 +46,8 @@ class Source:
         self.key = _key(frame)
         self.host = _property(frame, "Peer-Address")
         self._inode = _inode(self.key[0])
+        # Where the system has inodes for sockets, this differs after each reconnect.
+        self.identity = self.key, self._inode
 
     def is_open(self) -> bool | None:
         """`None` if the system does not tell. libzmq closes a connection after its last message.
@@ -65,6 +67,8 @@ class Reader:
         self.patience = math.inf
         # The connections that have answered `$zmesh.sync`.
         self.synced: set[tuple[int, str]] = set()
+        # The connection of the last notice.
+        self.source: Source | None = None
         self._socket = socket
         self._ahead: deque[Frames] = deque()
         self._is_merging = False
@@ -95,7 +99,7 @@ class Reader:
         return [it for it in self._sources.values() if it.is_open() is not False]
 
     def _handle_notice(self, message: Frames) -> Frames | None:
-        source = Source(self._frame)
+        self.source = source = Source(self._frame)
         self._sources = {it.key: it for it in [*self.sources()[-MAX_SOURCES:], source]}
         if message[0] == SYNCED:
             self.synced.add(source.key)

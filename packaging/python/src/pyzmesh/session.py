@@ -46,11 +46,11 @@ class Session:
         self.publisher = (
             BufferedPublisher(nodes, publish_buffer) if publish_buffer else Publisher(nodes)
         )
-        self.health = Health(on_status)
         self._nodes = nodes
         self._on_state = functools.partial(announce, on_state) if on_state else None
         self._by_loop: ByLoop = {}
         self._watches: set[weakref.ref[Watch]] = set()
+        self.health = Health(on_status, functools.partial(_note_outage, self._watches))
         self._workers: set[Worker] = set()
         self._is_stop_due = False
         when_dropped(self, functools.partial(_release, self._by_loop, self.publisher))
@@ -192,6 +192,12 @@ def closing_after(exception: object) -> Iterator[None]:
 
 def _alive(by_loop: ByLoop) -> list[Requests]:
     return list(dict.fromkeys(it for known in by_loop.copy().values() if (it := known())))
+
+
+def _note_outage(watches: set[weakref.ref[Watch]]) -> None:
+    for known in watches.copy():
+        if watch := known():
+            watch.note_outage()
 
 
 def _release(by_loop: ByLoop, publisher: Publisher) -> None:

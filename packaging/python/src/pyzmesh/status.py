@@ -27,10 +27,10 @@ class ClientState(str, enum.Enum):
     LEAVING = "leaving"
     # Its node can ack nothing, and no other is ready.
     UNREACHABLE = "unreachable"
-    # The nodes refuse the client's keys.
-    REFUSED = "refused"
     # No node answers, or the client has not connected yet. Operations wait.
     DISCONNECTED = "disconnected"
+    # The nodes refuse the client's keys.
+    REFUSED = "refused"
     CLOSED = "closed"
 
     def __str__(self) -> str:
@@ -54,6 +54,8 @@ StatusHandler = Callable[[Status], object]
 NOT_CONNECTED = Status(ClientState.DISCONNECTED, "the client has not connected yet")
 CLOSED = Status(ClientState.CLOSED, "the client is closed")
 RANKS = {state: rank for rank, state in enumerate(ClientState)}
+# In these states, subscriptions can miss messages, even if their connections survive.
+OUTAGES = (ClientState.UNREACHABLE, ClientState.DISCONNECTED)
 
 
 class Report:
@@ -69,8 +71,8 @@ class Report:
 class Health:
     """Combines the reports of a client's links, which can be in several threads."""
 
-    def __init__(self, on_status: StatusHandler | None) -> None:
-        self._on_status = on_status
+    def __init__(self, on_status: StatusHandler | None, on_outage: Callable[[], None]) -> None:
+        self._on_status, self._on_outage = on_status, on_outage
         # Reentrant, because a handler of the log may use the client.
         self._lock = threading.RLock()
         self._reports: list[weakref.ref[Report]] = []
@@ -83,6 +85,11 @@ class Health:
     def status(self) -> Status:
         best = self._best()
         return best.status if best else NOT_CONNECTED
+
+    def has_outage(self) -> bool:
+        """A client whose loops have all ended knows of none."""
+        best = self._best()
+        return best is not None and best.status.state in OUTAGES
 
     def new_report(self) -> Report:
         report = Report()
@@ -122,6 +129,8 @@ class Health:
     def _announce(self, status: Status) -> None:
         if status.state is not self._announced:
             self._announced = status.state
+            if status.state in OUTAGES:
+                self._on_outage()
             if self._on_status:
                 asyncio.get_running_loop().call_soon(announce, self._on_status, status)
 

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from .errors import Error, Timeout
 from .frames import Frames
 from .gaps import Gaps
-from .inbox import Inbox, Member, NameDenied, Subscriber, WatchingSubscriber
+from .inbox import Inbox, NameDenied, Subscriber, WatchingSubscriber
 from .loops import BATCH, SLICE_SECONDS, Loop, soon, wake
+from .member import Member
 from .nodes import Nodes
 from .process import when_dropped
 from .targets import count_nodes
@@ -84,6 +85,12 @@ class Watch:
             self.inbox.drain()
             if loop := self._loop:
                 soon(loop, self.wake_all)
+
+    def note_outage(self) -> None:
+        """A reader that waits without a limit must begin to look for the end of the outage."""
+        self.inbox.note_outage()
+        if loop := self._loop:
+            soon(loop, self.wake_all)
 
     def close(self) -> None:
         if self.inbox.pid != os.getpid():

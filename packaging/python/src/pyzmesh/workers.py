@@ -130,10 +130,9 @@ class Worker:
         self._is_stopping = True
         soon(self.loop, lambda: wake(self._woken))
 
-    async def _tick(self) -> None:
+    async def _tick(self, until: float = math.inf) -> None:
         self._woken = self.loop.create_future()
-        until = self._report_at if self._is_aborted else min(self._report_at, self._abort_at)
-        await asyncio.wait([self._woken], timeout=until - time.monotonic())
+        await asyncio.wait([self._woken], timeout=min(self._report_at, until) - time.monotonic())
         self._maintain()
 
     async def _finish(self) -> None:
@@ -143,7 +142,7 @@ class Worker:
             if time.monotonic() >= self._abort_at:
                 self._end_grace()
                 break
-            await self._tick()
+            await self._tick(self._abort_at)
         if self._running:
             # A stop does not wait long for jobs beyond their time limit.
             await asyncio.wait(self._running, timeout=TICK_SECONDS)
