@@ -127,11 +127,14 @@ def test_a_sticky_consumer_keeps_a_topic_in_order_at_a_node_without_serial() -> 
 
 
 def test_a_sticky_handler_that_hangs_beyond_its_time_limit_loses_its_topic() -> None:
-    gate = threading.Event()
+    gate, returned = threading.Event(), threading.Event()
 
     def handle(task: pyzmesh.Task) -> None:
         if task.body[1] == b"hang":
-            gate.wait(2 * TIMEOUT)
+            try:
+                gate.wait(TIMEOUT)
+            finally:
+                returned.set()
 
     with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
         in_thread(client.work, "", handle, 4, group="billing", sticky=True)
@@ -140,7 +143,7 @@ def test_a_sticky_handler_that_hangs_beyond_its_time_limit_loses_its_topic() -> 
             node.send_multipart([worker, *message])
         assert expect(node, b"$zmesh.working")[2] == b"1"
         node.send_multipart([worker, b"$zmesh.error", b"time_limit", b"too long", b"1"])
-        assert expect(node, b"$zmesh.done")[2] == b"2"
+        assert expect(node, b"$zmesh.done")[2] == b"2" and not returned.is_set()
         gate.set()
         assert expect(node, b"$zmesh.failed")[2] == b"1"
 
