@@ -149,6 +149,28 @@ def test_a_worker_with_unsent_acks_does_not_spin_after_its_grace_period(
     assert not worker.is_alive() and tick.call_count < 50
 
 
+def test_a_worker_that_stops_without_a_node_warns_of_its_reports(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        gate = asyncio.Event()
+        async with pyzmesh.AsyncClient(node.address) as client:
+            worker = asyncio.create_task(client.work("jobs", lambda _: gate.wait(), 2))
+            await asyncio.to_thread(node.expect, "work")
+            for id in ["17", "18"]:
+                node.send(id, "")
+            await asyncio.to_thread(node.expect, "working", "18")
+            node.close()
+            await asyncio.to_thread(until, lambda: client.status.state == "disconnected")
+            client.stop(grace=TIMEOUT)
+            gate.set()
+            await worker
+
+    monkeypatch.setattr("pyzmesh.workers.FLUSH_SECONDS", 0)
+    asyncio.run(main())
+    assert "2 reports that no node has confirmed: these tasks can run again" in caplog.text
+
+
 def test_a_job_that_the_end_of_its_loop_cancels_has_not_failed(mesh: Mesh) -> None:
     async def main() -> asyncio.Task[None]:
         async def hang(_: pyzmesh.Task) -> None:

@@ -17,6 +17,7 @@ from fakes import STOPS, FakeNode, subscriber
 
 import pyzmesh
 from pyzmesh.addresses import Endpoint
+from pyzmesh.jobs import Job, current_job
 
 
 class Scene:
@@ -50,11 +51,11 @@ class Jobs:
     """A handler whose jobs end when the test says so."""
 
     def __init__(self, scene: Scene) -> None:
-        self.begun: queue.Queue[None] = queue.Queue()
+        self.begun: queue.Queue[Job] = queue.Queue()
         self._loop, self._ends = scene.loop, asyncio.Semaphore(0)
 
     async def run(self, _: object) -> str:
-        self.begun.put(None)
+        self.begun.put(current_job.get())
         await self._ends.acquire()
         return "ok"
 
@@ -286,7 +287,7 @@ def test_no_job_inherits_the_context_of_one_that_has_noticed_a_loss(
         seen.put(user.get())
         user.set("job")
         if seen.qsize() == 1:
-            monitor = pyzmesh.jobs.current_job.get().worker._link.current.connection.monitor
+            monitor = current_job.get().worker._link.current.connection.monitor
             assert select.select([monitor.fileno()], [], [], TIMEOUT)[0]
 
     monkeypatch.setattr("pyzmesh.channel.SLICE_SECONDS", 0)
@@ -331,6 +332,67 @@ def test_the_job_of_an_unreachable_node_is_claimed_at_the_next(scene: Scene, job
     scene.b.expect("working", "17")
     jobs.end_one()
     scene.b.expect("done", "17")
+
+
+@pytest.mark.parametrize("ending", ["lost", "closed", "unreachable"])
+@pytest.mark.parametrize("kind", ["queue", "group", "sticky", "service"])
+def test_a_worker_drops_the_waiting_jobs_of_a_connection_that_has_ended(
+    scene: Scene, jobs: Jobs, kind: str, ending: str
+) -> None:
+    workers = {
+        "queue": ("work", "unwork", {}),
+        "group": ("subscribe", "unsubscribe", {"group": "billing"}),
+        "sticky": ("subscribe", "unsubscribe", {"group": "billing", "sticky": True}),
+        "service": ("serve", "unserve", {}),
+    }
+    join, leave, options = workers[kind]
+    method = scene.client.serve if kind == "service" else scene.client.work
+    scene.start(method("a", jobs.run, **options))
+    scene.a.expect(join)
+    for id, topic in [("17", "a.1"), ("18", "a.1"), ("19", "a.2")]:
+        scene.a.send(id, topic, "old")
+    worker = jobs.begun.get(timeout=TIMEOUT).worker
+    if ending == "lost":
+        scene.a.close()
+    else:
+        scene.a.notify(ending)
+    scene.b.greet()
+    if ending == "unreachable":
+        scene.a.expect(leave)
+        scene.a.sync()
+        if kind == "service":
+            # A service keeps this connection for its replies.
+            scene.a.close()
+    until(lambda: worker._link.address == scene.b.address and not worker._link.retired)
+    scene.b.send("20", "a.1", "new")
+    scene.b.send("19.1", "a.2", "new")
+    for _ in range(3):
+        jobs.end_one()
+    assert {jobs.begun.get(timeout=TIMEOUT).id for _ in range(2)} == {b"20", b"19.1"}
+
+
+def test_no_job_begins_whose_node_was_lost_while_the_loop_was_blocked(
+    scene: Scene, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def block(task: pyzmesh.Task) -> None:
+        await jobs.run(task)
+        if task.id == "17":
+            monitor = current_job.get().channel.connection.monitor
+            scene.a.close()
+            assert select.select([monitor.fileno()], [], [], TIMEOUT)[0]
+
+    monkeypatch.setattr("pyzmesh.channel.SLICE_SECONDS", 0)
+    scene.start(scene.client.work("jobs", block))
+    scene.a.expect("work")
+    scene.a.send("17", "")
+    scene.a.send("18", "")
+    worker = jobs.begun.get(timeout=TIMEOUT).worker
+    until(lambda: len(worker._running) == 2)
+    for _ in range(2):
+        jobs.end_one()
+    scene.b.expect("done", "17")
+    scene.b.send("19", "")
+    assert jobs.begun.get(timeout=TIMEOUT).id == b"19"
 
 
 @pytest.mark.parametrize(("method", "outcome"), [("serve", ["17", "ok"]), ("work", ["done", "17"])])

@@ -12,6 +12,9 @@ from conftest import TIMEOUT, until
 from fakes import FakeNode
 
 import pyzmesh
+from pyzmesh.gaps import Gaps
+from pyzmesh.member import Member
+from pyzmesh.nodes import Nodes
 from pyzmesh.status import ClientState, Health
 from pyzmesh.testing import Mesh
 
@@ -97,12 +100,13 @@ def test_a_blocking_subscription_counts_its_gaps_and_tells_its_reader(
     assert gaps == [(it, threading.main_thread()) for it in [b"a.", b"b."] * 2]
 
 
-def test_each_pause_of_the_only_node_is_one_gap(lone: Mesh) -> None:
+@pytest.mark.parametrize("group", [None, "billing"])
+def test_each_pause_of_the_only_node_is_one_gap(lone: Mesh, group: str | None) -> None:
     async def main() -> None:
         gaps: asyncio.Queue[bytes] = asyncio.Queue()
         async with lone.async_client(on_gap=gaps.put_nowait) as client:
             await client.connect()
-            messages = await client.subscribe(["a.", "b."])
+            messages = await client.subscribe(["a.", "b."], group=group)
             for count in [1, 2]:
                 message = asyncio.create_task(messages.receive())
                 lone.nodes[0].process.send_signal(signal.SIGSTOP)
@@ -117,8 +121,10 @@ def test_each_pause_of_the_only_node_is_one_gap(lone: Mesh) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("is_there_before", [True, False])
-def test_a_gap_ends_when_an_unreachable_node_has_recovered(is_there_before: bool) -> None:
+@pytest.mark.parametrize(("group", "is_there_before"), [(None, True), (None, False), ("g", True)])
+def test_a_gap_ends_when_an_unreachable_node_has_recovered(
+    group: str | None, is_there_before: bool
+) -> None:
     def count_gaps() -> int:
         with suppress(pyzmesh.Timeout):
             raise AssertionError(messages.receive(0))
@@ -127,7 +133,7 @@ def test_a_gap_ends_when_an_unreachable_node_has_recovered(is_there_before: bool
     with Mesh(2, "--min-copies=2") as mesh, mesh.client(nodes=mesh.nodes[0].address) as client:
         until(lambda: client.status.ready)
         if is_there_before:
-            messages = client.subscribe("news")
+            messages = client.subscribe("news", group=group)
         mesh.nodes[1].kill()
         until(lambda: client.status.state == "unreachable")
         if not is_there_before:
@@ -135,6 +141,39 @@ def test_a_gap_ends_when_an_unreachable_node_has_recovered(is_there_before: bool
         assert count_gaps() == 0
         mesh.nodes[1].restart()
         until(count_gaps)
+
+
+def test_only_the_latest_sync_ends_the_gap_of_a_member_and_none_ends_its_drain(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def tell(*notice: bytes | str) -> None:
+        node.send(*notice)
+        node.send("a.1")
+        assert until(member.take) == [b"a.1"]
+
+    def recover() -> bytes:
+        member.note_outage()
+        until(lambda: member.take() or not gaps.is_held)
+        return node.expect("sync")[0]
+
+    async def new_gaps() -> Gaps:
+        return Gaps([b"a."], Health(None, lambda: None), None)
+
+    monkeypatch.setattr("pyzmesh.inbox.REPEAT_SECONDS", 2 * TIMEOUT)
+    monkeypatch.setattr("pyzmesh.member.DRAIN_SECONDS", 2 * TIMEOUT)
+    gaps, node = asyncio.run(new_gaps()), FakeNode()
+    member = Member(Nodes(node.address, None, None), [b"a."], b"billing", gaps)
+    with closing(node), closing(member):
+        member.take()
+        node.expect("subscribe")
+        tell("$zmesh.subscribed", "a.", "billing")
+        former, latest = recover(), recover()
+        tell("$zmesh.synced", former)
+        assert member.gaps == 0
+        tell("$zmesh.synced", latest)
+        assert member.gaps == 1
+        member.drain()
+        assert member.take() is None and not member.is_closed
 
 
 def test_a_buffer_empties_without_further_calls() -> None:

@@ -39,7 +39,7 @@ class Channel:
         self._will_read = self._is_detached = False
         # What is sent while a read is due. Each single message would wake the thread of libzmq.
         self._batch: list[Frames] = []
-        self._write_at = 0.0
+        self._write_at = self._ask_at = 0.0
         # Callbacks must not inherit the context variables of whoever has just sent.
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
         self._timer = self._loop.call_soon(self._check)
@@ -56,10 +56,8 @@ class Channel:
             if time.monotonic() >= self._write_at:
                 self._write()
             return True
-        # The socket accepts messages also after a loss, which a blocked loop has not seen yet.
-        if time.monotonic() >= self._write_at and self.connection.state() is State.LOST:
-            self._timer.cancel()
-            self._timer = self._loop.call_soon(self._check, context=self._context)
+        # The socket accepts messages also after a loss.
+        if time.monotonic() >= self._write_at and self._is_lost():
             return False
         is_sent = sockets.send(self._socket, frames)
         # Sending can consume the signal of an incoming message.
@@ -76,6 +74,14 @@ class Channel:
                 return False
         return self.send(frames)
 
+    def has_ended(self) -> bool:
+        """Asks libzmq at most once in a time slice, because each job calls this."""
+        if self.is_open and (now := time.monotonic()) >= self._ask_at:
+            if self._is_lost():
+                return True
+            self._ask_at = now + SLICE_SECONDS
+        return not self.is_open
+
     def close(self, linger_seconds: float = 0) -> None:
         if self._is_detached:
             return
@@ -84,6 +90,14 @@ class Channel:
             self.connection.linger(linger_seconds)
         else:
             self.connection.close()
+
+    def _is_lost(self) -> bool:
+        """Finds a loss that a blocked loop has not seen yet."""
+        if self.connection.state() is not State.LOST:
+            return False
+        self._timer.cancel()
+        self._timer = self._loop.call_soon(self._check, context=self._context)
+        return True
 
     def _detach(self) -> None:
         self._timer.cancel()

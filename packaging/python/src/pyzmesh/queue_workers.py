@@ -83,10 +83,15 @@ class QueueWorker(Worker):
             verb = REJECT if isinstance(error, Reject) else FAILED
             outcome = [verb, job.id, self._reason(error, task.id)]
         finally:
-            if not job.is_expired:
-                self._held.pop(id, None)
+            if self._held.get(id) is job:
+                del self._held[id]
         if not self._is_aborted and not self._send(self._channel_of(job), outcome):
             self._unsent.append(outcome)
+
+    def _drop(self, task: asyncio.Task[None]) -> None:
+        """A redelivery must become a new job, also if this one never reaches `_do`."""
+        self._held.pop(self._running[task].id.partition(b".")[0], None)
+        super()._drop(task)
 
     def _fail(self, error: Error, id: bytes) -> None:
         if error.code == "time_limit":
@@ -140,8 +145,8 @@ class QueueWorker(Worker):
                 break
             self._unsent.popleft()
 
-    def _has_unsent(self) -> bool:
-        return bool(self._unsent)
+    def _count_unsent(self) -> int:
+        return len(self._unsent)
 
     def _handle_release(self, channel: Channel) -> None:
         if channel.state not in (NodeState.LEAVING, NodeState.CLOSED):

@@ -22,6 +22,8 @@ READY, DENIED, DROPPED = b"$zmesh.ready", b"$zmesh.denied", b"$zmesh.dropped"
 TERM, SYNCED, NOTICE = b"$zmesh.term", b"$zmesh.synced", b"$zmesh.notice"
 CURRENT = b"$zmesh.current"
 NOTICES = frozenset([READY, DENIED, DROPPED, TERM, CURRENT, SUBSCRIBED, SYNCED, NOTICE, ERROR])
+# The id of the sync that ends a drain.
+DRAIN = b"drain"
 SOURCE = int(zmq.SRCFD)
 
 # Where the system does not tell which connections are closed, only so many are remembered.
@@ -48,6 +50,8 @@ class Source:
         self._inode = _inode(self.key[0])
         # Where the system has inodes for sockets, this differs after each reconnect.
         self.identity = self.key, self._inode
+        # The prefixes for which its node has confirmed a member of a group.
+        self.joined: set[bytes] = set()
 
     def is_open(self) -> bool | None:
         """`None` if the system does not tell. libzmq closes a connection after its last message.
@@ -65,7 +69,7 @@ class Reader:
     def __init__(self, socket: Socket) -> None:
         # While it is finite, the descriptor of the socket may not signal the next message.
         self.patience = math.inf
-        # The connections that have answered `$zmesh.sync`.
+        # The connections that have answered the `$zmesh.sync` of a drain.
         self.synced: set[tuple[int, str]] = set()
         # The connection of the last notice.
         self.source: Source | None = None
@@ -99,11 +103,16 @@ class Reader:
         return [it for it in self._sources.values() if it.is_open() is not False]
 
     def _handle_notice(self, message: Frames) -> Frames | None:
+        """The answer to a sync gains the joined prefixes of its connection as further frames."""
         self.source = source = Source(self._frame)
+        if (former := self._sources.get(source.key)) and former.identity == source.identity:
+            source.joined = former.joined
         self._sources = {it.key: it for it in [*self.sources()[-MAX_SOURCES:], source]}
-        if message[0] == SYNCED:
+        if message[0] == SUBSCRIBED:
+            source.joined.add(message[1])
+        elif message[:2] == [SYNCED, DRAIN]:
             self.synced.add(source.key)
-        return message
+        return [*message[:2], *source.joined] if message[0] == SYNCED else message
 
     def _merge(self) -> Frames | None:
         raise NotImplementedError

@@ -104,8 +104,7 @@ class ServiceWorker(Worker):
             if job.deadline > now:
                 earliest = min(earliest, job.deadline)
             elif not job.task:
-                task.cancel()
-                del self._running[task]
+                self._drop(task)
                 self._give_up(job)
             elif not job.is_late:
                 self._note_late(job)

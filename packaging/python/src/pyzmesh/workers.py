@@ -113,6 +113,7 @@ class Worker:
                 await self._finish()
         finally:
             self._abort()
+            self._warn_of_unsent()
             for running in self._running:
                 running.cancel()
             self._threads.close()
@@ -147,7 +148,7 @@ class Worker:
             # A stop does not wait long for jobs beyond their time limit.
             await asyncio.wait(self._running, timeout=TICK_SECONDS)
         until = time.monotonic() + FLUSH_SECONDS
-        while self._has_unsent() and time.monotonic() < until:
+        while self._count_unsent() and time.monotonic() < until:
             await self._tick()
 
     def _end_grace(self) -> None:
@@ -164,6 +165,15 @@ class Worker:
 
     def _abort(self) -> None:
         self._is_aborted = True
+
+    def _warn_of_unsent(self) -> None:
+        if count := self._count_unsent():
+            log.warning(
+                "the worker of %r has ended with %d reports that no node has confirmed: "
+                "these tasks can run again",
+                readable(self._name),
+                count,
+            )
 
     def _has_jobs(self) -> bool:
         """Whether there are jobs that a stop waits for."""
@@ -186,6 +196,7 @@ class Worker:
             if self._can_release(channel):
                 self._registration.forget(channel)
                 link.release(channel, flush=True)
+                self._drop_waiting(channel)
                 self._handle_release(channel)
                 self._report_at = 0.0
         if is_due := time.monotonic() >= self._report_at:
@@ -200,6 +211,17 @@ class Worker:
             self._registration.end(channel, channel.state is NodeState.LEAVING)
         has_full_credit = self._registration.credit(link.current) == self._concurrency
         self._is_steady = has_full_credit and not link.retired
+
+    def _drop_waiting(self, channel: Channel) -> None:
+        """The mesh gives the jobs of an ended connection to other workers, or fails them."""
+        for task, job in list(self._running.items()):
+            if job.channel is channel and not job.task:
+                self._drop(task)
+
+    def _drop(self, task: asyncio.Task[None]) -> None:
+        """Ends a job whose handler has not begun."""
+        task.cancel()
+        del self._running[task]
 
     def _register(self, channel: Channel, is_due: bool) -> None:
         if self._is_stopping or (channel.state is NodeState.LEAVING and not self.WORKS_IN_DRAIN):
@@ -279,6 +301,10 @@ class Worker:
         current_job.set(job)
         task = cast("asyncio.Task[None]", asyncio.current_task(self.loop))
         await self._slots.acquire()
+        if job.channel.has_ended():
+            self._slots.release()
+            self._running.pop(task, None)
+            raise asyncio.CancelledError
         job.task = task
         try:
             if job.deadline < math.inf and time.monotonic() >= job.deadline:
@@ -345,8 +371,9 @@ class Worker:
     def _report(self) -> None:
         """Sends the reports that are due."""
 
-    def _has_unsent(self) -> bool:
-        return False
+    def _count_unsent(self) -> int:
+        """The outcomes that wait for a node, including the last acks at a lost one."""
+        return 0
 
     def _handle_release(self, channel: Channel) -> None:
         """The connection has ended."""
