@@ -11,8 +11,9 @@ use crate::mesh::{Instance, Time};
 #[derive(Debug, Default)]
 pub(super) struct Replaced {
     /// The absent members whose data is assumed to be on other disks, although no node saw them
-    /// stop. A member is removed when it restarts and reports the state of its data folder.
-    unseen: BTreeSet<String>,
+    /// stop, with their absent processes. A member is removed when it returns and reports the state
+    /// of its data folder.
+    unseen: BTreeMap<String, BTreeSet<Instance>>,
     /// The warnings about processes that have started with a new data folder: the node's name, and
     /// when the warning expires. `None` once it has expired, or an operator has accepted the loss.
     named: BTreeMap<Instance, Option<(String, Time)>>,
@@ -46,15 +47,21 @@ impl Absences {
             .filter(|it| it.fate.is_covered() && !it.fate.is_witnessed);
         let (intact, doubtful): (Vec<_>, Vec<_>) =
             covered.partition(|it| it.fate.successor == Some(Stored::Intact));
-        unseen.extend(doubtful.iter().map(|it| it.name().to_owned()));
+        for it in &doubtful {
+            let processes = unseen.entry(it.name().to_owned()).or_default();
+            processes.insert(it.process);
+        }
         // A member in its first run also has a new folder. If a restarted peer has missed it, the
         // member answers that it has never stopped, which can arrive after the warning has begun.
         let is_cleared = |name: &str| {
             intact.iter().any(|it| it.name() == name) && doubtful.iter().all(|it| it.name() != name)
         };
-        for it in self.live().map(|it| &it.record) {
-            let is_back = it.statement.version > 0 && unseen.remove(it.name());
-            if is_back && it.statement.stored == Stored::New {
+        let returned = self.live().map(|it| &it.record);
+        for it in returned.filter(|it| it.statement.version > 0) {
+            // A process that was only cut off still has the folder that it began with.
+            let absent = unseen.remove(it.name()).unwrap_or_default();
+            let has_restarted = absent.iter().any(|absent| *absent != it.process);
+            if has_restarted && it.statement.stored == Stored::New {
                 named
                     .entry(it.process)
                     .or_insert(Some((it.name().into(), now + ABSENCE_REPORTED_FOR)));
@@ -89,5 +96,21 @@ mod tests {
             absences.review_replaced(Time::ZERO);
             assert_eq!(absences.replaced().len(), warnings);
         }
+    }
+
+    #[test]
+    fn a_member_in_its_first_run_returns_from_a_cut_without_a_warning() {
+        let mut absences = Absences::default();
+        let mut member = Process::of(Instance(1));
+        member.away = Some((Time::ZERO, Time::ZERO));
+        member.record.fate.cover();
+        member.record.statement.version = 1;
+        member.record.statement.stored = Stored::New;
+        absences.processes = [(Instance(1), member)].into();
+        absences.review_replaced(Time::ZERO);
+
+        absences.processes.get_mut(&Instance(1)).unwrap().away = None;
+        absences.review_replaced(Time::ZERO);
+        assert_eq!(absences.replaced(), [""; 0]);
     }
 }
