@@ -37,6 +37,9 @@ const CURRENT: &[u8] = b"$zmesh.current";
 const SYNCED: &[u8] = b"$zmesh.synced";
 pub(crate) const SUBSCRIBED: &[u8] = b"$zmesh.subscribed";
 
+/// The id of a `$zmesh.sync` whose answer ends the gap of a member.
+const AFTER_GAP: &[u8] = b"gap";
+
 /// The kept messages that may precede the confirmation of a subscription.
 const EARLY_BYTES: usize = 16 << 20;
 /// A node closes the connection after a longer prefix.
@@ -195,7 +198,9 @@ impl Subscription {
 
     /// Whether the message is a notice that the program does not get.
     fn takes_notice(&mut self, frames: &Frames) -> Result<bool> {
-        if matches!(frames.at(0), READY | DENIED | SUBSCRIBED) && self.gaps.take_interruption() {
+        if matches!(frames.at(0), READY | DENIED | SUBSCRIBED | SYNCED)
+            && self.gaps.take_interruption()
+        {
             self.await_prefixes();
         }
         match frames.at(0) {
@@ -204,6 +209,7 @@ impl Subscription {
             READY => return Ok(self.takes_ready(frames.at(1))),
             DENIED => return self.takes_denied(frames),
             _ if self.kind == Kind::Raw => return Ok(false),
+            SYNCED if frames.at(1) == AFTER_GAP => self.note_ready(),
             SYNCED => self.terms.note_drained(),
             SUBSCRIBED => {
                 let is_new = (!frames.at(3).is_empty()).then(|| frames.at(3) == b"new");

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::READY;
 use super::gaps::Coverage;
 use super::opening::subscription;
+use super::{AFTER_GAP, READY};
 use crate::link::{Batch, Loss, Outbox, Protocol, TICKS_PER_SECOND};
 use crate::{Error, Frames};
 
@@ -93,7 +93,9 @@ impl Feed {
     }
 
     fn awaits_confirmation(&self) -> bool {
-        (self.coverage.as_ref()).is_some_and(|(coverage, _)| coverage.awaits_confirmation())
+        let coverage = self.coverage.as_ref().map(|it| &it.0);
+        let is_idle = !self.is_draining && self.items.is_empty();
+        is_idle && coverage.is_some_and(|it| it.awaits_confirmation())
     }
 
     pub(super) fn pop(&mut self) -> Option<Item> {
@@ -189,13 +191,18 @@ impl Protocol for Feed {
         if self.is_member {
             // A node can be too busy for a member.
             self.handle_connect(outbox);
+            // It confirms a member only once, so a gap on the same connection needs another answer.
+            if self.joined == outbox.number() && outbox.has_notices() && self.awaits_confirmation()
+            {
+                let _ = outbox.send(&("$zmesh.sync", AFTER_GAP));
+            }
         } else if self.quiet_ticks >= TICKS_PER_SECOND
             && self.unconfirmed.contains(&outbox.number())
         {
             // A full queue can drop the notice.
             self.told.remove(&outbox.number());
             self.take_leave(outbox);
-        } else if !self.is_draining && self.items.is_empty() && self.awaits_confirmation() {
+        } else if self.awaits_confirmation() {
             // It can also drop `$zmesh.ready`, and a node that was only silent sends none.
             let request = [false, true].map(|it| subscription(READY, it));
             let _ = request.iter().try_for_each(|it| outbox.send(it));

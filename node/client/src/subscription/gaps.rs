@@ -37,8 +37,10 @@ impl Connections {
 
 impl Coverage {
     pub(super) fn new(nodes: &Arc<Nodes>) -> Self {
+        // A cut that lasts also concerns a new subscription.
+        let is_cut_off = nodes.health.is_cut_off();
         let connections = Mutex::new(Connections {
-            cuts: nodes.health.cuts(),
+            cuts: nodes.health.cuts() - u64::from(is_cut_off),
             ..Connections::default()
         });
         let nodes = Arc::clone(nodes);

@@ -49,20 +49,15 @@ async fn a_node_that_was_cut_off_causes_a_gap_after_its_return() {
         |it| matches!(it, Event::Status(it) if it.state() == State::Unreachable),
     )
     .await;
-    for gaps in [0, 1] {
-        node.send(&["$zmesh.subscribed", "t", "g"]).await;
-        node.send(&["t", "message"]).await;
-        member.receive().await.unwrap();
-        assert_eq!(member.gaps(), gaps);
-        if gaps == 0 {
-            node.tell("ready").await;
-            until(
-                &mut events,
-                |it| matches!(it, Event::Status(it) if it.is_ready()),
-            )
-            .await;
-        }
-    }
+    node.send(&["t", "during"]).await;
+    member.receive().await.unwrap();
+    assert_eq!(member.gaps(), 0);
+
+    node.tell("ready").await;
+    node.sync().await;
+    node.send(&["t", "after"]).await;
+    member.receive().await.unwrap();
+    assert_eq!(member.gaps(), 1);
     until(
         &mut events,
         |it| matches!(it, Event::Gap { prefix, .. } if prefix == b"t"),
