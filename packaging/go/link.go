@@ -147,6 +147,8 @@ func (l *link) explain(err error) error {
 		return l.failure.expired()
 	case l.trouble() != "":
 		return newError(ErrTimeout, "no answer in time: %s", l.trouble()).expired()
+	case l.isConnected():
+		return newError(ErrTimeout, "no answer through %s in time", l.current.node).expired()
 	case l.current != nil:
 		return newError(ErrTimeout, "%s has not answered in time", l.current.node).expired()
 	}
