@@ -21,6 +21,9 @@ const MAX_OPEN: usize = 3;
 /// The shortest deadline that a request may have.
 const MIN_DEADLINE_MS: u64 = 10;
 
+/// One in so many calls has a timeout before its deadline, and one is withdrawn.
+const IMPATIENT: u32 = 8;
+
 #[derive(Debug)]
 enum Question {
     Call(Tag),
@@ -100,6 +103,13 @@ impl Caller {
         }
 
         let deadline = request.deadline.as_millis().to_string();
+        let turn = (!context.is_quiet).then_some(self.count % IMPATIENT);
+        let timeout = match turn {
+            Some(0) => (request.deadline / 2).as_millis().to_string(),
+            _ => String::new(),
+        };
+        (self.link).send(client, &[b"$zmesh.timeout", timeout.as_bytes()], context);
+
         let tag = (context.outside.watch).asks(client, SERVICES[service], request);
         let head: &[&str] = match asks_all {
             true => &["$zmesh.request-all", "", SERVICES[service]],
@@ -110,6 +120,9 @@ impl Caller {
         frames.extend(head.iter().map(|it| it.as_bytes()));
         frames.extend([&body[..], b""]);
         self.link.send(client, &frames, context);
+        if turn == Some(1) {
+            (self.link).send(client, &[address, b"$zmesh.withdraw"], context);
+        }
 
         match asks_all {
             true => Question::CallAll(tag, Vec::new()),

@@ -27,7 +27,7 @@ impl Role {
     pub(super) fn joining(self, credit: &str) -> Vec<&[u8]> {
         let frames = match self {
             Self::Queue(queue) => vec!["$zmesh.work", queue, credit],
-            Self::Service(service) => vec!["$zmesh.serve", service, credit],
+            Self::Service(service) => vec!["$zmesh.serve", service, credit, "deadlines"],
             Self::Group(index) => {
                 let share = SHARES[index];
                 let mut frames = vec!["$zmesh.subscribe", share.prefix, share.group, credit];

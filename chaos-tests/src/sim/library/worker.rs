@@ -57,6 +57,8 @@ struct Job {
     /// The connection for its reports. Without one, they go to the current connection.
     connection: Option<ClientAt>,
     done_at: Time,
+    /// Whether its request is given up then, at the timeout of its caller.
+    expires: bool,
 }
 
 /// A `done` or a `reject`, which is safe to repeat.
@@ -222,11 +224,14 @@ impl Worker {
             true => LONG_JOB,
             false => self.handler.time,
         };
+        let time = dice.wait(mean);
+        let (id, timeout) = split_timeout(id);
         self.jobs.push(Job {
             id,
             work,
             connection: Some(client),
-            done_at: now + dice.wait(mean),
+            done_at: now + time.min(timeout),
+            expires: timeout < time,
         });
     }
 
@@ -276,6 +281,7 @@ impl Worker {
         let dice = &mut *context.outside.dice;
         let fails = !context.is_quiet && dice.chance(self.handler.failures);
         let frames: &[&[u8]] = match &job.work {
+            Work::Request(_) if job.expires && !context.is_quiet => &[b"$zmesh.expired", &job.id],
             Work::Request(_) if fails => &[b"$zmesh.fail-request", &job.id, b"no"],
             Work::Request(reply) => &[&job.id, reply],
             Work::Task(_) if fails && dice.chance(0.5) => &[b"$zmesh.failed", &job.id, b"no"],
@@ -286,6 +292,16 @@ impl Worker {
         };
         self.link.send(client, frames, context);
     }
+}
+
+/// Reads the first frame of a job. That of a request with a deadline is `ID TIMEOUT DEADLINE`.
+fn split_timeout(head: Bytes) -> (Bytes, Time) {
+    let mut words = head.split(|it| *it == b' ');
+    let id = head.slice_ref(words.next().unwrap_or_default());
+    let milliseconds = words
+        .next()
+        .and_then(|it| str::from_utf8(it).ok()?.parse().ok());
+    (id, milliseconds.map_or(Time::MAX, Time::from_millis))
 }
 
 /// Whether two ids differ only in their redelivery marks.
