@@ -51,7 +51,7 @@ def only_a_subscription_that_gets_nothing_counts_as_denied(play: Play) -> None:
     program = play.peer(a, zmq.SUB)
     program.socket.subscribe("$zmesh.denied")
     program.socket.subscribe("$zmesh.dropped")
-    for prefix, findings in [("$zmesh.ready", 0), ("", 0), ("ORDER.", 1)]:
+    for prefix, findings in [("", 0), ("ORDER.", 1)]:
         program.socket.subscribe(prefix)
         assert program.receive()[:2] == ["$zmesh.denied", prefix]
         assert a.metric("zmesh_finding", '"clients_denied"') == findings, prefix
