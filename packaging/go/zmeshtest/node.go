@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -63,13 +64,13 @@ func newNode(t testing.TB, name, folder string, flags []string) *Node {
 // Stop lets the node hand its data over, as in a deployment, and waits for its end.
 func (n *Node) Stop() {
 	n.stdin.Close()
-	n.awaitEnd()
+	<-n.ended
 }
 
 // Kill ends the node at once, as in a crash.
 func (n *Node) Kill() {
 	n.Process.Kill()
-	n.awaitEnd()
+	<-n.ended
 }
 
 // Restart stops the node if it still runs, and starts it with the same ports and the same disk, if
@@ -86,9 +87,16 @@ func (n *Node) Restart() {
 	n.start(ports...)
 }
 
-func (n *Node) awaitEnd() {
-	<-n.ended
-	n.reserved.take(n.addresses)
+// reservePorts returns the flags for free ports, which no other test gets while the node restarts.
+func (n *Node) reservePorts() (ports []string) {
+	for _, flag := range portFlags {
+		port := n.reserved.take()
+		if port == 0 || hasFlag(n.flags, flag) {
+			return []string{"--port=0"}
+		}
+		ports = append(ports, flag+"="+strconv.Itoa(port))
+	}
+	return ports
 }
 
 func (n *Node) start(ports ...string) {

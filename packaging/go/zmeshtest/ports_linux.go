@@ -1,43 +1,33 @@
-// The ports of a node that has ended.
+// The reservation of a node's ports.
 
 package zmeshtest
 
-import (
-	"net/netip"
-	"sync"
-	"syscall"
-)
+import "syscall"
 
-// A reservation keeps ports from other tests, with sockets that do not listen. So connections are
-// refused, and the node can bind the ports again.
-type reservation struct {
-	once    sync.Once
-	sockets []int
-}
+// A reservation has sockets that do not listen. Only Linux lets a node listen beside them.
+type reservation struct{ sockets []int }
 
-// take ignores failures, because only a restart needs the ports, and reports their loss.
-func (r *reservation) take(addresses map[string]string) {
-	r.once.Do(func() {
-		for _, text := range addresses {
-			address, err := netip.ParseAddrPort(text)
-			if err != nil || !address.Addr().Is4() {
-				continue
-			}
-			const kind = syscall.SOCK_STREAM | syscall.SOCK_CLOEXEC
-			socket, err := syscall.Socket(syscall.AF_INET, kind, 0)
-			if err != nil {
-				continue
-			}
-			r.sockets = append(r.sockets, socket)
-			syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
-			local := syscall.SockaddrInet4{Port: int(address.Port()), Addr: address.Addr().As4()}
-			syscall.Bind(socket, &local)
-		}
-	})
+// take returns a free port, or 0 if it fails.
+func (r *reservation) take() int {
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0
+	}
+	r.sockets = append(r.sockets, socket)
+	if syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) != nil ||
+		syscall.Bind(socket, &syscall.SockaddrInet4{}) != nil {
+		return 0
+	}
+	address, err := syscall.Getsockname(socket)
+	if err != nil {
+		return 0
+	}
+	return address.(*syscall.SockaddrInet4).Port
 }
 
 func (r *reservation) release() {
 	for _, socket := range r.sockets {
 		syscall.Close(socket)
 	}
+	r.sockets = nil
 }

@@ -1,10 +1,11 @@
-// Only Linux lets a node bind a port that another socket reserves.
-
 //go:build !linux
+
+// Other systems do not let a node listen on a reserved port, so the node chooses its ports.
 
 package zmeshtest
 
 type reservation struct{}
 
-func (*reservation) take(map[string]string) {}
-func (*reservation) release()               {}
+func (*reservation) take() int { return 0 }
+
+func (*reservation) release() {}

@@ -82,7 +82,7 @@ func (m *Mesh) add(node *Node) {
 	for _, earlier := range m.Nodes {
 		node.flags = append(node.flags, "--seed="+earlier.addresses["gossip"])
 	}
-	node.start("--port=0")
+	node.start(node.reservePorts()...)
 	node.Address = node.addresses["client"]
 	// After a restart, a node must find the later ones, too.
 	for _, earlier := range m.Nodes {

@@ -2,7 +2,7 @@
 
 use std::env;
 use std::io::{self, BufRead, BufReader};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -16,14 +16,16 @@ const START_TIME: Duration = Duration::from_secs(60);
 /// The pause between two looks at a node that stops.
 const PAUSE: Duration = Duration::from_millis(10);
 
+const PORT_FLAGS: [&str; 3] = ["--port", "--gossip-port", "--link-port"];
+
 /// A node of a [`Mesh`](super::Mesh). Dropping it kills the node.
 #[derive(Debug)]
 pub struct Node {
     pub(super) flags: Vec<String>,
     process: Process,
     ports: Ports,
-    /// Sockets that do not listen. They keep the ports from other tests until the restart.
-    reserved: Vec<TcpSocket>,
+    /// Sockets that do not listen. They keep the ports from other tests while the node restarts.
+    _reserved: Vec<TcpSocket>,
 }
 
 #[derive(Debug)]
@@ -35,12 +37,25 @@ struct Ports {
 
 impl Node {
     pub(super) async fn start(flags: Vec<String>) -> io::Result<Self> {
-        let (process, ports) = Process::start(&["--port=0".into()], &flags).await?;
+        let mut reserved = Vec::new();
+        let mut port_flags = Vec::new();
+        for flag in PORT_FLAGS {
+            // Only Linux lets a node listen beside such a socket.
+            let mut port = 0;
+            if cfg!(target_os = "linux") {
+                let socket = reserve_port()?;
+                port = socket.local_addr()?.port();
+                reserved.push(socket);
+            }
+            port_flags.push(format!("{flag}={port}"));
+        }
+
+        let (process, ports) = Process::start(&port_flags, &flags).await?;
         Ok(Self {
             flags,
             process,
             ports,
-            reserved: Vec::new(),
+            _reserved: reserved,
         })
     }
 
@@ -55,26 +70,20 @@ impl Node {
         while self.process.0.try_wait()?.is_none() {
             sleep(PAUSE).await;
         }
-        self.reserve_ports();
         Ok(())
     }
 
     /// Ends the node at once, as in a crash.
     pub fn kill(&mut self) -> io::Result<()> {
-        self.process.kill()?;
-        self.reserve_ports();
-        Ok(())
+        self.process.kill()
     }
 
     /// Stops the node if it still runs, and starts it with the same addresses and disk.
     pub async fn restart(&mut self) -> io::Result<()> {
         self.stop().await?;
-        let ports = [
-            format!("--port={}", self.ports.client.port()),
-            format!("--gossip-port={}", self.ports.gossip.port()),
-            format!("--link-port={}", self.ports.link.port()),
-        ];
-        self.reserved.clear();
+        let addresses = [self.ports.client, self.ports.gossip, self.ports.link];
+        let pairs = PORT_FLAGS.iter().zip(addresses);
+        let ports = Vec::from_iter(pairs.map(|(flag, it)| format!("{flag}={}", it.port())));
         (self.process, self.ports) = Process::start(&ports, &self.flags).await?;
         Ok(())
     }
@@ -82,17 +91,13 @@ impl Node {
     pub(super) fn seed_flag(&self) -> String {
         format!("--seed={}", self.ports.gossip)
     }
+}
 
-    fn reserve_ports(&mut self) {
-        let reserve = |address| -> io::Result<TcpSocket> {
-            let socket = TcpSocket::new_v4()?;
-            socket.set_reuseaddr(true)?;
-            socket.bind(address)?;
-            Ok(socket)
-        };
-        let addresses = [self.ports.client, self.ports.gossip, self.ports.link];
-        self.reserved = addresses.into_iter().flat_map(reserve).collect();
-    }
+fn reserve_port() -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+    Ok(socket)
 }
 
 #[derive(Debug)]

@@ -4,11 +4,12 @@ import os
 import re
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import uuid
 import weakref
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +33,7 @@ class Node:
         self._reserved = ExitStack()
         weakref.finalize(self, self._reserved.close)
         self._addresses: dict[str, str] = {}
-        self._start("--port=0")
+        self._start(*self._reserve_ports())
 
     def stop(self) -> None:
         """Lets the node hand its data over, as in a deployment, and waits for its end."""
@@ -41,21 +42,20 @@ class Node:
             if os.name == "posix":
                 self.process.terminate()
                 self.process.wait()
-        self._reserve_ports()
 
     def kill(self) -> None:
         """Ends the node at once, as in a crash."""
         with self.process:
             self.process.kill()
-        self._reserve_ports()
 
     def restart(self) -> None:
         """Stops the node if it still runs, and starts it with the same addresses and disk."""
         self.stop()
-        given = {it.partition("=")[0] for it in self._flags}
-        ports = (f"{flag}={_split(it)[1]}" for flag, it in self._addresses.items())
-        self._reserved.close()
-        self._start(*(it for it in ports if it.partition("=")[0] not in given))
+        ports = {flag: it.rpartition(":")[2] for flag, it in self._addresses.items()}
+        self._start(*(f"{flag}={port}" for flag, port in ports.items() if not self._has(flag)))
+
+    def _has(self, flag: str) -> bool:
+        return any(it.partition("=")[0] == flag for it in self._flags)
 
     def _start(self, *ports: str) -> None:
         # With --stop-with-stdin, the node also ends if the test's process is killed.
@@ -80,14 +80,21 @@ class Node:
             "--link-port": fields["link"],
         }
 
-    def _reserve_ports(self) -> None:
-        """A socket that does not listen keeps a port from other tests until the restart."""
-        self._reserved.close()
-        for address in self._addresses.values():
+    def _reserve_ports(self) -> list[str]:
+        """Returns the flags for free ports, which no other test gets while the node restarts.
+
+        Sockets that do not listen hold them. Only Linux lets a node listen beside such a socket.
+        """
+        flags = ["--port", "--gossip-port", "--link-port"]
+        if sys.platform != "linux" or any(map(self._has, flags)):
+            return ["--port=0"]
+        ports = []
+        for flag in flags:
             holder = self._reserved.enter_context(socket.socket())
             holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            with suppress(OSError):
-                holder.bind(_split(address))
+            holder.bind(("", 0))
+            ports.append(f"{flag}={holder.getsockname()[1]}")
+        return ports
 
 
 class Mesh:
@@ -182,8 +189,3 @@ def _run(*arguments: str) -> "subprocess.Popen[str]":
     except FileNotFoundError:
         remedy = "install the wheel zmesh-node, or set TEST_ZMESH to the program"
         raise FileNotFoundError(f"{program} was not found: {remedy}") from None
-
-
-def _split(address: str) -> tuple[str, int]:
-    host, _, port = address.rpartition(":")
-    return host, int(port)
