@@ -4,8 +4,10 @@ import asyncio
 import queue
 import signal
 import threading
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, suppress
+from types import SimpleNamespace
 
 import pytest
 from conftest import TIMEOUT, until
@@ -13,6 +15,7 @@ from fakes import FakeNode
 
 import pyzmesh
 from pyzmesh.gaps import Gaps
+from pyzmesh.inbox import Subscriber
 from pyzmesh.member import Member
 from pyzmesh.nodes import Nodes
 from pyzmesh.status import ClientState, Health
@@ -174,6 +177,16 @@ def test_only_the_latest_sync_ends_the_gap_of_a_member_and_none_ends_its_drain(
         assert member.gaps == 1
         member.drain()
         assert member.take() is None and not member.is_closed
+
+
+def test_the_first_confirmations_of_a_connection_answer_no_question() -> None:
+    """Otherwise the real answer would look like another reconnect, and cause a second gap."""
+    reader = SimpleNamespace(source=SimpleNamespace(identity="new"))
+    subscriber = SimpleNamespace(
+        _reader=reader, _confirmer="old", _greeted={b"a", b"b"}, _asks=1, _answers=Counter()
+    )
+    answers = [Subscriber._count_answer(subscriber, it) for it in [b"a", b"b", b"a", b"b"]]
+    assert answers == [False, False, True, True]
 
 
 def test_a_buffer_empties_without_further_calls() -> None:

@@ -277,6 +277,8 @@ class Subscriber(Inbox):
         # How often it has asked for confirmations, the answers by prefix, and their connection.
         self._asks, self._answers = 0, Counter[bytes]()
         self._confirmer: object = None
+        # The prefixes that its connection has confirmed. A new one confirms each of them unasked.
+        self._greeted: set[bytes] = set()
         reader, per_name = (TermReader, ADDRESSES_PER_NAME) if name else (Reader, 1)
         super().__init__(nodes, zmq.XSUB, reader, per_name, gaps)
         named = [self._name, TERM] if self._name else []
@@ -318,7 +320,10 @@ class Subscriber(Inbox):
         """Returns whether a confirmation was asked for, and so is no sign of a new connection."""
         source = self._reader.source
         former, self._confirmer = self._confirmer, source.identity if source else None
-        is_answer = former == self._confirmer and self._answers[prefix] < self._asks
+        if former != self._confirmer:
+            self._greeted.clear()
+        is_answer = prefix in self._greeted and self._answers[prefix] < self._asks
+        self._greeted.add(prefix)
         self._answers[prefix] += is_answer
         return is_answer
 
