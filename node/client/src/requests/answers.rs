@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 use super::timeouts::withdraw;
-use super::{Kind, Question, Requests};
+use super::{Question, Requests};
 use crate::link::{Link, Protocol};
 use crate::{Frames, Result};
 
@@ -55,7 +55,7 @@ impl Drop for Answers {
         };
 
         let used = (state.outboxes()).find(|it| Some(it.number()) == attempt.connection);
-        if let Some(outbox) = used.filter(|_| attempt.question.kind == Kind::Request) {
+        if let Some(outbox) = used.filter(|_| attempt.question.needs_withdrawal()) {
             withdraw(self.number, outbox);
         }
         // Others may have waited behind it.

@@ -90,6 +90,11 @@ impl Question {
         self
     }
 
+    /// A node knows of a timeout by itself. It counts that against the service, but no withdrawal.
+    pub(super) fn needs_withdrawal(&self) -> bool {
+        self.kind == Kind::Request && self.deadline.is_none_or(|it| Instant::now() < it)
+    }
+
     pub(super) fn id(&self) -> Option<u128> {
         match self.kind {
             Kind::Acked(id) => Some(id),

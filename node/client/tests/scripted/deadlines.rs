@@ -55,3 +55,21 @@ async fn a_worker_skips_a_request_whose_caller_has_gone() {
     reply.send("B");
     assert_eq!(node.expect("id").await, ["B"]);
 }
+
+#[tokio::test]
+async fn a_call_that_times_out_is_not_withdrawn() {
+    let (listener, client) = start().await;
+    let mut node = tokio::join!(client.connected(), Node::accept_with_features(&listener)).1;
+    let hasty = client.with_timeout(Duration::from_millis(50));
+    hasty.call("s", "late").await.unwrap_err();
+    assert!(cancel(client.call("s", "next")).await.is_pending());
+
+    let mut last_frames = Vec::new();
+    while last_frames.last().is_none_or(|it| it != "next") {
+        last_frames.extend(node.receive().await.pop());
+    }
+    assert!(
+        !last_frames.contains(&"$zmesh.withdraw".into()),
+        "{last_frames:?}"
+    );
+}
