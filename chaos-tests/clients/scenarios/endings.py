@@ -50,4 +50,5 @@ def work_after_the_grace_period_counts_as_a_lost_worker(stage: Stage) -> None:
         until("the end of the worker", worker.has_ended)
     until("the task", lambda: stage.queue(name)["given"] == 0)
     [task] = json.loads(stage.nodes[-1].http(f"/api/v1/tasks?queue={name}"))["tasks"]
-    assert task["reason"] == "its worker went", task
+    # After a progress report, the mesh first waits for the worker to return.
+    assert task["reason"] in ("its worker went", "its worker was lost"), task
