@@ -15,7 +15,7 @@ fn each_place(check: impl Fn(&mut World, At, At)) {
     }
 }
 
-/// Lets the worker answer until it gets nothing more. Returns what it has got.
+/// Lets the worker answer all its requests. Returns their bodies.
 fn work(world: &mut World, worker: At) -> Vec<String> {
     let mut bodies = Vec::new();
     for _ in 0..30 {
@@ -51,6 +51,20 @@ fn no_worker_gets_a_request_after_its_timeout_and_the_breaker_stays_closed() {
 
         assert_eq!(work(world, worker), ["first", "patient"]);
         world.mesh.pass(3 * SECOND);
+        assert_eq!(refusal(world, requester), None);
+    });
+}
+
+#[test]
+fn more_skipped_requests_than_the_breaker_allows_do_not_open_it() {
+    each_place(|world, requester, worker| {
+        world.send(requester, &["$zmesh.timeout", "100"]);
+        (0..25).for_each(|_| world.send(requester, &[SERVICE, "late"]));
+        world.mesh.pass(SECOND);
+        assert_eq!(work(world, worker), ["first"]);
+
+        // No success has followed them, which would close the breaker again.
+        assert_eq!(world.bodies(requester).len(), 26);
         assert_eq!(refusal(world, requester), None);
     });
 }
