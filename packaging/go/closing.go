@@ -54,7 +54,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	graceErr := c.workers.waitForNone(ctx)
 	defer time.AfterFunc(cleanupTime, c.abandonHandlers).Stop()
 	err := c.Close()
-	if count := c.abortedJobs.Load(); graceErr != nil && count > 0 {
+	// Another call may have aborted the jobs, with a shorter grace period.
+	if count := c.abortedJobs.Load(); count > 0 {
 		aborted := newError(ErrTimeout, "%s had not finished within the grace period",
 			counted(int(count), "job"))
 		aborted.cause = graceErr

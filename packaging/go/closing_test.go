@@ -41,14 +41,16 @@ func TestShutdownGivesUpOnAHandlerThatIgnoresItsContext(t *testing.T) {
 	node.send("7", "")
 	node.expect("$zmesh.working 7")
 	grace, endGrace := context.WithCancel(ctx)
+	patient := background(func() error { return client.Shutdown(ctx) })
 	shutdown := background(func() error { return client.Shutdown(grace) })
 	node.expect("$zmesh.unwork")
 	node.send("$zmesh.synced", node.expect("$zmesh.sync"))
 	endGrace()
 
-	err := receive(t, shutdown)
-	is(t, err, zmesh.ErrTimeout)
-	contains(t, err, "1 job had not finished")
+	for _, err := range []error{receive(t, shutdown), receive(t, patient)} {
+		is(t, err, zmesh.ErrTimeout)
+		contains(t, err, "1 job had not finished")
+	}
 	is(t, receive(t, result), zmesh.ErrClosed)
 	node.expectEnd()
 }
