@@ -143,6 +143,22 @@ def test_a_flush_waits_until_the_node_has_read_and_reports_a_loss_once(mesh: Mes
         client.flush()
 
 
+def test_a_close_warns_of_unacked_messages_that_a_dead_node_had_not_read(
+    mesh: Mesh, caplog: pytest.LogCaptureFixture
+) -> None:
+    with pyzmesh.Client(mesh.start(1)) as client:
+        client.publish_unacked("news", "1")
+    assert "may be lost" not in caplog.text
+
+    with pyzmesh.Client(mesh.addresses["a"]) as client:
+        client.publish_unacked("news", "2")
+        mesh.kill("a")
+        with pytest.raises(pyzmesh.Timeout):
+            while True:
+                client.publish_unacked("news", "3", timeout=0.2)
+    assert "may be lost" in caplog.text
+
+
 def test_a_member_without_a_credit_learns_whether_its_group_is_new(mesh: Mesh) -> None:
     with pyzmesh.Client(mesh.start(1)) as client:
         members = [client.subscribe("a.", group="audit") for _ in range(2)]

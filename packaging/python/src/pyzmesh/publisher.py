@@ -108,6 +108,18 @@ class Publisher:
         """Returns how many messages are lost."""
         return 0
 
+    def has_lost(self) -> bool:
+        """Whether a connection has ended with messages that may be unread, since the last flush."""
+        # Its holder may be a `send` that a signal handler has interrupted to close the client.
+        if not self._lock.acquire(blocking=False):
+            return self._has_lost
+        try:
+            connection = self._connection if self._subscribed and not self._is_sending else None
+            has_ended = connection is not None and connection.state() is not State.OPEN
+            return self._has_lost or (has_ended and self._is_node_gone())
+        finally:
+            self._lock.release()
+
     def release(self) -> None:
         """The program has dropped the client."""
         self.disconnect()
@@ -197,9 +209,12 @@ class Publisher:
             self._closing.append(Closing(connection, seconds))
         elif connection:
             connection.close()
-            # A leaving node ends its side first, but reads on.
-            state = self._node.state() if self._node else NodeState.GONE
-            self._has_lost |= was_used and state not in (NodeState.LEAVING, NodeState.CLOSED)
+            self._has_lost |= was_used and self._is_node_gone()
+
+    def _is_node_gone(self) -> bool:
+        """A leaving node ends its side of a connection first, but reads on."""
+        state = self._node.state() if self._node else NodeState.GONE
+        return state not in (NodeState.LEAVING, NodeState.CLOSED)
 
     def _are_read(self, awaited: list[Closing]) -> bool:
         self._check_closing()

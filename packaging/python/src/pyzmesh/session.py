@@ -130,6 +130,8 @@ class Session:
             self._disconnect()
             raise
         error = self._give_up_sends()
+        if self.publisher.has_lost():
+            log.warning("a connection has ended, so messages of `publish_unacked` may be lost")
         for connection in self._disconnect():
             await connection.flushed(until)
         if error:
