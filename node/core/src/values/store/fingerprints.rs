@@ -54,13 +54,13 @@ impl Kinship {
     }
 
     /// The fingerprint of `merged`, the topic that has resulted from the copies `own` and `theirs`.
-    /// `is_resend` selects the ids that the merge has replaced by those of first attempts.
+    /// For an id that the merge has recognized as a resend, `first_attempt` returns the original.
     pub(super) fn merged(
         self,
         own: &History,
         theirs: &History,
         merged: &Topic,
-        is_resend: impl Fn(&Id) -> bool,
+        first_attempt: impl Fn(&Id) -> Option<Id>,
     ) -> Fingerprint {
         if theirs.fingerprint == Fingerprint::EMPTY {
             // The other copy has no fingerprint. Derive one from the last message, so that two
@@ -83,7 +83,6 @@ impl Kinship {
         {
             return own.fingerprint;
         }
-        let has_resends = own.ids.iter().chain(&theirs.ids).any(is_resend);
         let mut bases = [
             self.own_covers.then_some(own),
             self.theirs_covers.then_some(theirs),
@@ -91,7 +90,7 @@ impl Kinship {
         if self.prefers_theirs {
             bases.reverse();
         }
-        (own.united_with(theirs).filter(|_| !has_resends))
+        (own.united_with(theirs, merged, first_attempt))
             .or_else(|| {
                 bases
                     .iter()
@@ -135,14 +134,31 @@ impl History {
     }
 
     /// The exact fingerprint of the messages of both histories, if both still store all their
-    /// messages since a common state.
-    fn united_with(&self, other: &Self) -> Option<Fingerprint> {
+    /// messages since a common state. A resend does not count beside its first attempt. So the
+    /// followers of a node that has stored a message alone get no gap when it returns.
+    fn united_with(
+        &self,
+        other: &Self,
+        merged: &Topic,
+        first_attempt: impl Fn(&Id) -> Option<Id>,
+    ) -> Option<Fingerprint> {
         let places: HashMap<Fingerprint, usize> = self.backwards().zip(0..).collect();
         let mut their_places = other.backwards().enumerate();
-        let (theirs, own) = their_places.find_map(|(at, it)| Some((at, *places.get(&it)?)))?;
-        let known = BTreeSet::from_iter(&self.ids[..own]);
-        let new = other.ids[..theirs].iter().filter(|it| !known.contains(it));
-        Some(new.fold(self.fingerprint, |sum, it| sum.with(*it, 1)))
+        let (theirs, common) = their_places.find(|(_, it)| places.contains_key(it))?;
+        let (own_new, own_old) = self.ids.split_at(places[&common]);
+        let (their_new, their_old) = other.ids.split_at(theirs);
+        let new = BTreeSet::from_iter(own_new.iter().chain(their_new));
+
+        // The sum is not exact if it has a resend already, or if one has kept its own id.
+        let remaining = merged.all().map(Entry::id);
+        let mut settled = remaining.chain(own_old.iter().chain(their_old).copied());
+        let mut firsts = new.iter().filter_map(|it| first_attempt(it));
+        if settled.any(|it| first_attempt(&it).is_some()) || firsts.any(|it| !new.contains(&it)) {
+            return None;
+        }
+
+        let distinct = new.iter().filter(|it| first_attempt(it).is_none());
+        Some(distinct.fold(common, |sum, it| sum.with(**it, 1)))
     }
 
     /// The fingerprint of `merged`, if its messages are those of this history, possibly followed by

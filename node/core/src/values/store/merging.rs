@@ -209,8 +209,8 @@ impl Store {
                 let shown = shown_resends(topic, theirs, resends);
                 let (own, other) = (History::of(topic), History::of_parts(parts));
                 let is_changed = merge_topic(topic, parts, resends, length, keep_for, now);
-                topic.fingerprint =
-                    kinship.merged(&own, &other, topic, |it| resends.contains_key(it));
+                let first_attempt = |id: &Id| Some(resends.get(id)?.1.id);
+                topic.fingerprint = kinship.merged(&own, &other, topic, first_attempt);
                 let undone = shown.into_iter().filter_map(|it| restored(topic, it?));
                 self.restored.extend(undone);
                 is_changed || topic.fingerprint != own.fingerprint
