@@ -650,7 +650,7 @@ groups:
           description: 'To do: look for a slow link, or for a slow subscriber with the policy `block`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshpublishersthrottled'
       - alert: ZmeshDataDropped
-        expr: zmesh_finding{finding="data_dropped"} > 0 unless on (job, cluster, node, subject) zmesh_finding{finding="data_dropped", subject!~"values_refused|edge_forbidden"}
+        expr: zmesh_finding{finding="data_dropped"} > 0 unless on (job, cluster, node, subject) zmesh_finding{finding="data_dropped", subject!~"values_refused|feed_trimmed|edge_forbidden"}
         labels: { severity: ticket, finding: data_dropped, reason: '{{ $labels.subject }}' }
         annotations:
           summary: '{{ $labels.node }}: A node has dropped data in the last ten minutes{{ with $labels.subject }}: {{ . }}{{ end }}'

@@ -86,6 +86,20 @@ def a_slow_subscriber_is_disconnected(play: Play) -> None:
 
 
 @scene()
+def a_feed_is_trimmed_and_that_is_reported(play: Play) -> None:
+    a = play.single(topic=[*KEEP, {"prefix": "log.", "keep": 100, "feed": True}], kept_size="1MiB")
+    publisher = play.peer(a)
+    publisher.publish("state.0", "on")
+    for _ in range(15):
+        publisher.publish("log.job", "x" * 100_000)
+
+    text = lab.until("the finding", lambda: drops(play, a).get("feed_trimmed"))
+    assert "5 messages" in text and "log.job" in text
+    assert set(drops(play, a)) == {"feed_trimmed"}
+    assert a.metric("zmesh_kept_trimmed_total", "") == 5
+
+
+@scene()
 def an_eviction_and_the_gap_of_a_follower_are_reported(play: Play) -> None:
     a = play.single(topic=KEEP, kept_size="1MiB")
     publisher, follower = play.peer(a), play.peer(a)

@@ -57,6 +57,14 @@ fn rules_for_topics_are_tables_of_the_file_and_short_text_elsewhere() {
             "1: notify-expiry needs keep-for, the time after which values expire",
         ),
         (
+            "prefix = \"A\"\norder = \"topic\"\nfeed = true",
+            "1: feed needs keep, the number of messages",
+        ),
+        (
+            "prefix = \"A\"\nkeep = 1\nkeep-for = \"1h\"\nnotify-expiry = true\nfeed = true",
+            "1: the subscribers of a feed have no values: remove notify-expiry",
+        ),
+        (
             "prefix = \"$group.\"\norder = \"topic\"",
             "2: prefix = $group.: names that begin with $zmesh., $group. or $client. \
              are reserved",

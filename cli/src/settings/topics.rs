@@ -19,13 +19,14 @@ const FORM: &str = "must be PREFIX=ORDER or PREFIX=keep=N[:keep-for=TIME], such 
                     STATE.=keep=1";
 
 /// Keys of a table in the file.
-pub(super) const KEYS: [&str; 6] = [
+pub(super) const KEYS: [&str; 7] = [
     "prefix",
     "order",
     "keep",
     "keep-for",
     "when-full",
     "notify-expiry",
+    "feed",
 ];
 
 /// The values of `when-full`, each with whether it protects the topics.
@@ -60,6 +61,7 @@ pub(super) fn show(rules: &[TopicRule]) -> Vec<Vec<(&'static str, String)>> {
             rule.keep_for.map(units::show_duration),
             rule.is_protected.then(|| "refuse".into()),
             rule.notifies_expiry.then(|| "true".into()),
+            rule.is_feed.then(|| "true".into()),
         ];
         let keys = KEYS.into_iter().zip(values);
         keys.filter_map(|(key, value)| Some((key, value?)))
@@ -80,6 +82,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRul
             keep_for: table.read("keep-for", |it| it.duration(KEEP_FOR))?,
             is_protected: table.read("when-full", |it| it.choice(&WHEN_FULL))?,
             notifies_expiry: table.read("notify-expiry", Given::boolean)?,
+            is_feed: table.read("feed", Given::boolean)?,
         };
         let rule = values.rule(prefix);
         rules.push(rule.map_err(|refusal| (*at, refusal))?);
@@ -96,6 +99,7 @@ struct Values {
     keep_for: Option<Duration>,
     is_protected: Option<bool>,
     notifies_expiry: Option<bool>,
+    is_feed: Option<bool>,
 }
 
 impl Values {
@@ -117,6 +121,13 @@ impl Values {
         if self.notifies_expiry == Some(true) && self.keep_for.is_none() {
             return Err("notify-expiry needs keep-for, the time after which values expire".into());
         }
+        let is_feed = self.is_feed == Some(true);
+        if is_feed && keep == 0 {
+            return Err("feed needs keep, the number of messages".into());
+        }
+        if is_feed && self.notifies_expiry == Some(true) {
+            return Err("the subscribers of a feed have no values: remove notify-expiry".into());
+        }
         Ok(TopicRule {
             prefix,
             order: match keep {
@@ -127,6 +138,7 @@ impl Values {
             keep_for: self.keep_for,
             is_protected: self.is_protected == Some(true),
             notifies_expiry: self.notifies_expiry == Some(true),
+            is_feed,
             is_removed: false,
         })
     }
@@ -148,6 +160,7 @@ impl Values {
                     .choice(&WHEN_FULL)
                     .map(|it| values.is_protected = Some(it)),
                 "notify-expiry" => it.boolean().map(|it| values.notifies_expiry = Some(it)),
+                "feed" => it.boolean().map(|it| values.is_feed = Some(it)),
                 _ => it
                     .choice(&TopicOrder::ALL)
                     .map(|it| values.order = Some(it)),

@@ -260,7 +260,7 @@ impl Command {
             },
             other => Err(format!(
                 "{} is not a command: a DEALER socket can send $zmesh.request, request-within, \
-                 request-all, timeout, withdraw, get, get-topic, read, serve, unserve, \
+                 request-all, timeout, withdraw, get, get-topic, read, storage, serve, unserve, \
                  fail-request, expired, publish, publish-keyed, subscribe, unsubscribe, push, \
                  push-later, push-keyed, push-tracked, cancel, resume, work, unwork, working, \
                  done, failed, retry, reject, notices or sync",

@@ -247,8 +247,8 @@ impl MeshRules {
             let is_new = self.is_new(&rules, from, &is_present);
             let known = Known::new(rules, positions, is_present(instance), now);
             // Skip rules that are already known, unless their own member now sends them with other
-            // flags (`when-full`, `notify-expiry`). The known copy may have come through a node
-            // that does not know all flags.
+            // flags, such as `when-full`. The known copy may have come through a node that does not
+            // know all flags.
             let lacks = |it: &Known| it.rules == known.rules && it.flags != known.flags;
             if !(is_new || instance == from && self.others.get(&id).is_some_and(lacks)) {
                 continue;
@@ -370,16 +370,15 @@ impl MeshRules {
         let all = self.others.values().map(|it| &it.rules).chain([&self.own]);
         let distinct: BTreeSet<&[Topic]> = all.map(|it| &it.settings.topics[..]).collect();
         let mut merged = merge::merge(&Vec::from_iter(distinct));
-        for rule in merged.iter_mut().filter(|it| it.keep_for.is_some()) {
-            let others = self.others.values().map(|it| (&it.rules, &it.flags));
-            let mut all = others.chain([(&self.own, &self.own_flags)]);
-            rule.notifies_expiry =
-                all.any(|(it, flags)| flags.notifies(&it.settings.topics, &rule.prefix));
-        }
+        let others = self.others.values().map(|it| (&it.rules, &it.flags));
+        let members = others.chain([(&self.own, &self.own_flags)]);
+        let members = members.map(|(it, flags)| (&it.settings.topics[..], flags));
+        merge::merge_flags(&mut merged, &Vec::from_iter(members));
+
         let before = std::mem::replace(&mut self.merged, merged);
         let topics = before.iter().map(Topic::of).collect();
         self.former.note(FormerRules { topics, age_ms: 0 }, now);
-        let applied = self.former.apply(&self.merged, now);
+        let applied = self.former.apply(&self.merged, &self.applied, now);
         std::mem::replace(&mut self.applied, applied) != self.applied || before != self.merged
     }
 }

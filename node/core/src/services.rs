@@ -40,6 +40,7 @@ mod rights;
 mod shares;
 mod standalone;
 mod stats;
+mod storage;
 mod timers;
 mod verbs;
 mod withdrawn;

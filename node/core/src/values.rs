@@ -76,7 +76,7 @@ use self::clock::Readings;
 use self::context::Context;
 use self::copies::Copies;
 use self::fetches::Fetches;
-pub use self::history::Tombstones;
+pub use self::history::{Tombstones, Trimmed};
 use self::log::Log;
 use self::offers::Offers;
 use self::owner::Owner;

@@ -218,6 +218,7 @@ impl NodeConfig {
         let text = text.replace(", warn_after: None", "");
         let text = text.replace(", max_age: None", "");
         let text = text.replace(", notifies_expiry: false", "");
+        let text = text.replace(", is_feed: false", "");
         let text = text.replace(", is_removed: false", "");
         let mut text = text.replace(", is_protected: false", "");
         if self.min_copies > 1 {

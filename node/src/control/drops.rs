@@ -41,6 +41,11 @@ pub(super) fn counters(core: &Core) -> Vec<Counter> {
         counter(Cause::Refused, core.refused_values()),
         counter(Cause::FollowerGap, core.services().follower_gaps()),
     ]);
+    let trimmed = core.values().trimmed();
+    all.push(Counter {
+        example: text::of(&trimmed.topic),
+        ..counter(Cause::Trimmed, trimmed.messages)
+    });
     let router = core.router();
     for (cause, unreceived) in [
         (Cause::Forbidden, router.forbidden()),

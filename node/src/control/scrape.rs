@@ -125,6 +125,7 @@ fn copy_waits_and_gaps(metrics: &Metrics, snapshot: &Snapshot) {
         &[],
         snapshot.follower_gaps as f64,
     );
+    metrics.raise(&catalogue::KEPT_TRIMMED, &[], snapshot.trimmed as f64);
     metrics.raise(&catalogue::MESSAGES_UNWANTED, &[], snapshot.unwanted as f64);
     metrics.raise(&catalogue::UPLINK_FORBIDDEN, &[], snapshot.forbidden as f64);
 }

@@ -14,6 +14,7 @@ const REPORTED: &[(&str, &[Kind])] = &[
     ("kept_evicted", &[DATA_DROPPED]),
     ("kept_refused", &[DATA_DROPPED]),
     ("kept_tombstones_dropped", &[TOMBSTONES_DROPPED]),
+    ("kept_trimmed", &[DATA_DROPPED]),
     (
         "messages_dropped",
         &[MESSAGES_LOST, MESSAGES_DROPPED, DATA_DROPPED],

@@ -16,6 +16,8 @@ pub(crate) enum Cause {
     /// The policy `disconnect` has discarded a subscriber's buffer.
     Disconnected,
     Evicted,
+    /// Feeds have lost old messages, because memory was short.
+    Trimmed,
     Refused,
     FollowerGap,
     Forbidden,
@@ -62,6 +64,7 @@ impl Cause {
             Self::Message(reason) => reason.name(),
             Self::Disconnected => "slow_subscriber",
             Self::Evicted => "values_evicted",
+            Self::Trimmed => "feed_trimmed",
             Self::Refused => "values_refused",
             Self::FollowerGap => "follower_gap",
             Self::Forbidden => "edge_forbidden",

@@ -59,6 +59,12 @@ fn topic() -> Table {
             "With `true`, subscribers are notified when a value expires, as if it had been \
              deleted. Needs `keep-for`.",
         ),
+        key(
+            "feed",
+            code(rule.is_feed),
+            "With `true`, the stored messages are a [feed](following.md#feeds): subscribers get \
+             only new messages, and the oldest ones go first when memory is short. Needs `keep`.",
+        ),
     ];
     Table {
         title: "Topics",

@@ -42,11 +42,14 @@ pub(super) fn allowed(rule: Option<&ClientRule>, right: Right) -> Prefixes {
 /// The hub's topic rules. They decide whether a topic crosses the uplink as last values or as
 /// ordinary published messages.
 ///
-/// Invariant: `keeping` has the prefixes of the rules with `keep`.
+/// To an edge, a feed is a topic without `keep`, whose messages the hub always wants.
+///
+/// Invariant: `keeping` has the prefixes of the rules with `keep`, and `feeds` those of feeds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct HubRules {
     all: Vec<HubRule>,
     keeping: Prefixes,
+    feeds: BTreeSet<String>,
 }
 
 impl HubRules {
@@ -56,7 +59,15 @@ impl HubRules {
             .filter(|it| it.keep > 0)
             .map(|it| Bytes::from(it.prefix.clone()))
             .collect();
-        Self { all, keeping }
+        let mut seen = BTreeSet::new();
+        let repeated = all.iter().filter(|it| !seen.insert(&it.prefix));
+        let feeds = repeated.filter(|it| it.keep == 0);
+        let feeds = feeds.map(|it| it.prefix.clone()).collect();
+        Self {
+            all,
+            keeping,
+            feeds,
+        }
     }
 
     pub(super) fn of(hub: &Base) -> Self {
@@ -64,12 +75,12 @@ impl HubRules {
         let convert = |rule: &TopicRule| HubRule {
             prefix: rule.prefix.clone(),
             has_one_order: rule.order == TopicOrder::Topic,
-            keep: rule.keep,
-            keep_for: rule.keep_for,
+            keep: if rule.is_feed { 0 } else { rule.keep },
+            keep_for: rule.keep_for.filter(|_| !rule.is_feed),
             is_protected: protected.iter().any(|it| it == rule.prefix.as_bytes()),
         };
         let merged = hub.rules.merged().iter();
-        let repeated = merged.clone().filter(|it| it.notifies_expiry);
+        let repeated = merged.clone().filter(|it| it.notifies_expiry || it.is_feed);
         Self::new(merged.chain(repeated).map(convert).collect())
     }
 
@@ -81,16 +92,23 @@ impl HubRules {
         &self.keeping
     }
 
-    /// How many last messages the hub stores for a topic: the `keep` of the matching rule with the
-    /// longest prefix, or 0 if no rule matches.
+    pub(super) fn feeds(&self) -> impl Iterator<Item = &[u8]> {
+        self.feeds.iter().map(String::as_bytes)
+    }
+
+    /// How many last values of a topic cross the uplink: the `keep` of its rule, or 0.
     pub(super) fn keep_of(&self, topic: &[u8]) -> usize {
-        let matching = self
-            .all
-            .iter()
-            .filter(|it| topic.starts_with(it.prefix.as_bytes()));
-        matching
-            .max_by_key(|it| it.prefix.len())
-            .map_or(0, |it| it.keep as usize)
+        self.rule_of(topic).map_or(0, |it| it.keep as usize)
+    }
+
+    pub(super) fn is_feed(&self, topic: &[u8]) -> bool {
+        (self.rule_of(topic)).is_some_and(|it| self.feeds.contains(&it.prefix))
+    }
+
+    fn rule_of(&self, topic: &[u8]) -> Option<&HubRule> {
+        let rules = self.all.iter();
+        let matching = rules.filter(|it| topic.starts_with(it.prefix.as_bytes()));
+        matching.max_by_key(|it| it.prefix.len())
     }
 
     /// Whether the hub's rules set `keep` for every topic with this prefix.
@@ -120,7 +138,8 @@ impl HubRules {
             keep: rule.keep,
             keep_for: rule.keep_for,
             is_protected: rule.is_protected,
-            notifies_expiry: count(rule) > 1,
+            notifies_expiry: rule.keep > 0 && count(rule) > 1,
+            is_feed: self.feeds.contains(&rule.prefix),
             is_removed: false,
         });
         let applies = |rule: &&TopicRule| {

@@ -10,6 +10,7 @@ pub(super) mod gates;
 pub(super) mod held;
 pub(super) mod lane;
 pub(crate) mod large;
+mod last_values;
 pub(super) mod matcher;
 pub(super) mod queue;
 pub(super) mod received;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::MeshRules;
 use super::merge::for_each_prefix;
+use super::{Flags, MeshRules};
 use crate::mesh::{Instance, Time};
 use crate::settings::units::{show_duration, show_size};
 use crate::settings::{RuleSubject, WorkQueueRule};
@@ -25,6 +25,7 @@ const MOST_NODES: usize = 5;
 struct Compared<'a> {
     name: &'a str,
     settings: &'a Settings,
+    flags: &'a Flags,
     min_copies: Option<u8>,
     /// If the member is absent: the time until its rules are forgotten.
     left: Option<Time>,
@@ -51,11 +52,13 @@ impl MeshRules {
     /// The settings that differ between members. An absent member is only listed if its value wins
     /// the merge of the topic rules, and no present member has that value.
     pub fn differences(&self, now: Time) -> Vec<Difference> {
-        let others = self.others.values().map(|it| (&it.rules, it.until));
-        let members = others.chain([(&self.own, None)]);
-        let members = members.map(|(rules, until)| Compared {
+        let others = self.others.values();
+        let others = others.map(|it| (&it.rules, &it.flags, it.until));
+        let members = others.chain([(&self.own, &self.own_flags, None)]);
+        let members = members.map(|(rules, flags, until)| Compared {
             name: &rules.name,
             settings: &rules.settings,
+            flags,
             min_copies: self.min_copies.get(&rules.version.instance).copied(),
             left: until.map(|it| it.saturating_sub(now)),
         });
@@ -78,11 +81,17 @@ fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
     let lists: Vec<&[Topic]> = members.iter().map(|it| &it.settings.topics[..]).collect();
     let mut found = Vec::new();
     for_each_prefix(&lists, |prefix, rules| {
-        if found.len() >= MOST_LISTED || rules.iter().all(|it| *it == rules[0]) {
+        if found.len() >= MOST_LISTED {
             return;
         }
         let subject = Subject::Topics(prefix);
+        let are_equal = rules.iter().all(|it| *it == rules[0]);
         let rules = members.iter().zip(rules.iter().copied());
+        found.extend(of_feed(subject, rules.clone()));
+        if are_equal {
+            return;
+        }
+
         let keep = |rule: Option<&Topic>| number(rule.map_or(0, |it| it.keep.into()));
         let keeps = rules.clone().map(|(member, rule)| (member, keep(rule)));
         found.extend(compare(subject, "keep", keeps));
@@ -100,6 +109,22 @@ fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
         }
     });
     found
+}
+
+/// The difference in `feed` between the members that have `keep` for a prefix. There, `false` wins.
+fn of_feed<'a>(
+    subject: Subject<'_>,
+    rules: impl Iterator<Item = (&'a Compared<'a>, Option<&'a Topic>)> + Clone,
+) -> Option<Difference> {
+    let keeping = rules.filter_map(|(member, rule)| {
+        let rule = rule.filter(|it| it.keep > 0)?;
+        Some((member, member.flags.is_feed(rule)))
+    });
+    keeping.clone().find(|(_, is_feed)| *is_feed)?;
+
+    let value = |is_feed: bool| (u64::from(!is_feed), is_feed.to_string());
+    let values = keeping.map(|(member, is_feed)| (member, value(is_feed)));
+    compare(subject, "feed", values)
 }
 
 fn of_queues(members: &[Compared<'_>]) -> impl Iterator<Item = Difference> {

@@ -1,18 +1,20 @@
-//! The settings `when-full` and `notify-expiry` of topic rules. In messages between nodes, they are
-//! not part of a rule. A separate list has the indexes of the rules that set them.
+//! The settings `when-full`, `notify-expiry` and `feed` of topic rules. In messages between nodes,
+//! they are not part of a rule. A separate list has the indexes of the rules that set them.
 
 use std::collections::BTreeSet;
 
 use crate::settings::{MAX_RULES, TopicRule};
 use crate::wire::rules::{Positions, RuleFlag, Topic};
 
-/// The prefixes of one member's rules that have `when-full = refuse` or `notify-expiry`.
+/// The prefixes of one member's rules that have `when-full = refuse`, `notify-expiry` or `feed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flags {
     /// The prefixes of the rules with `when-full = refuse`.
     pub(super) protected: BTreeSet<String>,
     /// The prefixes of the rules with `notify-expiry`.
     notifying: BTreeSet<String>,
+    /// The prefixes of the rules with `feed`.
+    feeds: BTreeSet<String>,
 }
 
 impl Flags {
@@ -24,6 +26,7 @@ impl Flags {
         Self {
             protected: prefixes(|it| it.is_protected),
             notifying: prefixes(|it| it.notifies_expiry),
+            feeds: prefixes(|it| it.is_feed),
         }
     }
 
@@ -36,6 +39,7 @@ impl Flags {
         Self {
             protected: prefixes(RuleFlag::Protected),
             notifying: prefixes(RuleFlag::Notifying),
+            feeds: prefixes(RuleFlag::Feed),
         }
     }
 
@@ -44,6 +48,7 @@ impl Flags {
         for (flag, prefixes) in [
             (RuleFlag::Protected, &self.protected),
             (RuleFlag::Notifying, &self.notifying),
+            (RuleFlag::Feed, &self.feeds),
         ] {
             let numbered = (0..).zip(topics);
             let flagged = numbered.filter(|(_, it)| prefixes.contains(&it.prefix));
@@ -55,15 +60,27 @@ impl Flags {
     pub(super) fn extend(&mut self, other: &Self) {
         self.protected.extend(other.protected.iter().cloned());
         self.notifying.extend(other.notifying.iter().cloned());
+        self.feeds.extend(other.feeds.iter().cloned());
     }
 
-    /// Whether a member has set `notify-expiry` for `prefix`. Of its rules in `topics`, the one
-    /// with the longest matching prefix decides.
+    /// Whether a member with the rules `topics` has set `notify-expiry` for `prefix`.
     pub(super) fn notifies(&self, topics: &[Topic], prefix: &str) -> bool {
-        let matching = topics.iter().filter(|it| prefix.starts_with(&it.prefix));
         !self.notifying.is_empty()
-            && matching
-                .max_by_key(|it| it.prefix.len())
-                .is_some_and(|it| self.notifying.contains(&it.prefix))
+            && rule_for(topics, prefix).is_some_and(|it| self.notifying.contains(&it.prefix))
     }
+
+    pub(super) fn has_feeds(&self) -> bool {
+        !self.feeds.is_empty()
+    }
+
+    /// Whether this rule of the member has `feed`.
+    pub(super) fn is_feed(&self, rule: &Topic) -> bool {
+        self.feeds.contains(&rule.prefix)
+    }
+}
+
+/// The rule with the longest prefix that matches `prefix`.
+pub(super) fn rule_for<'a>(topics: &'a [Topic], prefix: &str) -> Option<&'a Topic> {
+    let matching = topics.iter().filter(|it| prefix.starts_with(&it.prefix));
+    matching.max_by_key(|it| it.prefix.len())
 }

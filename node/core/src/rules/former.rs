@@ -73,7 +73,13 @@ impl Former {
 
     /// Returns the `current` topic rules, plus the recently removed `keep` rules for the prefixes
     /// that have no `keep` now. Forgets the removed rules that have expired or were added again.
-    pub(super) fn apply(&mut self, current: &[TopicRule], now: Time) -> Vec<TopicRule> {
+    /// `previous` is the result of the last call.
+    pub(super) fn apply(
+        &mut self,
+        current: &[TopicRule],
+        previous: &[TopicRule],
+        now: Time,
+    ) -> Vec<TopicRule> {
         let topics = Vec::from_iter(current.iter().map(Topic::of));
         self.lists
             .retain(|list, until| now < *until && keeps_more(list, &topics));
@@ -88,14 +94,18 @@ impl Former {
         for_each_prefix(&lists, |prefix, rules| {
             let former = rules[1..].iter().zip(self.lists.values());
             let until = former.filter(|it| keeps(*it.0)).map(|it| *it.1).max();
-            if let Some(until) = until.filter(|_| !keeps(rules[0])) {
+            let rule = rules[0].and_then(|rule| current.iter().find(|it| it.prefix == rule.prefix));
+            // An edge no longer needs its copies of topics that have become feeds at its hub.
+            let is_kept = keeps(rules[0]) || rule.is_some_and(|it| it.is_feed);
+            if let Some(until) = until.filter(|_| !is_kept) {
                 self.removed.insert(prefix.into(), until);
                 return applied.push(TopicRule {
                     is_removed: true,
+                    // A feed goes on growing, and must not begin to evict last values.
+                    is_feed: previous.iter().any(|it| it.prefix == prefix && it.is_feed),
                     ..strongest(prefix, rules)
                 });
             }
-            let rule = rules[0].and_then(|rule| current.iter().find(|it| it.prefix == rule.prefix));
             applied.push(TopicRule {
                 prefix: prefix.into(),
                 ..rule.cloned().unwrap_or_else(|| TopicRule::new(""))

@@ -15,7 +15,7 @@ use crate::mesh::{Instance, Topology};
 use crate::wire::rules::{MemberRules, Positions, Settings, Topic, Version};
 
 /// The rules in a member's gossip record: their revision, the topic rules, and which of these set
-/// `when-full` or `notify-expiry`.
+/// `when-full`, `notify-expiry` or `feed`.
 type Field = (u64, Vec<Topic>, Positions);
 
 impl MeshRules {

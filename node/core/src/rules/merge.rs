@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::flags::{Flags, rule_for};
 use crate::settings::{TopicOrder, TopicRule};
 use crate::wire::rules::Topic;
 
@@ -13,6 +14,25 @@ pub(super) fn merge(lists: &[&[Topic]]) -> Vec<TopicRule> {
     let mut merged = Vec::new();
     for_each_prefix(lists, |prefix, rules| merged.push(strongest(prefix, rules)));
     merged
+}
+
+/// Sets `notify-expiry` and `feed` in the merged rules, from the rules and flags of all `members`.
+///
+/// A topic is a feed unless a member keeps it as state. A member without `keep` for it has no say,
+/// or subscribers would get the history whenever a node without the rule joins.
+pub(super) fn merge_flags(merged: &mut [TopicRule], members: &[(&[Topic], &Flags)]) {
+    let has_feeds = members.iter().any(|(_, flags)| flags.has_feeds());
+    for rule in merged {
+        let prefix = &rule.prefix;
+        rule.notifies_expiry = rule.keep_for.is_some()
+            && (members.iter()).any(|(topics, flags)| flags.notifies(topics, prefix));
+
+        let mut votes = members.iter().filter_map(|(topics, flags)| {
+            let own = rule_for(topics, prefix)?;
+            (own.keep > 0 || flags.is_feed(own)).then(|| flags.is_feed(own))
+        });
+        rule.is_feed = has_feeds && votes.next() == Some(true) && votes.all(|is_feed| is_feed);
+    }
 }
 
 /// Calls `visit` for each prefix that occurs in these lists of topic rules, in sorted order. From

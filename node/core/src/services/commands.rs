@@ -65,6 +65,7 @@ impl Services {
                 self.reads
                     .begin(context, &mut self.gets.orders, client, read)
             }
+            Some(Verb::Storage(query)) => query.answer(context, &mut self.gets.orders, client),
             Some(Verb::Expired { id }) => match RequestId::parse(&id) {
                 Some(id) => workers.expire(context, client, id),
                 None => context.refuse(client, &Wrong::plain(NO_EXPIRED_REQUEST.into())),
@@ -139,6 +140,7 @@ impl Services {
             Err(wrong) => wrong.reply,
             Ok(Verb::Get(get)) => get.reply,
             Ok(Verb::Read(read)) => read.reply,
+            Ok(Verb::Storage(query)) => query.reply,
             Ok(
                 Verb::Serve { .. }
                 | Verb::Unserve { .. }

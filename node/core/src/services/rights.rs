@@ -39,6 +39,10 @@ impl Context {
                 self.deny(client, &read.reply, Right::Subscribe, &read.topic);
                 None
             }
+            Verb::Storage(query) if !rule.allows(Right::Publish, &query.topic) => {
+                self.deny(client, &query.reply, Right::Publish, &query.topic);
+                None
+            }
             Verb::Serve { service, .. } | Verb::Unserve { service }
                 if !rule.allows(Right::Serve, &service) =>
             {

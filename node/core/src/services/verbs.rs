@@ -9,6 +9,7 @@ use super::gets::Get;
 use super::majordomo::WorkerCommand;
 use super::reads::Read;
 use super::reply::{Form, Reply};
+use super::storage::StorageQuery;
 use crate::command::{
     ClientFormat, Command, Header, MAX_NAME_BYTES, Side, Version, WorkerFormat, wrong_service_name,
 };
@@ -50,6 +51,8 @@ pub(super) enum Verb {
     Get(Get),
     /// The client reads a topic's messages after a cursor.
     Read(Read),
+    /// The client asks how a topic is stored.
+    Storage(StorageQuery),
     /// The client offers a service, with this credit.
     Serve {
         service: Bytes,
@@ -237,6 +240,7 @@ fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wron
     }
     match &first[..] {
         b"$zmesh.timeout" | b"$zmesh.withdraw" | b"$zmesh.expired" => giving_up(message, reply),
+        b"$zmesh.storage" => StorageQuery::parse(message, reply).map(Verb::Storage),
         _ => command(message, reply),
     }
 }

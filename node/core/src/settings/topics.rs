@@ -48,6 +48,10 @@ pub struct TopicRule {
     pub is_protected: bool,
     /// `notify-expiry`: subscribers get a deletion when a value expires.
     pub notifies_expiry: bool,
+    /// `feed`: the stored messages are for followers and gets. Subscribers get only new messages,
+    /// and the oldest messages go first when memory is short. At an edge, a feed of the hub has no
+    /// `keep`.
+    pub is_feed: bool,
     /// Whether the rule was removed from the settings of all members. The last values of its topics
     /// are still stored for a while, but clients cannot read them. Only the core sets this field.
     #[doc(hidden)]
@@ -64,6 +68,7 @@ impl TopicRule {
             keep_for: None,
             is_protected: false,
             notifies_expiry: false,
+            is_feed: false,
             is_removed: false,
         }
     }

@@ -1,4 +1,5 @@
-//! The memory of what last values remember about the past: idempotency keys and tombstones.
+//! The memory of what last values remember about the past: idempotency keys, tombstones, and the
+//! old messages of feeds.
 
 use super::LastValues;
 use crate::memory::KEY_BYTES;
@@ -17,7 +18,22 @@ pub struct Tombstones {
     pub are_dropping: bool,
 }
 
+/// The messages that feeds have lost at a node since its start, because memory was short.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Trimmed {
+    /// Their number.
+    pub messages: u64,
+    /// The feed that was trimmed last.
+    pub topic: Vec<u8>,
+}
+
 impl LastValues {
+    /// The messages that feeds have lost at this node.
+    pub fn trimmed(&self) -> &Trimmed {
+        self.copies.values().trimmed()
+    }
+
     /// The tombstones at this node.
     pub fn tombstones(&self) -> Tombstones {
         self.copies.values().tombstones(self.context.now)

@@ -38,7 +38,7 @@ pub(super) struct Ownership {
     pub(super) wakeups: Wakeups,
 }
 
-/// Notes when a partition that followers wait for gets new messages or another owner.
+/// Notes when a partition that followers wait for becomes readable, or gets another owner.
 #[derive(Debug, Default)]
 pub(super) struct Wakeups {
     watched: PartitionSet,
@@ -152,9 +152,8 @@ impl Ownership {
     /// whether subscribers may have missed values, so that their nodes must reread the partition.
     pub(super) fn note_published(&mut self, partition: PartitionId) -> bool {
         assert!(self.owned.contains(partition), "only an owner publishes");
-        self.wakeups.wake(partition);
-        if !self.lacking.contains(partition) {
-            self.withheld.remove(partition);
+        if !self.lacking.contains(partition) && self.withheld.remove(partition) {
+            self.wakeups.wake(partition);
         }
         self.unannounced.remove(partition)
     }

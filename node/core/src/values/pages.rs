@@ -219,12 +219,14 @@ fn read_partition(
 ) {
     let (start, mut count, now) = (builder.body.len(), 0, context.now);
     let is_refresh = fetch.id.kind() == FetchKind::Refresh;
+    let is_get = fetch.id.kind() == FetchKind::Get;
     let mut is_pruned = copies.values().has_lost_names(partition);
     for name in names {
         let mut last = None;
-        let is_shown = !copies.values_mut().is_hidden(name);
-        let entries = copies.values_mut().entries(name, &fetch.prefix, now);
-        let entries = entries.filter(|_| is_shown);
+        let values = copies.values_mut();
+        let is_shown = !values.is_hidden(name) && (is_get || !values.is_feed(name));
+        let entries = is_shown.then(|| values.entries(name, &fetch.prefix, now));
+        let entries = entries.into_iter().flatten();
         for entry in entries.filter(|it| builder.has_deletions || !it.is_deletion()) {
             builder.body.add(&entry.message);
             (count, last) = (count + 1, Some(entry.stamp));

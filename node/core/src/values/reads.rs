@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use zmesh_zmtp::frames::{MORE, frames, put_header};
 
 use super::LastValues;
 use super::owner::hurry_replica;
-use super::store::Unread;
+use super::store::{TopicHash, Unread};
 use super::topic::Entry;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
@@ -26,10 +27,10 @@ const ITEM_BYTES: usize = CURSOR_BYTES + 6;
 /// How many reads of all nodes can wait at one owner. Further ones are repeated by their nodes.
 const MOST_WAITING: usize = 200_000;
 
-/// The reads from a cursor that this node holds back, by partition.
+/// The reads from a cursor that this node holds back, by partition and topic.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    waiting: BTreeMap<PartitionId, Vec<Waiting>>,
+    waiting: BTreeMap<PartitionId, BTreeMap<TopicHash, SmallVec<[Waiting; 1]>>>,
     count: usize,
 }
 
@@ -58,10 +59,17 @@ impl LastValues {
         self.serve_read(partition, is_readable, Waiting { from, read, until });
     }
 
-    /// Answers the waiting reads of the partitions that have changed.
+    /// Answers the waiting reads of the topics with new messages, and of the partitions that have
+    /// become readable or have moved.
     pub(super) fn wake_reads(&mut self) {
         while let Some(partition) = self.copies.wakeups_mut().pop() {
             self.retry_reads(partition);
+        }
+        while let Some((partition, topic)) = self.copies.values_mut().news_mut().pop() {
+            let topics = self.reads.waiting.get_mut(&partition);
+            if let Some(reads) = topics.and_then(|it| it.remove(&topic)) {
+                self.serve_again(partition, reads);
+            }
         }
     }
 
@@ -87,9 +95,14 @@ impl LastValues {
 
     fn retry_reads(&mut self, partition: PartitionId) {
         let all = self.reads.waiting.remove(&partition).unwrap_or_default();
-        self.reads.count -= all.len();
+        self.copies.values_mut().news_mut().unwatch(partition);
+        self.serve_again(partition, all.into_values().flatten());
+    }
+
+    fn serve_again(&mut self, partition: PartitionId, reads: impl IntoIterator<Item = Waiting>) {
         let is_readable = self.prepare_reads(partition);
-        for waiting in all {
+        for waiting in reads {
+            self.reads.count -= 1;
             self.serve_read(partition, is_readable, waiting);
         }
     }
@@ -125,7 +138,7 @@ impl LastValues {
         !is_withheld
     }
 
-    /// Answers a read, or lets it wait for the next change of its partition.
+    /// Answers a read, or lets it wait for the next change of its topic.
     fn serve_read(&mut self, partition: PartitionId, is_readable: bool, waiting: Waiting) {
         let (context, read) = (&mut self.context, &waiting.read);
         let may_wait = context.now < waiting.until;
@@ -144,12 +157,11 @@ impl LastValues {
             Some(it) if waiting.from == context.me => context.output(Inner::Found(read.id, it)),
             Some(it) => context.send(waiting.from, Message::Found(read.id, it)),
             None => {
+                let topics = self.reads.waiting.entry(partition).or_default();
+                let topic = TopicHash::of(&read.topic);
+                topics.entry(topic).or_default().push(waiting);
                 self.reads.count += 1;
-                self.reads
-                    .waiting
-                    .entry(partition)
-                    .or_default()
-                    .push(waiting);
+                self.copies.values_mut().news_mut().watch(partition);
                 self.copies.wakeups_mut().watch(partition);
             }
         }
@@ -162,7 +174,7 @@ fn answer<'a>(
     unread: Unread<impl Iterator<Item = (Cursor, &'a Entry)> + Clone>,
 ) -> Found {
     let (mut count, mut bytes, mut next) = (0, 0, unread.cursor);
-    for (cursor, entry) in unread.messages.clone().take_while(|_| !unread.is_gap) {
+    for (cursor, entry) in unread.messages.clone() {
         let total = bytes + ITEM_BYTES + entry.message.len();
         if total > SHORT_BYTES && !read.has_room {
             return Found::Large;

@@ -8,14 +8,17 @@ mod batches;
 mod changed;
 mod cursors;
 mod digest;
+mod eviction_order;
 mod expiry;
 mod fingerprints;
 mod forgetting;
 mod index;
 mod keys;
 mod merging;
+mod news;
 mod prefetching;
 mod prefixes;
+mod readable;
 mod resends;
 mod rows;
 mod rules;
@@ -32,6 +35,7 @@ pub(super) use self::cursors::Unread;
 pub(super) use self::fingerprints::Precedence;
 use self::index::Index;
 use self::keys::{Attempt, Keys};
+pub(super) use self::news::{News, TopicHash};
 use self::resends::id_of;
 pub(super) use self::resends::{FirstAttempt, is_acked, key_of};
 pub(super) use self::rows::topic_entries;
@@ -40,7 +44,7 @@ use super::clock::{StampClock, nanos};
 use super::stamping::{age_of_write, is_of_edge};
 use super::timers::AGE_CLOCK_OFFSET;
 use super::topic::{Entry, Length, StoredMessage, Topic};
-use super::{Stats, topic};
+use super::{Stats, Trimmed, topic};
 use crate::copies::Ids;
 use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
@@ -74,6 +78,7 @@ pub(super) struct Store {
     run: Vec<Span>,
     /// How many topics were evicted to stay within the memory limit.
     evicted: u64,
+    trimmed: Trimmed,
     early_drops: forgetting::EarlyDrops,
     /// For each partition, the time of the latest write to a topic whose tombstone has since been
     /// dropped. Merging a disk from before that time could bring an older value of the topic back.
@@ -184,6 +189,14 @@ impl Store {
 
     pub(super) fn has_history(&mut self, name: &[u8]) -> bool {
         keep_of(&mut self.rules, name) > 1
+    }
+
+    pub(super) fn is_feed(&mut self, name: &[u8]) -> bool {
+        self.rules.is_feed(name)
+    }
+
+    pub(super) fn news_mut(&mut self) -> &mut News {
+        &mut self.index.news
     }
 
     /// The highest stamp that a topic has had, and the id of its last entry.
@@ -315,7 +328,7 @@ impl Store {
 
     pub(super) fn stats(&self) -> Stats {
         Stats {
-            topics: self.index.live.by_silence.len() + self.index.protected.by_silence.len(),
+            topics: self.index.live.len() + self.index.protected.by_silence.len(),
             messages: self.index.messages,
             bytes: self.index.bytes(),
             limit: self.limit.unwrap_or_default(),

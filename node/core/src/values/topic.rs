@@ -325,6 +325,21 @@ impl Topic {
         self.set_hidden(older);
     }
 
+    /// Like [`Topic::forget`], but removes only the oldest entries, until that has freed `bytes`.
+    pub(super) fn forget_oldest(&mut self, bytes: usize) {
+        let mut freed = 0;
+        let mut staying = self.entries.len();
+        for entry in self.entries.iter() {
+            if freed >= bytes {
+                break;
+            }
+            freed += entry.cost();
+            staying -= 1;
+            self.forgotten = self.forgotten.max(entry.stamp);
+        }
+        self.cut(staying, 0);
+    }
+
     /// Removes all entries, but remembers their highest stamp. So a merge with another copy can
     /// bring the removed value back, but cannot make an older value current.
     pub(super) fn forget(&mut self) {

@@ -341,7 +341,8 @@ pub(crate) struct Terms {
 }
 
 /// A topic rule of the hub, as sent to an edge. A rule with `notify-expiry` is listed twice,
-/// because a new field would break older edges and the rules that edges have on their disks.
+/// because a new field would break older edges and the rules that edges have on their disks. A
+/// feed is listed twice, too, but without `keep`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HubRule {
     pub(crate) prefix: String,

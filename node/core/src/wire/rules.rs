@@ -36,7 +36,7 @@ pub struct MemberRules {
 
 /// Lists which of a member's topic rules have certain boolean settings. A rule with `when-full =
 /// refuse` is listed as its index among these rules. A rule with `notify-expiry` is listed as its
-/// index plus 65536.
+/// index plus 65536, and one with `feed` as its index plus 131072.
 pub type Positions = Vec<u32>;
 
 /// A boolean setting of a topic rule. Nodes send it as a number in a separate list, [`Positions`]:
@@ -48,6 +48,8 @@ pub(crate) enum RuleFlag {
     /// The rule has `notify-expiry`. The flag is sent as the rule's index plus this value. Nodes of
     /// older releases take the sum for an index that is out of range, and ignore it.
     Notifying = 1 << 16,
+    /// The rule has `feed`.
+    Feed = 2 << 16,
 }
 
 impl RuleFlag {
@@ -69,7 +71,7 @@ impl RuleFlag {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 pub struct RuleNotes {
     /// For each member whose rules are in the message: which of its topic rules have `when-full =
-    /// refuse` or `notify-expiry`. Empty if no rule has either setting.
+    /// refuse`, `notify-expiry` or `feed`. Empty if no rule has any of these.
     pub positions: Trailing<Positions>,
     /// The mesh's topic rules as they were before each recent removal of a `keep` rule. Nodes go on
     /// storing the affected last values for a while, in case the removal was a mistake.

@@ -17,7 +17,7 @@ pub use self::history::{Ancestry, Appended, Epoch, Fingerprint, Version};
 pub(crate) use self::page::RETIRED;
 pub use self::page::{LastHeard, Page};
 pub(crate) use self::read::{CURSOR_BYTES, CursorText};
-pub use self::read::{Cursor, Found, Read, Start};
+pub use self::read::{Cursor, Found, Read, Start, is_start_of};
 use super::batch::Header;
 use super::partitions::PartitionSet;
 use super::{Body, Flag, Frame, Retired};

@@ -4,6 +4,7 @@ mod absences;
 mod ages;
 mod durable;
 mod emptied;
+mod feeds;
 mod handovers;
 mod limits;
 mod losses;

@@ -47,6 +47,7 @@ pub const METRICS: &[Metric] = &[
     KEPT_BYTES,
     KEPT_LIMIT,
     KEPT_EVICTED,
+    KEPT_TRIMMED,
     KEPT_REFUSED,
     KEPT_SUPERSEDED,
     FOLLOWER_GAPS,

@@ -11,7 +11,7 @@ const DOWN: &str = "on (job, cluster, subject) (zmesh_finding{finding=\"service_
 /// Dropped messages, slow subscribers and evictions have alerts of their own. Gaps are routine for
 /// followers that have been away, and messages without a receiver for some publishers.
 const ALERTED_ELSEWHERE: &str = "on (job, cluster, node, subject) zmesh_finding{\
-    finding=\"data_dropped\", subject!~\"values_refused|edge_forbidden\"}";
+    finding=\"data_dropped\", subject!~\"values_refused|feed_trimmed|edge_forbidden\"}";
 
 pub const MAX_CONNECTIONS: Kind = Kind::new("max_connections", Warning, "node")
     .says(

@@ -161,6 +161,13 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
             ),
             "raise kept-size or add a node, and publish the values again",
         ),
+        Cause::Trimmed => (
+            format!(
+                "has dropped {messages} from the start of feeds, such as {}",
+                counter.example
+            ),
+            "raise kept-size, or lower `keep` or `keep-for` of the feeds",
+        ),
         Cause::Refused => (
             format!(
                 "has refused {}, because kept-size is full",

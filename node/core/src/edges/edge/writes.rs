@@ -13,7 +13,7 @@ use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::invariants::invariant;
 use crate::mesh::Instance;
-use crate::settings::Right;
+use crate::settings::{MAX_KEEP, Right};
 use crate::wire::Stamp;
 use crate::wire::edges::clocks::Era;
 use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms, WriteStamp};
@@ -167,7 +167,11 @@ impl Writes {
             let topic = self.topics.entry(write.name.clone()).or_insert_with(|| {
                 names.push(write.name.clone());
                 Topic {
-                    keep: rules.hub().keep_of(&write.name),
+                    // The write may be from before its topic became a feed.
+                    keep: match rules.hub().is_feed(&write.name) {
+                        true => MAX_KEEP as usize,
+                        false => rules.hub().keep_of(&write.name),
+                    },
                     ..Topic::default()
                 }
             });

@@ -91,6 +91,9 @@ impl<'a> Demand<'a> {
                     .or_insert(is_single);
             }
         }
+        for feed in rules.feeds() {
+            prefixes.insert(Bytes::copy_from_slice(feed), false);
+        }
         let marks = groups
             .iter()
             .filter_map(|it| Some((it.1, router.mark_of_group(it.1)?.into())));

@@ -293,7 +293,8 @@ impl Messages {
             return false;
         };
         let (topic, rest) = (&message.topic[..], &message.rest[..]);
-        let (is_value, client) = (rules.keep_of(topic) > 0, self.publisher);
+        let is_value = rules.keep_of(topic) > 0 || rules.is_feed(topic);
+        let client = self.publisher;
         let is_published = published.has(&self.rule, message.id);
         if !is_published {
             let is_awaited = receivers.awaits(topic);
@@ -316,9 +317,9 @@ impl Messages {
             let (rights, name) = (base.clients.rights_mut(), encode(&message.id));
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
             if is_value {
-                // Put a stamp into the idempotency key, because the topic has got a `keep` rule
-                // since the edge stored the message. Use the highest stamp, which the topic's owner
-                // lowers to the current time.
+                // Put a stamp into the idempotency key, because the topic is a feed, or has got a
+                // `keep` rule since the edge stored the message. Use the highest stamp, which the
+                // topic's owner lowers to the current time.
                 key = WriteStamp::LATEST.put_into(key);
             }
             base.clients.pacing.note_write(client, context.now);

@@ -197,7 +197,7 @@ impl Refresh {
 /// schedules a read of their last values for the existing subscribers.
 pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Context)) {
     let have_values = |context: &Context| {
-        let all = subscriptions(context).map(|it| context.orders.may_keep(it));
+        let all = subscriptions(context).map(|it| context.orders.may_have_state(it));
         (Vec::from_iter(all), context.orders.hiding_or_notifying())
     };
     let before = have_values(context);
@@ -215,8 +215,8 @@ pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Conte
 pub(crate) fn narrow(context: &mut Context) {
     let mut refresh = std::mem::take(&mut context.refresh);
     let had_subscribers = refresh.prefix.take().is_some();
-    if context.orders.may_keep(b"") {
-        let with_values = subscriptions(context).filter(|it| context.orders.may_keep(it));
+    if context.orders.may_have_state(b"") {
+        let with_values = subscriptions(context).filter(|it| context.orders.may_have_state(it));
         with_values.for_each(|it| refresh.include(it));
     }
     if had_subscribers && refresh.prefix.is_none() {

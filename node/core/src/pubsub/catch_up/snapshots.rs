@@ -153,8 +153,9 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     if context.snapshots.is_watcher(client)
         && !context.catching_up.has_begun(client)
         && catching_up::has_room(context, client)
-        && prefixes(context, client)
-            .all(|it| context.catching_up.is_reading(client, it) || !context.orders.may_keep(it))
+        && prefixes(context, client).all(|it| {
+            context.catching_up.is_reading(client, it) || !context.orders.may_have_state(it)
+        })
     {
         context.refresh.note_snapshot(client);
         take_skipped_value(context, client);
@@ -243,7 +244,7 @@ pub(crate) fn prefixes(context: &Context, client: ClientId) -> impl Iterator<Ite
 }
 
 fn prefixes_with_values(context: &Context, client: ClientId) -> BTreeSet<Vec<u8>> {
-    let with_values = prefixes(context, client).filter(|it| context.orders.may_keep(it));
+    let with_values = prefixes(context, client).filter(|it| context.orders.may_have_state(it));
     with_values.map(<[u8]>::to_vec).collect()
 }
 

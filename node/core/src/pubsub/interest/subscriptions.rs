@@ -122,7 +122,7 @@ impl Subscriptions {
             }
             return Ok(());
         }
-        if context.orders.may_keep(prefix) {
+        if context.orders.may_have_state(prefix) {
             context.catching_up.begin(client, prefix);
             context.refresh.include(prefix);
         } else {

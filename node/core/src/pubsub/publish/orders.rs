@@ -12,6 +12,7 @@ pub(crate) struct Orders {
     rules: Vec<TopicRule>,
     /// Prefix → position in `rules`.
     index: PrefixIndex,
+    has_feeds: bool,
 }
 
 impl Orders {
@@ -19,6 +20,7 @@ impl Orders {
     pub(crate) fn set_rules(&mut self, rules: &[TopicRule]) {
         self.rules = rules.to_vec();
         self.rules.sort_by_key(|rule| rule.prefix.len());
+        self.has_feeds = rules.iter().any(|rule| rule.is_feed);
         self.index = PrefixIndex::default();
         for (number, rule) in self.rules.iter().enumerate() {
             self.index.insert(rule.prefix.as_bytes(), number as u32);
@@ -51,19 +53,33 @@ impl Orders {
         rules.any(|rule| rule.shows_values() && rule.overlaps(prefix))
     }
 
+    /// Like [`Self::may_keep`], but without feeds, whose stored messages subscribers do not get.
+    pub(crate) fn may_have_state(&self, prefix: &[u8]) -> bool {
+        let mut rules = self.rules.iter();
+        rules.any(|rule| rule.shows_values() && !rule.is_feed && rule.overlaps(prefix))
+    }
+
+    pub(crate) fn has_feeds(&self) -> bool {
+        self.has_feeds
+    }
+
+    pub(crate) fn is_feed(&mut self, topic: &[u8]) -> bool {
+        self.has_feeds && self.rule_of(topic).is_some_and(|it| it.is_feed)
+    }
+
     /// Whether some last values under `prefix` can expire without their subscribers being notified.
     pub(crate) fn may_expire_silently(&self, prefix: &[u8]) -> bool {
         let mut rules = self.rules.iter().filter(|it| it.overlaps(prefix));
-        rules.any(|it| it.keep_for.is_some() && !it.notifies_expiry)
+        rules.any(|it| it.keep_for.is_some() && !it.notifies_expiry && !it.is_feed)
     }
 
-    /// The topic rules of two kinds: those with `notify-expiry`, and those that were removed. A
-    /// removed rule hides its last values, which are still stored but cannot be read.
+    /// The topic rules with `notify-expiry`, and those that hide their stored messages from
+    /// subscribers: feeds, and rules that were removed.
     pub(crate) fn hiding_or_notifying(&self) -> Vec<TopicRule> {
         let rules = self.rules.iter();
         Vec::from_iter(
             rules
-                .filter(|it| it.is_removed || it.notifies_expiry)
+                .filter(|it| it.is_removed || it.is_feed || it.notifies_expiry)
                 .cloned(),
         )
     }

@@ -12,6 +12,7 @@ use super::client::Asked;
 use super::delivered::Delivered;
 use super::held::ValuesInfo;
 use super::lane::LaneId;
+use super::last_values::{Place, note_published, put_new, skips_late};
 use super::queue::Segment;
 use super::received::Received;
 use crate::invariants::invariant;
@@ -20,18 +21,16 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::peers::{CLEAN_UP_EVERY, Sessions};
 use crate::pubsub::catch_up::catching_up;
-use crate::pubsub::catch_up::catching_up::that_have_read;
-use crate::pubsub::catch_up::digest::for_each_topic;
 use crate::pubsub::catch_up::refresh;
 use crate::pubsub::catch_up::stamps::OriginStamp;
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
-use crate::pubsub::publish::owner::{for_each_message, message_at};
+use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::publish::trace::trace_delivered;
 use crate::pubsub::system::{self, Mark, marked};
 use crate::wire::pubsub::Gap;
 use crate::wire::values::{FetchKind, Page};
-use crate::wire::{BadMessage, Batch, Header, PartitionId, Stamp, StreamId};
+use crate::wire::{BadMessage, Batch, Header, Stamp, StreamId};
 
 /// A lane in the queue of one subscriber.
 pub(crate) type ClientLane = (ClientId, LaneId);
@@ -73,13 +72,6 @@ pub(crate) struct Routed<'a> {
     pub(crate) ranges: &'a [Range<usize>],
     /// For a record of last values: the stamp that the partition's owner has given it.
     pub(crate) stamp: Option<Stamp>,
-}
-
-/// The partition and the stamp of messages on topics with `keep`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
-    partition: PartitionId,
-    stamp: OriginStamp,
 }
 
 /// Consecutive messages for the same subscribers, collected to be queued as one segment.
@@ -203,7 +195,7 @@ impl Receiver {
         context
             .clients
             .set_record(Some(((origin, stream), header.last())));
-        if place.is_none() {
+        if place.is_none() || context.orders.has_feeds() {
             context.gates.note_record(origin, header);
         }
         let mut full = Vec::new();
@@ -246,11 +238,15 @@ impl Receiver {
             let first = span.topic(buffer);
             let (mark, topic) = marked(first).map_or((None, first), |(it, of)| (Some(it), of));
             let set = context.clients.matcher.find_next(topic, &mut last);
+            // To subscribers, the messages of a feed are ordinary ones.
+            let place = place.filter(|_| !context.orders.is_feed(topic));
+            let late = place.and(late);
             let span = span.range();
             if let Some(run) = &mut self.local_run
                 && mark.is_none()
                 && late.is_none()
                 && run.set == set
+                && run.place == place
                 && run.range.end == span.start
             {
                 run.range.end = span.end;
@@ -261,16 +257,8 @@ impl Receiver {
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Acked(key)) => {
-                    // Skip the message if its idempotency key was seen before. Last values read
-                    // from pages leave no key, so a resend is also compared by content below.
-                    let segment = self.unmark(context, key, &chunk[span]);
-                    if segment.is_none() && !is_resent {
-                        // Read the partition's last values again: the owner has stored this skipped
-                        // duplicate as a new value, so the subscribers' value may now differ.
-                        context.refresh.doubt(place.iter().map(|it| it.partition));
-                    }
-                    let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
-                    let segment = segment.filter(|it| !(is_resent && is_read(it)));
+                    let segment =
+                        self.unless_duplicate(context, key, &chunk[span], place, is_resent);
                     if let Some(segment) = segment.as_ref().filter(|_| self.is_from_uplink) {
                         count_if_unwanted(context, set, segment);
                     }
@@ -296,6 +284,27 @@ impl Receiver {
             }
         }
         Ok(())
+    }
+
+    /// An acked message without its idempotency key, unless that key was seen before. Last values
+    /// read from pages leave no key, so a resend is also compared by content.
+    fn unless_duplicate(
+        &mut self,
+        context: &mut Context,
+        key: u128,
+        message: &[u8],
+        place: Option<Place>,
+        is_resent: bool,
+    ) -> Option<Segment> {
+        let segment = self.unmark(context, key, message);
+        if segment.is_none() && !is_resent {
+            // Read the partition's last values again: the owner has stored this skipped duplicate
+            // as a new value, so the subscribers' value may now differ.
+            context.refresh.doubt(place.iter().map(|it| it.partition));
+        }
+
+        let may_be_read = is_resent && place.is_some();
+        segment.filter(|it| !(may_be_read && context.refresh.latest.is_known(&it.bytes)))
     }
 
     /// Strips the idempotency key from a message. Returns `None` if that key was seen before.
@@ -380,25 +389,6 @@ impl Routed<'_> {
     }
 }
 
-/// Whether to skip a last value because subscribers already have one with a higher stamp. If so,
-/// schedules a new read of the partition from its owner, whose value is authoritative. `late` has
-/// the message's partition and stamp, or is `None` if the message cannot be outdated.
-fn skips_late(context: &mut Context, late: Option<Place>, message: &[u8]) -> bool {
-    let Some(Place { partition, stamp }) = late else {
-        return false;
-    };
-    let mut is_superseded = false;
-    for_each_topic(message, |name, _, _| {
-        is_superseded = context.refresh.latest.stamp_of(name).supersedes(stamp)
-            && context.orders.rule_of(name).is_some_and(|it| it.keep == 1);
-    });
-    if is_superseded {
-        context.stats.superseded_messages += 1;
-        context.refresh.doubt([partition].into_iter());
-    }
-    is_superseded
-}
-
 /// Queues a segment for the subscribers in `set`, except the client `muted`. Returns the full lanes
 /// with the policy `block`, for which the publisher must pause.
 fn put(
@@ -426,39 +416,6 @@ fn put(
             push(context, &ids, lane, values, segment)
         }
     }
-}
-
-/// Remembers a segment's last values as those that subscribers now have. Returns what they replace.
-fn note_published(context: &mut Context, place: Place, segment: &Segment) -> ValuesInfo {
-    let Place { partition, stamp } = place;
-    let replaced = (context.refresh.latest).note_published(partition, stamp, &segment.bytes);
-    ValuesInfo {
-        partition,
-        replaced,
-    }
-}
-
-/// Queues newly published last values for the clients `ids`. Skips a client that is still reading
-/// its initial values and will find the new value in a later page. Returns the blocking full lanes.
-fn put_new(
-    context: &mut Context,
-    ids: &[u32],
-    lane: LaneId,
-    place: Place,
-    segment: &Segment,
-) -> Vec<ClientLane> {
-    let (mut full, bytes) = (Vec::new(), &segment.bytes);
-    let read = for_each_message(bytes, 0..bytes.len(), context.limits.frames, |span| {
-        let ids = that_have_read(context, ids, place.partition, span.topic(bytes));
-        let segment = Segment {
-            bytes: bytes.slice(span.range()),
-            messages: 1,
-        };
-        let values = note_published(context, place, &segment);
-        full.extend(push(context, &ids, lane, Some(values), segment));
-    });
-    invariant("segments contain whole messages", || read.is_ok());
-    full
 }
 
 /// Queues a segment for the clients `ids`. Returns the full lanes that must pause its publisher.

@@ -49,7 +49,8 @@ pub(super) fn place(
             .then(|| time.unwrap_or_default().min(entered).max(Stamp::OLDEST))
     } else {
         let is_concurrent = delay < CONCURRENT_EDGE_WRITE && values.has_history(name);
-        (last < written || is_concurrent).then(|| written.max(last.next()))
+        // A feed has no value that a late message could replace.
+        (last < written || is_concurrent || values.is_feed(name)).then(|| written.max(last.next()))
     };
     let Some(stamp) = stamp.filter(|it| !has_expired(record, name, *it, values, now)) else {
         return Some((record.clone().emptied(), entered));

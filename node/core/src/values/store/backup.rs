@@ -2,7 +2,8 @@
 //! topic.
 
 use super::forgetting::has_keep;
-use super::{Store, has_expired};
+use super::readable::hole_after;
+use super::{Store, keep_of};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
 use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
@@ -11,8 +12,8 @@ use crate::wire::values::{Contents, StoredEntry, TopicEntries};
 use crate::wire::{PartitionId, Stamp};
 
 impl Store {
-    /// Restores a topic from a backup, and counts the result in `outcomes`. A topic that was
-    /// deleted, evicted or expired after the backup is restored only with `again`, under new
+    /// Restores a topic from a backup, and counts the result in `outcomes`. Messages that were
+    /// deleted, evicted or expired after the backup are restored only with `again`, under new
     /// message ids. Returns whether the store has changed.
     pub(in crate::values) fn add_topic(
         &mut self,
@@ -22,52 +23,119 @@ impl Store {
         now: Time,
     ) -> bool {
         theirs.entries.retain(|it| !topic::is_deletion(&it.message));
-        (theirs.forgotten, theirs.fingerprint) = Default::default();
-        let (name, last) = (theirs.name.clone(), theirs.entries.last().map(Entry::from));
-        let Some(last) = last else {
+        theirs.fingerprint = Default::default();
+        if theirs.entries.is_empty() {
             outcomes.finished += 1;
             return false;
-        };
-        let keep_for = self.rules.rule_of(&name).and_then(|it| it.keep_for);
-        let current = |values: &Self| {
-            let topic = values.topic(&name).filter(|it| it.messages() > 0);
-            let topic = topic.filter(|it| !has_expired(it, keep_for, now));
-            topic.and_then(|it| it.entries().back()).cloned()
-        };
-        if current(self).is_some_and(|it| it.message == last.message) {
+        }
+        if self.shows(&theirs, now) {
             outcomes.present += 1;
             return false;
         }
-        let is_shown = has_keep(&mut self.rules, &name) && !self.is_hidden(&name);
+        let name = &theirs.name;
+        let is_shown = has_keep(&mut self.rules, name) && !self.is_hidden(name);
         if !is_shown || !self.has_room_for(&theirs) {
             outcomes.refused += 1;
             return false;
         }
+
         backdate(&mut theirs, self.stamps.read(now));
-        let partition = PartitionId::of_topic(&name);
-        let of = |topic| Contents {
-            topics: vec![topic],
-            ..Contents::default()
-        };
-        let mut is_changed = self.merge(partition, of(theirs.clone()), now);
-        if again && current(self).is_none() {
-            // The messages are restored under new ids, so put a deletion before them. Without it, a
-            // merge could bring them back under their old ids, too, and they would appear twice.
-            let mut deletion = StoredEntry::from(&last);
-            deletion.message = topic::deletion_of(&last.message).into();
-            theirs.entries.insert(0, deletion);
-            let first = self.next_stamp(partition, now);
-            for (stamp, entry) in (first.get()..u64::MAX).zip(&mut theirs.entries) {
-                ((entry.origin, entry.number), entry.stamp) = (stand_in(stamp), Stamp::new(stamp));
-            }
-            theirs.silent_ms = 0;
-            is_changed |= self.merge(partition, of(theirs), now);
+        let mut is_changed = self.add_with_own_ids(theirs.clone(), now);
+        if again && !self.shows(&theirs, now) {
+            is_changed |= self.add_again(theirs.clone(), now);
         }
-        match current(self).is_some_and(|it| it.message == last.message) {
+
+        match self.shows(&theirs, now) {
             true => outcomes.added += 1,
             false => outcomes.finished += 1,
         }
         is_changed
+    }
+
+    /// Whether followers get the messages of a backup's topic, as far as `keep` has room for them.
+    /// It compares bodies, because an earlier restore may have given the messages new ids.
+    fn shows(&mut self, theirs: &TopicEntries, now: Time) -> bool {
+        let keep = keep_of(&mut self.rules, &theirs.name);
+        let readable = self.readable(&theirs.name, now);
+        let own = Vec::from_iter(readable.entries().map(|it| &*it.message));
+        let wanted = theirs.entries.iter().map(|it| &it.message[..]);
+
+        let fewest = match own.len() < keep {
+            true => theirs.entries.len(),
+            false => 1,
+        };
+        (fewest..=own.len()).any(|end| {
+            let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
+            pairs.all(|(own, wanted)| *own == wanted)
+        })
+    }
+
+    fn add_with_own_ids(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
+        let last = last_stamp(&theirs);
+        // The backup's history can have a hole of its own.
+        if theirs.forgotten >= last {
+            theirs.forgotten = Stamp::ZERO;
+        }
+        // Nobody knows what was published between the backup and the oldest message here.
+        let oldest = self.oldest_with_room(&theirs.name, now);
+        if oldest.is_some_and(|it| !it.is_deletion() && it.stamp > hole_after(last)) {
+            theirs.forgotten = hole_after(last);
+        }
+        self.merge_topic(theirs, now)
+    }
+
+    /// Restores erased messages under new ids. They go before any newer messages of the topic.
+    fn add_again(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
+        let last = last_stamp(&theirs);
+        // Without a deletion before them, a merge could bring the messages back under their old
+        // ids, too, and they would appear twice.
+        let mut deletion = theirs.entries[0].clone();
+        deletion.message = topic::deletion_of(&deletion.message).into();
+        theirs.entries.insert(0, deletion);
+
+        let readable = self.readable(&theirs.name, now);
+        let newer = readable.entries().find(|it| !it.is_deletion());
+        let Some(newer) = newer.map(|it| it.stamp) else {
+            let first = self.next_stamp(PartitionId::of_topic(&theirs.name), now);
+            restamp(&mut theirs, first);
+            theirs.silent_ms = 0;
+            theirs.forgotten = Stamp::ZERO;
+            return self.merge_topic(theirs, now);
+        };
+        let oldest = self.oldest_with_room(&theirs.name, now);
+        let forgotten = self.topic(&theirs.name).map(|it| it.forgotten);
+        let is_erased = |it: &Entry| it.is_deletion() || forgotten >= Some(last);
+        let Some(oldest) = oldest.filter(|it| it.stamp > last && is_erased(it)) else {
+            return false;
+        };
+
+        let first = newer.saturating_sub(theirs.entries.len() as u64 + 1);
+        restamp(&mut theirs, first);
+        theirs.forgotten = hole_after(last_stamp(&theirs));
+        if oldest.is_deletion() && oldest.stamp >= first {
+            // Of two entries with one id, the lower stamp counts. So this moves the deletion.
+            let mut moved = StoredEntry::from(&oldest);
+            moved.stamp = first.saturating_sub(1);
+            theirs.entries.insert(0, moved);
+        }
+        self.merge_topic(theirs, now)
+    }
+
+    /// The oldest entry that followers get, unless the topic has as many messages as it keeps.
+    fn oldest_with_room(&mut self, name: &[u8], now: Time) -> Option<Entry> {
+        let keep = keep_of(&mut self.rules, name);
+        let entries = self.readable(name, now).entries();
+        let messages = entries.clone().filter(|it| !it.is_deletion()).count();
+        entries.take_while(|_| messages < keep).next().cloned()
+    }
+
+    fn merge_topic(&mut self, topic: TopicEntries, now: Time) -> bool {
+        let partition = PartitionId::of_topic(&topic.name);
+        let contents = Contents {
+            topics: vec![topic],
+            ..Contents::default()
+        };
+        self.merge(partition, contents, now)
     }
 
     /// Whether a backup's topic fits into `kept-size` without evicting another topic.
@@ -77,11 +145,23 @@ impl Store {
     }
 }
 
+fn last_stamp(topic: &TopicEntries) -> Stamp {
+    topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp)
+}
+
+/// Gives a topic's entries new ids, and the stamps from `first` on.
+fn restamp(topic: &mut TopicEntries, first: Stamp) {
+    for (stamp, entry) in (first.get()..u64::MAX).zip(&mut topic.entries) {
+        (entry.origin, entry.number) = stand_in(stamp);
+        entry.stamp = Stamp::new(stamp);
+    }
+}
+
 /// Lowers the stamps of a backup's topic if they are ahead of this mesh's clock, and so cannot be
 /// compared with local stamps. They are roughly halved. That makes them older than all values
 /// written here, while a newer backup still wins against an older one.
 fn backdate(topic: &mut TopicEntries, present: Stamp) {
-    let last = topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp);
+    let last = last_stamp(topic);
     let age = Time::from_millis(topic.silent_ms).saturating_sub(BACKUP_CLOCK_TOLERANCE);
     if last.after(age) > present {
         let end = (last.get() / 2)
@@ -90,5 +170,6 @@ fn backdate(topic: &mut TopicEntries, present: Stamp) {
         for (entry, stamp) in topic.entries.iter_mut().rev().zip((1..=end).rev()) {
             entry.stamp = Stamp::new(stamp);
         }
+        topic.forgotten = Stamp::ZERO;
     }
 }

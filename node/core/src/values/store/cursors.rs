@@ -1,6 +1,7 @@
 //! Finds the place of a cursor among the stored messages of a topic.
 
-use super::{Store, has_expired, keep_in};
+use super::readable::Readable;
+use super::{Store, keep_in};
 use crate::mesh::Time;
 use crate::values::topic::Entry;
 use crate::wire::PartitionId;
@@ -8,12 +9,33 @@ use crate::wire::values::{Cursor, Epoch, Fingerprint, Start, Version};
 
 /// The stored messages of a topic that a follower has not read.
 pub(in crate::values) struct Unread<I> {
-    /// The place before the first unread message.
+    /// Where the follower continues if it takes none of the messages.
     pub(in crate::values) cursor: Cursor,
-    /// Whether the follower may have missed messages. `messages` then has all stored ones.
+    /// Whether the follower may have missed messages. There are no `messages` then.
     pub(in crate::values) is_gap: bool,
-    /// The unread messages, oldest first, each with the place behind it.
+    /// The unread messages up to any hole, oldest first, each with the place behind it.
     pub(in crate::values) messages: I,
+}
+
+/// The places between the messages of one topic.
+#[derive(Clone, Copy)]
+struct Places<'a> {
+    readable: Readable<'a>,
+    epoch: Epoch,
+    /// The fingerprint after the newest message.
+    newest: Fingerprint,
+    /// A topic without messages may have had some, if the partition has forgotten any topic since.
+    /// So the cursor before a topic's first message changes whenever that happens.
+    first: Fingerprint,
+}
+
+/// A place in a topic's history.
+#[derive(Clone, Copy)]
+struct Place {
+    /// The fingerprint of the messages before it.
+    seen: Fingerprint,
+    /// The number of messages after it.
+    unread: usize,
 }
 
 impl Store {
@@ -41,6 +63,14 @@ impl Store {
         self.index.note_numbers(partition);
     }
 
+    /// The messages of a topic that followers can read.
+    pub(super) fn readable(&mut self, name: &[u8], now: Time) -> Readable<'_> {
+        let rule = self.rules.rule_of(name);
+        let keep = keep_in(rule);
+        let keep_for = rule.and_then(|it| it.keep_for);
+        Readable::of(self.topic(name), keep, keep_for, now)
+    }
+
     /// The messages of the topic `name` from `start` on.
     pub(in crate::values) fn unread<'a>(
         &'a mut self,
@@ -49,45 +79,89 @@ impl Store {
         start: Start,
         now: Time,
     ) -> Unread<impl Iterator<Item = (Cursor, &'a Entry)> + Clone + use<'a>> {
-        let (epoch, rule) = (self.epoch(partition), self.rules.rule_of(name));
-        let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
         let copy = self.copies.get(&partition);
         let topic = copy.and_then(|it| it.topics.get(name));
-        // A topic without messages may have had some, if the partition has forgotten any topic
-        // since. So the cursor before a topic's first message changes whenever that happens.
-        let first = Fingerprint(copy.map_or(0, |it| it.forgotten.get()));
-        let cursor = move |seen| Cursor {
-            epoch,
-            seen: if seen == Fingerprint::EMPTY {
-                first
-            } else {
-                seen
-            },
+        let places = Places {
+            epoch: self.epoch(partition),
+            newest: topic.map_or(Fingerprint::EMPTY, |it| it.fingerprint),
+            first: Fingerprint(copy.map_or(0, |it| it.forgotten.get())),
+            readable: self.readable(name, now),
         };
-        let is_start = |seen| start == Start::End || start == Start::At(cursor(seen));
-        let entries = topic
-            .filter(|it| !has_expired(it, keep_for, now))
-            .map(|it| it.entries());
-        let (mut seen, mut count) = (topic.map_or(Fingerprint::EMPTY, |it| it.fingerprint), 0);
-        for entry in entries.iter().flat_map(|it| it.iter().rev()).take(keep) {
-            // An old copy can bring back messages from before an eviction, with a hole behind them.
-            let is_cut_off =
-                topic.is_some_and(|it| entry.stamp <= it.forgotten && it.forgotten < it.stamp());
-            if is_start(seen) || is_cut_off {
-                break;
-            }
-            (seen, count) = (seen.without(entry.id()), count + 1);
-        }
-        let unread = entries
-            .into_iter()
-            .flat_map(move |it| it.iter().skip(it.len() - count));
+
+        let found = places.find(start);
         Unread {
-            cursor: cursor(seen),
-            is_gap: start != Start::Oldest && !is_start(seen),
-            messages: unread.scan(seen, move |seen, entry| {
-                *seen = seen.with(entry.id(), 1);
-                Some((cursor(*seen), entry))
-            }),
+            cursor: found.map_or_else(|gap| gap, |it| places.cursor(it.seen)),
+            is_gap: found.is_err(),
+            messages: (found.ok().into_iter()).flat_map(move |it| places.messages_after(it)),
+        }
+    }
+}
+
+impl<'a> Places<'a> {
+    /// Finds the place at which a read begins. The error is a gap, with the cursor that follows it.
+    fn find(self, start: Start) -> Result<Place, Cursor> {
+        let oldest = || self.backwards().last().expect("the end is a place");
+        let wanted = match start {
+            Start::Oldest => return Ok(oldest()),
+            Start::End => self.cursor(self.newest),
+            Start::At(cursor) => cursor,
+        };
+
+        for place in self.backwards() {
+            let cursor = self.cursor(place.seen);
+            if wanted == cursor {
+                return Ok(place);
+            } else if wanted == cursor.after_gap() {
+                return Ok(oldest());
+            } else if self.is_hole(place) && wanted == cursor.before_hole() {
+                return Err(cursor);
+            }
+        }
+        Err(self.cursor(self.newest).after_gap())
+    }
+
+    /// All places, from the end to the one before the oldest message.
+    fn backwards(self) -> impl Iterator<Item = Place> {
+        let mut entries = self.readable.entries();
+        let end = Place {
+            seen: self.newest,
+            unread: 0,
+        };
+        std::iter::successors(Some(end), move |place| {
+            Some(Place {
+                seen: place.seen.without(entries.next_back()?.id()),
+                unread: place.unread + 1,
+            })
+        })
+    }
+
+    fn messages_after(self, start: Place) -> impl Iterator<Item = (Cursor, &'a Entry)> + Clone {
+        let after_hole = self.readable.after_hole.filter(|it| *it < start.unread);
+        let entries = self.readable.last(start.unread);
+        let entries = entries.take(start.unread - after_hole.unwrap_or(0));
+
+        entries.scan(start, move |place, entry| {
+            place.seen = place.seen.with(entry.id(), 1);
+            place.unread -= 1;
+            let cursor = self.cursor(place.seen);
+            match self.is_hole(*place) {
+                true => Some((cursor.before_hole(), entry)),
+                false => Some((cursor, entry)),
+            }
+        })
+    }
+
+    fn is_hole(self, place: Place) -> bool {
+        self.readable.after_hole == Some(place.unread)
+    }
+
+    fn cursor(self, seen: Fingerprint) -> Cursor {
+        Cursor {
+            epoch: self.epoch,
+            seen: match seen {
+                Fingerprint::EMPTY => self.first,
+                _ => seen,
+            },
         }
     }
 }

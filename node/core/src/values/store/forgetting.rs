@@ -8,6 +8,7 @@
 
 use zmesh_zmtp::frames::WIDEST;
 
+use super::eviction_order::Victim;
 use super::{Store, clock, unmarked_body};
 use crate::copies::KEY_LIFETIME;
 use crate::invariants::invariant;
@@ -15,10 +16,10 @@ use crate::mesh::{Instance, Time};
 use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
 use crate::settings::Shares;
-use crate::values::Tombstones;
 use crate::values::budget::Budget;
 use crate::values::timers::{DELETION_LIFETIME, EARLY_DROP_REPORTED_FOR};
 use crate::values::topic::Topic;
+use crate::values::{Tombstones, Trimmed};
 use crate::wire::PartitionId;
 use crate::wire::values::Record;
 
@@ -82,7 +83,7 @@ impl Store {
     }
 
     /// Evicts each topic of a newly stored record that is too large for the memory limit even if
-    /// all other topics were evicted.
+    /// all other topics were evicted. A feed loses only its oldest messages, later.
     pub(super) fn evict_oversized(&mut self, record: &Record, now: Time) {
         let budget = self.limit.unwrap_or(usize::MAX).max(self.taken_over);
         if self.index.bytes() <= budget {
@@ -95,26 +96,71 @@ impl Store {
         let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
             let name = name_of(&span, &body);
             let is_oversized = |it: &Topic| it.messages() > 0 && it.cost() > room;
-            if self.topic(name).is_some_and(is_oversized) && !self.index.is_protected(name) {
+            if self.topic(name).is_some_and(is_oversized)
+                && !self.index.is_protected(name)
+                && !self.is_feed(name)
+            {
                 self.forget_topic(name, now);
                 self.evicted += 1;
             }
         });
     }
 
-    /// Evicts the least recently written topics until the store is within its memory limit.
+    /// Trims feeds, and then evicts the least recently written topics, until the store is within
+    /// its memory limit.
     pub(super) fn enforce_limits(&mut self, now: Time) {
+        let before = self.index.bytes();
         while let Some(limit) = self.limit
-            && self.index.bytes() > limit.max(self.taken_over)
-            && let Some(name) = self.index.next_evicted(limit)
+            && let excess @ 1.. = (self.index.bytes()).saturating_sub(limit.max(self.taken_over))
+            && let Some(victim) = self.index.victim(limit)
         {
-            self.forget_topic(&name, now);
-            self.evicted += 1;
+            match victim {
+                Victim::Feed(name) => self.trim_feed(&name, excess, now),
+                Victim::Value(name) => {
+                    self.forget_topic(&name, now);
+                    self.evicted += 1;
+                }
+            }
         }
+        self.return_to_limit(before - self.index.bytes(), now);
         if self.limit >= Some(self.index.bytes()) {
             self.taken_over = 0;
         }
         self.limit_history();
+    }
+
+    /// While the store exceeds `kept-size`, frees up to `bytes` more from a feed. A busy feed never
+    /// shrinks by itself, so each merge would otherwise raise the limit for good.
+    fn return_to_limit(&mut self, bytes: usize, now: Time) {
+        if let Some(limit) = self.limit
+            && let bytes @ 1.. = bytes.min(self.index.bytes().saturating_sub(limit))
+            && let Some(Victim::Feed(name)) = self.index.victim(limit)
+        {
+            self.trim_feed(&name, bytes, now);
+            self.taken_over = self.index.bytes();
+        }
+    }
+
+    /// Drops a feed's oldest messages, until that has freed `bytes` or none is left.
+    fn trim_feed(&mut self, name: &[u8], bytes: usize, now: Time) {
+        let partition = PartitionId::of_topic(name);
+        let copy = self.copies.get_mut(&partition);
+        let topics = &mut copy.expect("each topic is in its partition").topics;
+        let dropped = self.index.change(partition, topics, name, |topic| {
+            let before = topic.messages();
+            topic.forget_oldest(bytes);
+            if topic.messages() == 0 {
+                topic.touch(clock(now));
+            }
+            before - topic.messages()
+        });
+
+        self.trimmed.messages += dropped as u64;
+        name.clone_into(&mut self.trimmed.topic);
+    }
+
+    pub(crate) fn trimmed(&self) -> &Trimmed {
+        &self.trimmed
     }
 
     fn history_limit(&self) -> usize {

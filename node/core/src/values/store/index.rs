@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::changed::Changed;
+use super::eviction_order::{Evictable, List, Victim};
+use super::news::News;
 use super::topics::Topics;
 use crate::memory::TopicName;
 use crate::mesh::Time;
-use crate::settings::Shares;
+use crate::pubsub::Orders;
+use crate::settings::{Shares, TopicRule};
 use crate::values::clock::nanos;
 use crate::values::timers::EVICTION_ORDER_PRECISION;
 use crate::values::topic::{MOST_HIDDEN, Topic};
@@ -23,7 +26,9 @@ pub(super) struct Index {
     /// The partition of each stored topic, by the topic's name.
     pub(super) names: BTreeMap<TopicName, PartitionId>,
     /// The topics that have messages and may be evicted when memory is short.
-    pub(super) live: List,
+    pub(super) live: Evictable,
+    /// The rules that decide which topics are feeds; empty if none is.
+    feed_rules: Orders,
     /// The topics that have messages and are never evicted, because their names start with one of
     /// `prefixes`.
     pub(super) protected: List,
@@ -40,16 +45,19 @@ pub(super) struct Index {
     /// client's share.
     shares: Shares,
     /// The evictable topics of each restricted client.
-    shared: Vec<List>,
+    shared: Vec<Evictable>,
     /// The changes of topics that are not yet written to the disk; `None` if the node has no disk.
     pub(super) changed: Option<Changed>,
+    pub(super) news: News,
 }
 
-/// Topics in the order of their last write ([`Topic::listed`]), and their total memory.
-#[derive(Debug, Default)]
-pub(super) struct List {
-    pub(super) by_silence: BTreeSet<(u64, TopicName)>,
-    pub(super) bytes: usize,
+/// What decides in which lists a topic with messages is.
+#[derive(Clone, Copy)]
+struct Class {
+    is_protected: bool,
+    is_feed: bool,
+    /// The restricted client whose share the topic counts towards.
+    share: Option<usize>,
 }
 
 impl Index {
@@ -69,7 +77,11 @@ impl Index {
         let (was_void, messages, cost) = (topic.is_void(), topic.messages(), topic.cost());
         let before = self.changed.is_some().then(|| topic.outline());
         let hidden = topic.hidden_cost();
+        let fingerprint = topic.fingerprint;
         let result = change(topic);
+        if topic.fingerprint != fingerprint {
+            self.news.note(partition, name);
+        }
         if let Some((changed, before)) = self.changed.as_mut().zip(before) {
             changed.note(partition, topic, before, was_void);
         }
@@ -80,22 +92,12 @@ impl Index {
             || topic.is_void()
             || was_live != is_live
             || topic.touched().abs_diff(Time::from_nanos(topic.listed)) >= EVICTION_ORDER_PRECISION;
-        let is_protected = self.is_protected(name);
-        let share = self.shares.find(name).filter(|_| !is_protected);
-        if let Some(list) = share.filter(|_| was_live).map(|it| &mut self.shared[it]) {
-            list.bytes -= cost;
-            if is_moved {
-                list.by_silence.remove(&(topic.listed, topic.name.clone()));
-            }
-        }
+        let class = self.class_of(name);
         if !was_void {
-            let list = self.list(was_live, is_protected);
-            list.bytes -= cost;
-            if is_moved {
-                let was_listed = list.by_silence.remove(&(topic.listed, topic.name.clone()));
-                assert!(was_listed, "each topic is in the list of its kind");
-            }
+            self.in_lists(class, was_live, |it| it.subtract(topic, cost, is_moved));
         }
+        self.resize_feed(class, topic, if was_live { cost } else { 0 });
+
         if topic.is_void() {
             if !was_void {
                 self.names.remove(name);
@@ -110,10 +112,7 @@ impl Index {
         if is_moved {
             topic.listed = nanos(topic.touched());
         }
-        self.list(is_live, is_protected).add(topic, is_moved);
-        if let Some(share) = share.filter(|_| is_live) {
-            self.shared[share].add(topic, is_moved);
-        }
+        self.in_lists(class, is_live, |it| it.add(topic, is_moved));
         topics.bytes = topic.cost() + topics.bytes - if was_void { 0 } else { cost };
         result
     }
@@ -168,15 +167,39 @@ impl Index {
         self.sort(topics);
     }
 
+    /// Sets which topics are feeds, and rebuilds the lists for eviction if that may have changed.
+    /// `topics` must be all stored topics.
+    pub(super) fn set_feeds<'a>(
+        &mut self,
+        rules: &[TopicRule],
+        topics: impl Iterator<Item = &'a Topic>,
+    ) {
+        let feeds = Vec::from_iter(rules.iter().filter(|it| it.is_feed));
+        let deciding = rules.iter().filter(|rule| {
+            let mut feeds = feeds.iter();
+            feeds.any(|feed| rule.prefix.starts_with(&feed.prefix))
+        });
+        let deciding = Vec::from_iter(deciding.map(|it| TopicRule {
+            is_feed: it.is_feed,
+            ..TopicRule::new(&it.prefix)
+        }));
+
+        if deciding != self.feed_rules.rules() {
+            self.feed_rules.set_rules(&deciding);
+            self.sort(topics);
+        }
+    }
+
     fn sort<'a>(&mut self, topics: impl Iterator<Item = &'a Topic>) {
-        (self.live, self.protected) = Default::default();
-        self.shared = (0..self.shares.len()).map(|_| List::default()).collect();
+        self.live = Evictable::default();
+        self.protected = List::default();
+        self.shared.clear();
+        self.shared.resize_with(self.shares.len(), Default::default);
+
         for topic in topics.filter(|it| it.messages() > 0) {
-            let is_protected = self.is_protected(&topic.name);
-            self.list(true, is_protected).add(topic, true);
-            if let Some(share) = self.shares.find(&topic.name).filter(|_| !is_protected) {
-                self.shared[share].add(topic, true);
-            }
+            let class = self.class_of(&topic.name);
+            self.in_lists(class, true, |it| it.add(topic, true));
+            self.resize_feed(class, topic, 0);
         }
     }
 
@@ -186,14 +209,14 @@ impl Index {
 
     /// The bytes of memory used by all topics that still have messages.
     pub(super) fn bytes(&self) -> usize {
-        self.live.bytes + self.protected.bytes
+        self.live.bytes() + self.protected.bytes
     }
 
-    /// The name of the topic to evict next: the least recently written one. If the topics of one
-    /// restricted client use more than half of the memory `limit`, the topic is chosen among those.
-    pub(super) fn next_evicted(&self, limit: usize) -> Option<TopicName> {
-        let greedy = self.shared.iter().find(|it| it.bytes > limit / 2);
-        greedy.unwrap_or(&self.live).oldest().map(|(_, name)| name)
+    /// The topic that has to make room next. If the topics of one restricted client use more than
+    /// half of the memory `limit`, it is one of those.
+    pub(super) fn victim(&self, limit: usize) -> Option<Victim> {
+        let greedy = self.shared.iter().find(|it| it.bytes() > limit / 2);
+        greedy.unwrap_or(&self.live).victim(limit)
     }
 
     /// Removes a topic without leaving a tombstone. Returns the highest stamp that the topic has
@@ -212,27 +235,40 @@ impl Index {
         })
     }
 
-    fn list(&mut self, is_live: bool, is_protected: bool) -> &mut List {
-        match is_live {
-            true if is_protected => &mut self.protected,
-            true => &mut self.live,
-            false => &mut self.ended,
-        }
-    }
-}
-
-impl List {
-    fn add(&mut self, topic: &Topic, is_new: bool) {
-        self.bytes += topic.cost();
-        if is_new {
-            self.by_silence.insert((topic.listed, topic.name.clone()));
+    fn class_of(&mut self, name: &[u8]) -> Class {
+        let is_protected = self.is_protected(name);
+        Class {
+            is_protected,
+            is_feed: !is_protected && self.feed_rules.is_feed(name),
+            share: self.shares.find(name).filter(|_| !is_protected),
         }
     }
 
-    /// The least recently written topic of this list: the approximate time of that write, and the
-    /// topic's name.
-    pub(super) fn oldest(&self) -> Option<(Time, TopicName)> {
-        let (listed, name) = self.by_silence.first()?;
-        Some((Time::from_nanos(*listed), name.clone()))
+    /// Calls `visit` for each list of a topic. `is_live` says whether the topic has messages.
+    fn in_lists(&mut self, class: Class, is_live: bool, mut visit: impl FnMut(&mut List)) {
+        if !is_live {
+            visit(&mut self.ended);
+        } else if class.is_protected {
+            visit(&mut self.protected);
+        } else {
+            (self.evictables(class)).for_each(|it| visit(it.list(class.is_feed)));
+        }
+    }
+
+    /// Updates the order by size, if the topic is a feed. It took `before` bytes until now.
+    fn resize_feed(&mut self, class: Class, topic: &Topic, before: usize) {
+        if class.is_feed {
+            let after = if topic.messages() > 0 {
+                topic.cost()
+            } else {
+                0
+            };
+            (self.evictables(class)).for_each(|it| it.resize_feed(&topic.name, before, after));
+        }
+    }
+
+    fn evictables(&mut self, class: Class) -> impl Iterator<Item = &mut Evictable> {
+        let shared = class.share.map(|it| &mut self.shared[it]);
+        shared.into_iter().chain([&mut self.live])
     }
 }

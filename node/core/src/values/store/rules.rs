@@ -45,6 +45,8 @@ impl Store {
                 }
             }
         }
+        let topics = self.copies.values().flat_map(|it| it.topics.values());
+        self.index.set_feeds(self.rules.rules(), topics);
         self.former = Some((before, dropped.iter().collect()));
         let expires_at = self.rules.notifies_any().then_some(clock(now));
         for copy in self.copies.values_mut() {

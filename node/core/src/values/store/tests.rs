@@ -2,6 +2,7 @@
 
 mod backups;
 mod cursors;
+mod feeds;
 mod laws;
 mod work;
 
@@ -11,7 +12,7 @@ use super::*;
 use crate::mesh::Instance;
 use crate::settings::TopicRule;
 use crate::values::timers::ORIGIN_LISTED_FOR;
-use crate::wire::values::Contents;
+use crate::wire::values::{Contents, Start};
 use crate::wire::{Header, MessageSeq, PartitionId, Stamp, StreamId};
 
 const NOW: Time = Time::from_secs(100);
@@ -75,6 +76,28 @@ fn read_at(values: &mut Store, topic: &str, now: Time) -> Vec<String> {
         .map(|it| &*it.message);
     let text = |it: &[u8]| String::from_utf8_lossy(&it[topic.len() + 4..]).into_owned();
     messages.map(text).collect()
+}
+
+/// What a new follower of a topic gets: the bodies, and `gap` for a gap.
+fn follow(values: &mut Store, topic: &str) -> Vec<String> {
+    let mut got = Vec::new();
+    let mut start = Start::Oldest;
+    loop {
+        let name = topic.as_bytes();
+        let unread = values.unread(PartitionId::of_topic(name), name, start, NOW);
+        let before = got.len();
+        got.extend(unread.is_gap.then(|| "gap".to_string()));
+        start = Start::At(unread.cursor);
+
+        for (cursor, entry) in unread.messages {
+            let body = String::from_utf8_lossy(&entry.message[topic.len() + 4..]);
+            got.push(body.trim_end().to_string());
+            start = Start::At(cursor);
+        }
+        if got.len() == before {
+            return got;
+        }
+    }
 }
 
 fn read(values: &mut Store) -> Vec<String> {

@@ -18,6 +18,27 @@ pub struct Cursor {
     pub seen: Fingerprint,
 }
 
+impl Cursor {
+    /// The cursor of a gap that is reported while this place is the topic's end. It means "from the
+    /// oldest stored message", for as long as no later message is lost. A plain cursor before the
+    /// oldest message would be void as soon as the next message pushes that out.
+    ///
+    /// To older nodes, it is just an unknown place, so they answer with another gap.
+    pub(crate) fn after_gap(self) -> Self {
+        self.marked(0x6761_7020_6375_7273)
+    }
+
+    /// The cursor of the last message before a hole at this place. A read from there gets a gap.
+    pub(crate) fn before_hole(self) -> Self {
+        self.marked(0x686f_6c65_2063_7572)
+    }
+
+    fn marked(self, mark: u64) -> Self {
+        let seen = Fingerprint(self.seen.0 ^ mark);
+        Self { seen, ..self }
+    }
+}
+
 /// Where a read begins in the history of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Start {
@@ -57,6 +78,11 @@ pub enum Found {
     Elsewhere,
     /// Messages may be missing, because nodes with their last copies are absent.
     Missing,
+}
+
+/// Whether a read of `topic` accepts this text: an undamaged cursor of that topic, `now`, or none.
+pub fn is_start_of(topic: &[u8], text: &[u8]) -> bool {
+    CursorText::of(topic).parse(text).is_some()
 }
 
 /// Converts the cursors of one topic to and from text: the epoch, the fingerprint and a checksum,
@@ -116,6 +142,10 @@ mod tests {
             str::from_utf8(&text),
             Ok("0000000000001234d73840f3f9c236b25c6990bd")
         );
+
+        let cursor = Cursor { epoch, seen };
+        assert_eq!(cursor.after_gap().seen.0, 0xb059_30d3_9ab7_44c1);
+        assert_eq!(cursor.before_hole().seen.0, 0xbf57_2c96_d9a1_43c0);
     }
 
     proptest! {

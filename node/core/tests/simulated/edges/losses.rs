@@ -19,7 +19,7 @@ pub(super) fn restart(world: &mut World, node: u64) -> u64 {
     node
 }
 
-fn set_rules(world: &mut World, topics: &[TopicRule], kept_size: usize) {
+pub(super) fn set_rules(world: &mut World, topics: &[TopicRule], kept_size: usize) {
     let rules = Rules {
         topics,
         kept_size,

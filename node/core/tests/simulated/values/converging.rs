@@ -2,6 +2,7 @@
 
 mod dropped;
 mod expired;
+mod feeds;
 mod late;
 mod lost;
 mod returned;

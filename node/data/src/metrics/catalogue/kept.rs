@@ -23,6 +23,12 @@ pub const KEPT_EVICTED: Metric = counter(
     "Topics whose kept messages were removed, because the kept messages of all topics together \
      exceeded `kept-size`.",
 );
+pub const KEPT_TRIMMED: Metric = counter(
+    "zmesh_kept_trimmed_total",
+    &[],
+    "Old messages that feeds have lost before their `keep` was reached, because the kept messages \
+     of all topics together exceeded `kept-size`.",
+);
 pub const KEPT_REFUSED: Metric = counter(
     "zmesh_kept_refused_total",
     &[],

@@ -147,6 +147,7 @@ fn deliver_page(
         let partition = header.stream.partition();
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
         let topics = topics.stamped(&mut stamps);
+        let topics = topics.without_feeds(&mut context.orders);
         if read.contains(partition) {
             for topic in topics.iter() {
                 if topic.value().is_some() {

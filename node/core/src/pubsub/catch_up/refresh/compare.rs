@@ -22,6 +22,7 @@ use crate::pubsub::catch_up::latest::{Latest, Name};
 use crate::pubsub::catch_up::missed::{Key, Start};
 use crate::pubsub::catch_up::stamps::OriginStamp;
 use crate::pubsub::context::Context;
+use crate::pubsub::publish::orders::Orders;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::subscribers::held::{Held, ValuesInfo};
 use crate::pubsub::subscribers::queue::Segment;
@@ -93,6 +94,24 @@ impl PageTopics {
     pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a Stamp>) -> Self {
         let stamps = self.iter().zip(stamps).map(|(_, it)| *it).collect();
         Self { stamps, ..self }
+    }
+
+    /// Removes the topics that are feeds. Their owner may not know that yet.
+    pub(crate) fn without_feeds(self, orders: &mut Orders) -> Self {
+        if !orders.has_feeds() {
+            return self;
+        }
+        let mut spans = Vec::new();
+        let mut stamps = Vec::new();
+        for topic in self.iter().filter(|it| !orders.is_feed(it.name)) {
+            spans.extend_from_slice(topic.spans);
+            stamps.push(topic.stamp.time);
+        }
+        Self {
+            spans,
+            stamps,
+            ..self
+        }
     }
 
     pub(super) fn into_notices(mut self) -> Self {
@@ -202,7 +221,8 @@ pub(crate) fn handle_page(
     page.batch.for_each_record(|header, chunk, range| {
         let partition = header.stream.partition();
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
-        partitions.insert(partition, topics.stamped(&mut stamps));
+        let topics = topics.stamped(&mut stamps);
+        partitions.insert(partition, topics.without_feeds(&mut context.orders));
         Ok(())
     })?;
     let requests = &mut context.refresh.requests;

@@ -32,6 +32,11 @@ pub(super) fn values(
             messages.extend(latest.deletion_of(name));
             stamps.push(stamp);
         };
+        // Subscribers have this value from before the topic became a feed.
+        if context.orders.is_feed(name) {
+            evicted.push(name.to_vec());
+            continue;
+        }
         match context.orders.notifies_after(name) {
             Some(time) if stamp > Stamp::ZERO && stamp.as_time() + time <= clock => {
                 add(&mut expired)

@@ -71,3 +71,94 @@ fn a_backup_from_a_fast_clock_replaces_only_an_earlier_backup() {
         [["2"], ["new"], ["2"]]
     );
 }
+
+/// A store with these messages, one a second from `second` on.
+fn history(values: &mut Store, second: u64, bodies: &[&str]) {
+    for (second, body) in (second..).zip(bodies) {
+        write(values, (1, second), TOPICS[0], body, second);
+    }
+}
+
+/// Restores the topic of a backup. Returns whether it counts as added, present or finished.
+fn restore(values: &mut Store, backup: &Contents, again: bool) -> [u64; 3] {
+    let mut outcomes = crate::disk::Outcomes::default();
+    values.set_wall(DAY, NOW);
+    values.add_topic(backup.topics[0].clone(), again, &mut outcomes, NOW);
+    [outcomes.added, outcomes.present, outcomes.finished]
+}
+
+fn backup_of(bodies: &[&str]) -> Contents {
+    let mut values = keeping(10);
+    history(&mut values, 1, bodies);
+    export(&values)
+}
+
+#[test]
+fn a_history_is_restored_before_newer_messages_and_followers_are_told_of_the_hole() {
+    let backup = backup_of(&["a", "b", "ok"]);
+    let mut values = keeping(10);
+    history(&mut values, 50, &["ok"]);
+
+    assert_eq!(restore(&mut values, &backup, false), [1, 0, 0]);
+    assert_eq!(restore(&mut values, &backup, true), [0, 1, 0]);
+    let expected = ["a", "b", "ok", "gap", "ok"];
+    assert_eq!(follow(&mut values, TOPICS[0]), expected);
+
+    // The hole moves with the partition, and into the next backup.
+    let copy = export(&values);
+    let mut restored = keeping(10);
+    restore(&mut restored, &copy, false);
+    assert_eq!(follow(&mut restored, TOPICS[0]), expected);
+    assert_eq!(follow(&mut merged(10, [copy]), TOPICS[0]), expected);
+}
+
+#[test]
+fn a_backup_that_overlaps_the_stored_history_leaves_no_hole() {
+    let mut values = keeping(2);
+    history(&mut values, 1, &["a", "b", "c"]);
+    values.set_rules(&[rule(10)], 1 << 20, NOW);
+
+    restore(&mut values, &backup_of(&["a", "b"]), false);
+    assert_eq!(follow(&mut values, TOPICS[0]), ["a", "b", "c"]);
+}
+
+#[test]
+fn again_brings_back_an_erased_history_that_has_a_new_message() {
+    let backup = backup_of(&["a", "b"]);
+    // In the second case, no stamp is free between the deletion and the new message.
+    for new_at in [60, 50] {
+        let mut values = merged(10, [backup.clone()]);
+        history(&mut values, 50, &[""]);
+        write(&mut values, (2, 1), TOPICS[0], "new", new_at);
+        let replica = export(&values);
+
+        assert_eq!(restore(&mut values, &backup, false), [0, 0, 1]);
+        assert_eq!(read(&mut values), ["new"]);
+        assert_eq!(restore(&mut values, &backup, true), [1, 0, 0]);
+        assert_eq!(restore(&mut values, &backup, true), [0, 1, 0]);
+
+        let mut all = merged(10, [replica, export(&values), backup.clone()]);
+        assert_eq!(follow(&mut all, TOPICS[0]), ["", "a", "b", "gap", "new"]);
+    }
+}
+
+#[test]
+fn again_brings_back_an_evicted_history_that_has_a_new_message() {
+    let backup = backup_of(&["a", "b"]);
+    let mut values = merged(10, [backup.clone()]);
+    history(&mut values, 40, &["c"]);
+    values.forget_topic(TOPICS[0].as_bytes(), NOW);
+    history(&mut values, 50, &["new"]);
+
+    assert_eq!(restore(&mut values, &backup, true), [1, 0, 0]);
+    assert_eq!(follow(&mut values, TOPICS[0]), ["", "a", "b", "gap", "new"]);
+}
+
+#[test]
+fn again_replaces_no_message_of_a_full_history() {
+    let mut values = keeping(2);
+    history(&mut values, 50, &["", "x", "y"]);
+
+    assert_eq!(restore(&mut values, &backup_of(&["a"]), true), [0, 0, 1]);
+    assert_eq!(follow(&mut values, TOPICS[0]), ["x", "y"]);
+}

@@ -49,21 +49,29 @@ impl Side {
     /// Reads from `start` to the end, and adds the messages to `got`. After a gap, `got` is all
     /// that this copy has had. Returns whether there was a gap.
     fn follow(&mut self, start: &mut Start, got: &mut BTreeSet<u64>) -> bool {
-        let unread = self
-            .values
-            .unread(partition(), TOPICS[0].as_bytes(), *start, NOW);
-        *start = Start::At(unread.cursor);
-        for (cursor, entry) in unread.messages {
-            assert!(
-                got.insert(entry.stamp.get()) || unread.is_gap,
-                "a duplicate"
-            );
-            *start = Start::At(cursor);
-        }
-        if unread.is_gap {
+        let (is_gap, stamps) = self.read(start);
+        if is_gap {
+            assert!(!self.read(start).0, "a second gap");
             got.clone_from(&self.had);
         }
-        unread.is_gap
+        for stamp in stamps {
+            assert!(got.insert(stamp), "a duplicate");
+        }
+        is_gap
+    }
+
+    /// One read, which advances `start`. Returns whether it is a gap, and the messages' stamps.
+    fn read(&mut self, start: &mut Start) -> (bool, Vec<u64>) {
+        let name = TOPICS[0].as_bytes();
+        let unread = self.values.unread(partition(), name, *start, NOW);
+        *start = Start::At(unread.cursor);
+
+        let mut stamps = Vec::new();
+        for (cursor, entry) in unread.messages {
+            stamps.push(entry.stamp.get());
+            *start = Start::At(cursor);
+        }
+        (unread.is_gap, stamps)
     }
 }
 
@@ -123,13 +131,13 @@ fn an_old_copy_adds_no_messages_before_an_evicted_one() {
     let mut side = Side::new(0);
     side.write(1, 1);
     let old = side.moved(1);
-    side.write(1, 2);
+    side.write(1, 5);
     side.values.forget_topic(TOPICS[0].as_bytes(), NOW);
-    side.write(1, 3);
+    side.write(1, 9);
     side.merge(&old);
     let mut got = BTreeSet::new();
     side.follow(&mut Start::Oldest, &mut got);
-    assert_eq!(got, [3].into());
+    assert_eq!(got, [9].into());
 }
 
 #[test]
@@ -144,5 +152,70 @@ fn a_later_epoch_wins_only_if_it_follows_a_loss() {
             .renew_epoch(partition(), follows_loss, NOW + DAY);
         mesh.merge(&alone);
         assert_eq!(mesh.follow(start, got), follows_loss);
+    }
+}
+
+#[test]
+fn the_cursor_of_a_gap_holds_until_a_later_message_is_lost() {
+    for (written, expected) in [
+        (0, (false, vec![2, 3, 4, 5])),
+        (1, (false, vec![3, 4, 5, 6])),
+        (4, (false, vec![6, 7, 8, 9])),
+        (5, (true, vec![])),
+    ] {
+        let mut side = Side::new(0);
+        let mut start = Start::End;
+        side.read(&mut start);
+        (1..=5).for_each(|it| side.write(1, it));
+        assert_eq!(side.read(&mut start), (true, vec![]));
+
+        (6..6 + written).for_each(|it| side.write(1, it));
+        assert_eq!(side.moved(1).read(&mut start), expected);
+    }
+}
+
+#[test]
+fn a_message_is_news_only_for_its_own_topic() {
+    let mut values = keeping(KEEP);
+    TOPICS
+        .iter()
+        .for_each(|it| write(&mut values, (1, 1), it, "x", 1));
+    assert_eq!(values.news_mut().pop(), None);
+
+    values.news_mut().watch(partition());
+    write(&mut values, (1, 2), TOPICS[1], "y", 2);
+    let news = Vec::from_iter(std::iter::from_fn(|| values.news_mut().pop()));
+    assert_eq!(news, [(partition(), TopicHash::of(TOPICS[1].as_bytes()))]);
+}
+
+#[test]
+fn a_resend_of_a_message_that_an_absent_node_has_stored_alone_causes_no_gap() {
+    for is_owner_alone in [true, false] {
+        let mut alone = Side::new(0);
+        alone.write(1, 1);
+        let mut others = alone.moved(1);
+        let [mut behind, mut ahead] = [Start::End; 2];
+        alone.read(&mut behind);
+
+        for (side, origin) in [(&mut alone, 2), (&mut others, 3)] {
+            let attempt = record((origin, 1), Some(7), TOPICS[0], "x");
+            side.values.store(&attempt, Stamp::new(origin), NOW);
+            let version = Version::new(side.owner, Term::ZERO, LogSeq::new(origin));
+            side.values.note_version(partition(), version);
+        }
+        alone.read(&mut ahead);
+        others.write(3, 4);
+
+        let (mut owner, mut replica) = match is_owner_alone {
+            true => (alone, others),
+            false => (others, alone),
+        };
+        owner.merge(&replica);
+        let copy = export(&owner.values);
+        (replica.values).merge_with(partition(), copy, Precedence::Theirs(None), NOW);
+        for side in [&mut owner, &mut replica] {
+            assert_eq!(side.read(&mut { behind }), (false, vec![2, 4]));
+            assert_eq!(side.read(&mut { ahead }), (false, vec![4]));
+        }
     }
 }
