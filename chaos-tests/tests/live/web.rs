@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod browser;
+mod chat;
 mod follow;
 mod http;
 mod limits;

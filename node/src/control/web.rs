@@ -173,8 +173,14 @@ pub(super) fn parameters<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item 
 
 /// Refuses a query with unknown or repeated parameters.
 fn check_parameters(uri: &Uri, known: &[&str]) -> Result<(), Failure> {
+    check_repeated_parameters(uri, known, &[])
+}
+
+/// The same, but the parameters in `lists` may be repeated.
+fn check_repeated_parameters(uri: &Uri, known: &[&str], lists: &[&str]) -> Result<(), Failure> {
     let is_known = |name: &str| name == "token" || known.contains(&name);
-    let is_wrong = |name: &&str| !is_known(name) || parameters(uri, name).count() > 1;
+    let is_repeated = |name: &str| !lists.contains(&name) && parameters(uri, name).count() > 1;
+    let is_wrong = |name: &&str| !is_known(name) || is_repeated(name);
     if let Some(name) = query(uri).map(|it| it.0).find(is_wrong) {
         let text = format!("{name} is unknown or repeated: use {}", known.join(" and "));
         return Err(Failure::bad_request(text));

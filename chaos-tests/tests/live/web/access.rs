@@ -99,6 +99,8 @@ fn a_token_reads_only_its_prefix_by_any_route() {
         ("POST publish?topic=A.3", 200),
         ("GET follow?topic=A.1", 200),
         ("GET follow?topic=B.1", 403),
+        ("GET follow?topic=A.1&topic=A.2", 200),
+        ("GET follow?topic=A.1&topic=B.1", 403),
         ("GET values?prefix=", 403),
         ("GET subscribe?prefix=B.", 403),
         ("GET subscribe?prefix=$zmesh.", 403),

@@ -17,15 +17,29 @@ const HOSTILE: &str = "<img/src=x/onerror=window.hurt=1>";
 
 /// Serves an example page at a new origin, and returns that.
 pub(super) fn serve_example(file: &str) -> String {
+    serve_example_with(file, String::new)
+}
+
+/// The same, and the path `/token` answers with the result of `token`.
+pub(super) fn serve_example_with(
+    file: &str,
+    token: impl Fn() -> String + Clone + Send + 'static,
+) -> String {
     let page = fs::read_to_string(root().join("examples/browser").join(file)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let origin = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let response = format!("HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n{page}");
+            let (page, token) = (page.clone(), token.clone());
             thread::spawn(move || {
-                let read = stream.read(&mut [0; 4096]);
-                read.and_then(|_| stream.write_all(response.as_bytes()))
+                let mut request = [0; 4096];
+                let length = stream.read(&mut request)?;
+                let body = match request[..length].starts_with(b"GET /token") {
+                    true => token(),
+                    false => page,
+                };
+                let response = format!("HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n{body}");
+                stream.write_all(response.as_bytes())
             });
         }
     });

@@ -1,11 +1,9 @@
 //! The event stream that resumes from a cursor.
 
-use chaos_tests::live::browser::Browser;
 use chaos_tests::live::web::Response;
 use chaos_tests::live::{Mesh, wait};
 use serde_json::json;
 
-use super::browser::serve_example;
 use super::{call, post};
 
 /// The body of each next message, or the name of another event.
@@ -36,7 +34,8 @@ fn a_stream_resumes_after_an_id_or_reports_a_gap() {
     let mut late = follow(&format!("a&after={}", ids[0])).send();
     assert_eq!(events(&mut late), ["ready"]);
     assert_eq!(late.last_event_id, ids[0], "the gap is still ahead");
-    assert_eq!(events(&mut late), ["gap", "2\n\nid: 0", "3"]);
+    assert_eq!(late.event(), Some(("gap".into(), json!({}))));
+    assert_eq!(events(&mut late), ["2\n\nid: 0", "3"]);
     let foreign = format!("ab&after={}", ids[3]);
     for query in [
         "b",
@@ -54,32 +53,92 @@ fn a_stream_resumes_after_an_id_or_reports_a_gap() {
 }
 
 #[test]
-fn a_page_misses_nothing_while_its_node_restarts() {
-    let origin = serve_example("chat.html");
-    let mut mesh = Mesh::start_with(2, &["--topic", "CHAT.=keep=100", "--http-origin", &origin]);
-    let browser = Browser::start(800, 600, false);
-    browser.open(&format!("{origin}/?node={}", mesh.nodes[1].client));
-    let mut sent = Vec::new();
-    let mut publish = |mesh: &Mesh| {
-        let body = sent.len().to_string();
-        let request = call(&mesh.nodes[0], "POST publish?topic=CHAT.lobby");
-        let request = request.header("Idempotency-Key", &body).body(&*body);
-        wait::until_true("an ack", || request.clone().send().status == 200);
-        sent.push(body);
-        sent.len() - 1
+fn a_polyfill_resumes_with_a_parameter_and_no_proxy_may_compress() {
+    let mesh = Mesh::start_with(1, &["--topic", "a=keep=5"]);
+    let node = &mesh.nodes[0];
+    let mut first = call(node, "GET follow?topic=a&after=now").send();
+    first.until_ready();
+    post(node, "publish?topic=a", "1");
+
+    let id = &first.last_event_id;
+    let line = format!("GET follow?topic=a&after=now&lastEventId={id}");
+    let mut resumed = call(node, &line).send();
+    assert_eq!(events(&mut resumed), ["ready", "1"]);
+    assert!(resumed.headers.contains("content-encoding: identity"));
+}
+
+#[test]
+fn one_stream_resumes_several_topics_and_names_the_one_with_a_gap() {
+    let mesh = Mesh::start_with(2, &["--topic", "=keep=2:feed=true"]);
+    let follow = |query: &str| call(&mesh.nodes[1], &format!("GET follow?{query}"));
+    let publish = |body: &str| {
+        let path = format!("publish?topic={}", &body[..1]);
+        post(&mesh.nodes[0], &path, body)
     };
-    browser.wait_text("#lines", &publish(&mesh).to_string());
-    for signal in ["TERM", "KILL"] {
-        mesh.nodes[1].signal(signal);
-        publish(&mesh);
-        mesh.nodes[1].wait_end();
-        publish(&mesh);
-        mesh.nodes[1].restart();
-        mesh.settle();
-        browser.wait_text("#lines", &publish(&mesh).to_string());
+    publish("a1");
+    let mut stream = follow("topic=a&topic=b&caught-up=true").send();
+    assert_eq!(events(&mut stream), ["ready", "a1", "caught-up"]);
+    publish("b1");
+    assert_eq!(events(&mut stream), ["b1"]);
+    let id = stream.last_event_id.clone();
+
+    ["b2", "b3", "b4", "c1"]
+        .iter()
+        .for_each(|it| _ = publish(it));
+    let resumed = follow("topic=a&topic=b&caught-up=true").header("Last-Event-ID", &id);
+    let mut resumed = resumed.send();
+    assert_eq!(events(&mut resumed), ["ready"]);
+    assert_eq!(resumed.event(), Some(("gap".into(), json!({"topic": "b"}))));
+    assert_eq!(events(&mut resumed), ["b3", "b4", "caught-up"]);
+
+    let id = &resumed.last_event_id;
+    let mut wider = follow(&format!("topic=a&topic=b&topic=c&after={id}.")).send();
+    assert_eq!(events(&mut wider), ["ready", "c1"]);
+    for (query, error) in [
+        (format!("topic=b&topic=a&after={id}"), "the cursor for b"),
+        (format!("topic=a&after={id}"), "has 2 for 1"),
+        ("topic=a&caught-up=yes".into(), "true or false"),
+        (
+            (0..33).map(|it| format!("topic={it}&")).collect(),
+            "at most 32",
+        ),
+    ] {
+        let (status, text) = follow(&query).send().text();
+        assert!(status == 400 && text.contains(error), "{status} {text}");
     }
-    let script = "return [...lines.children].map((it) => it.textContent)";
-    assert_eq!(browser.run(script, &[]), json!(sent));
+}
+
+#[test]
+fn a_stream_of_32_long_histories_has_each_message_once_before_it_has_caught_up() {
+    let mesh = Mesh::start_with(2, &["--topic", "=keep=10:feed=true"]);
+    for (topic, number) in (0..32).flat_map(|topic| (0..4).map(move |it| (topic, it))) {
+        let body = format!("{number}{}", "x".repeat(100_000));
+        post(&mesh.nodes[0], &format!("publish?topic={topic}"), body);
+    }
+    let topics = String::from_iter((0..32).map(|it| format!("topic={it}&")));
+    let line = format!("GET follow?{topics}caught-up=true");
+
+    let mut got = vec![String::new(); 32];
+    let mut stream = call(&mesh.nodes[1], &line).send();
+    loop {
+        let (name, data) = stream.event().unwrap();
+        match name.as_str() {
+            "message" => {
+                let topic: usize = data["topic"].as_str().unwrap().parse().unwrap();
+                got[topic] += &data["frames"][0].as_str().unwrap()[..1];
+            }
+            "caught-up" => break,
+            // A slow machine can exceed the time for a page.
+            "closed" => {
+                let request = call(&mesh.nodes[1], &line);
+                stream = request
+                    .header("Last-Event-ID", &stream.last_event_id)
+                    .send();
+            }
+            _ => assert_eq!(name, "ready"),
+        }
+    }
+    assert_eq!(got, ["0123"; 32]);
 }
 
 #[test]

@@ -28,13 +28,15 @@ use crate::zmtp::local::{Reader, Received};
 /// Browsers reconnect after a second.
 pub(super) const START: &str = "retry: 1000\n\n";
 
-pub(super) const HEADERS: [(&str, &str); 5] = [
+pub(super) const HEADERS: [(&str, &str); 6] = [
     ("content-type", "text/event-stream"),
     ("cache-control", "no-store"),
     ("connection", "close"),
     ("x-content-type-options", "nosniff"),
     // Otherwise nginx holds events back.
     ("x-accel-buffering", "no"),
+    // Otherwise Caddy compresses events, and holds them back.
+    ("content-encoding", "identity"),
 ];
 
 /// The events of one client.

@@ -1,7 +1,10 @@
-//! `GET /api/v1/follow`: the messages of one topic as server-sent events, whose ids are cursors.
+//! `GET /api/v1/follow`: the messages of some topics as server-sent events, whose ids are cursors.
 //!
 //! The stream stands for a DEALER socket that sends `$zmesh.read` whenever the client has taken the
-//! last page. Any error ends the stream, because a browser resumes by itself.
+//! topic's last page. Any error ends the stream, because a browser resumes by itself.
+
+mod query;
+mod topics;
 
 use std::convert::Infallible;
 
@@ -13,38 +16,35 @@ use bytes::Bytes;
 use futures_util::stream;
 use zmesh_core::text;
 
+use self::query::Query;
+use self::topics::{Question, Topics};
 use super::events::{HEADERS, START, add_message, closed_event, refuse};
 use super::json::{Encoder, WRITE_BYTES};
-use super::{Caller, Failure, Session, check_parameters, parameters};
+use super::{Caller, Failure, Session};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
-use crate::zmtp::frames::message;
 use crate::zmtp::local::Received;
 
-const NOW: &str = "now";
-const MAX_CURSOR_BYTES: usize = 128;
-
-/// The ids of the reads.
-const PAGE: &str = "page";
-const PROBE: &str = "probe";
-
 /// The events of one client.
+///
+/// Invariant: each topic has either one open read, or the page that is being written.
 struct Events {
     caller: Caller,
     /// `None` after an error.
     session: Option<Session>,
-    topic: Vec<u8>,
-    /// The page that is being written. Without a page, a read is open.
+    topics: Topics,
     page: Option<Page>,
     encoder: Encoder,
 }
 
 /// The answer to a read.
 struct Page {
+    question: Question,
     has_gap: bool,
     /// For each message: its cursor, the number of its frames, and these frames.
     messages: std::vec::IntoIter<Bytes>,
+    is_empty: bool,
     end: String,
 }
 
@@ -54,72 +54,58 @@ pub(in crate::control) async fn follow(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    check_parameters(&uri, &["topic", "after"])?;
-    let topic = parameters(&uri, "topic").next();
-    let topic = topic.ok_or_else(|| Failure::bad_request("name the topic with ?topic="))?;
-    let cursor = asked_cursor(&uri, &headers)?;
-    let events = match Events::open(&shared, caller, topic, &cursor).await {
+    let topics = Topics::new(Query::parse(&uri, &headers)?);
+    let id = topics.id_line();
+    let events = match Events::open(&shared, caller, topics).await {
         Ok(events) => events,
         // By the standard, a stream without an id makes the client forget its cursor.
-        Err(failure) => return refuse(failure, &headers, &id_line(&cursor)),
+        Err(failure) => return refuse(failure, &headers, &id),
     };
+
     let chunks = stream::unfold(events, |mut events| async move {
         Some((Ok::<_, Infallible>(events.next().await?), events))
     });
     Ok((HEADERS, Body::from_stream(chunks)).into_response())
 }
 
-/// The header wins, because a browser that reconnects repeats its first query.
-fn asked_cursor(uri: &Uri, headers: &HeaderMap) -> Result<String, Failure> {
-    let header = headers.get("last-event-id").filter(|it| !it.is_empty());
-    let cursor = header.map(|it| it.as_bytes().to_vec());
-    let cursor = cursor.or_else(|| parameters(uri, "after").next());
-    let cursor = text::of(&cursor.unwrap_or_default());
-    let is_hexadecimal = cursor.bytes().all(|it| it.is_ascii_hexdigit());
-    match cursor == NOW || is_hexadecimal && cursor.len() <= MAX_CURSOR_BYTES {
-        true => Ok(cursor),
-        false => Err(Failure::bad_request(
-            "the cursor is damaged: use the id of an event, `now`, or none for the oldest message",
-        )),
-    }
-}
-
-fn id_line(cursor: &str) -> String {
-    format!("id: {cursor}\n")
-}
-
 impl Events {
-    /// Waits for the first answer, because only a status stops a browser that asks in vain.
-    async fn open(
-        shared: &Shared,
-        caller: Caller,
-        topic: Vec<u8>,
-        cursor: &str,
-    ) -> Result<Self, Failure> {
+    /// Waits for an answer about each topic, because only a status stops a browser that asks in
+    /// vain.
+    async fn open(shared: &Shared, caller: Caller, mut topics: Topics) -> Result<Self, Failure> {
         let socket = WebSocketType {
             name: "DEALER".into(),
             ..WebSocketType::default()
         };
-        let mut session = caller
-            .open(shared, WebProtocol::EventStream, socket)
-            .await?;
-        read(&session, PAGE, &topic, cursor).await;
-        if !["", NOW].contains(&cursor) {
-            // A valid cursor can wait for news. The answer to this read shows that no error comes.
-            read(&session, PROBE, &topic, NOW).await;
+        let opening = caller.open(shared, WebProtocol::EventStream, socket);
+        let mut session = opening.await?;
+
+        let questions = topics.first_questions();
+        ask(&session, &topics, &questions).await;
+        let mut page = None;
+        for _ in &questions {
+            let answer = receive(&mut session, &topics).await?;
+            match answer.question {
+                Question::End(topic) => topics.handle_end(topic, answer.end),
+                Question::Page(topic) => {
+                    if answer.is_empty && !answer.has_gap {
+                        topics.advance(topic, &answer.end);
+                    }
+                    page = Some(answer);
+                }
+            }
         }
-        let page = receive(&mut session).await?;
-        let start = match &page {
-            Some(page) if !page.has_gap && page.messages.len() == 0 => &page.end,
-            _ => cursor,
-        };
+        if page.is_none() {
+            let next = questions.iter().map(|it| topics.next_question(it.topic()));
+            ask(&session, &topics, &Vec::from_iter(next)).await;
+        }
+
         let mut encoder = Encoder::default();
-        encoder.raw(id_line(start)).raw(START);
+        encoder.raw(topics.id_line()).raw(START);
         encoder.raw("event: ready\ndata: {}\n\n");
         Ok(Self {
             caller,
             session: Some(session),
-            topic,
+            topics,
             page,
             encoder,
         })
@@ -129,19 +115,26 @@ impl Events {
     async fn next(&mut self) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         loop {
+            if self.topics.take_caught_up() {
+                self.encoder.raw("event: caught-up\ndata: {}\n\n");
+            }
             self.encoder.write(&mut out, WRITE_BYTES);
+
             let session = self.session.as_mut().filter(|_| out.len() < WRITE_BYTES);
             match (session, &mut self.page) {
                 (Some(session), Some(page)) => {
-                    if !page.encode_next(&mut self.encoder) {
-                        read(session, PAGE, &self.topic, &page.end).await;
+                    if !page.encode_next(&mut self.topics, &mut self.encoder) {
+                        let next = self.topics.next_question(page.question.topic());
+                        ask(session, &self.topics, &[next]).await;
                         self.page = None;
                     }
                 }
-                (Some(session), None) if out.is_empty() => match receive(session).await {
-                    Ok(page) => self.page = page,
-                    Err(failure) => self.close(&failure),
-                },
+                (Some(session), None) if out.is_empty() => {
+                    match receive(session, &self.topics).await {
+                        Ok(page) => self.page = Some(page),
+                        Err(failure) => self.close(&failure),
+                    }
+                }
                 _ => return (!out.is_empty()).then_some(out),
             }
         }
@@ -157,45 +150,75 @@ impl Events {
 
 impl Page {
     /// Adds the next message, or else the end of the page. Returns whether it was a message.
-    fn encode_next(&mut self, encoder: &mut Encoder) -> bool {
+    fn encode_next(&mut self, topics: &mut Topics, encoder: &mut Encoder) -> bool {
         let Some((cursor, count)) = self.messages.next().zip(self.messages.next()) else {
-            // An id without data moves the client's cursor, and keeps proxies from closing.
-            encoder.raw(id_line(&self.end)).raw(match self.has_gap {
-                true => "event: gap\ndata: {}\n\n",
-                false => "\n",
-            });
+            self.encode_end(topics, encoder);
             return false;
         };
+        topics.advance(self.question.topic(), &String::from_utf8_lossy(&cursor));
+        encoder.raw(topics.id_line());
+
         let count = String::from_utf8_lossy(&count).parse().unwrap_or(0);
-        encoder.raw("id: ").raw(cursor).raw("\n");
         add_message(encoder, self.messages.by_ref().take(count));
         true
     }
+
+    fn encode_end(&mut self, topics: &mut Topics, encoder: &mut Encoder) {
+        let end = std::mem::take(&mut self.end);
+        match self.question {
+            Question::End(topic) => topics.handle_end(topic, end),
+            Question::Page(topic) if self.has_gap => {
+                topics.handle_gap(topic, end);
+                encoder.raw(topics.id_line()).raw("event: gap\ndata: {");
+                if let Some(name) = topics.name_in_gap(topic) {
+                    encoder.raw("\"topic\":").frame(name);
+                }
+                encoder.raw("}\n\n");
+            }
+            Question::Page(topic) => {
+                let has_moved = topics.advance(topic, &end);
+                if self.is_empty {
+                    topics.handle_end(topic, end);
+                }
+                // An id without data moves the client's cursor, and keeps proxies from closing. One
+                // topic is enough for the latter.
+                if has_moved || topic == 0 {
+                    encoder.raw(topics.id_line()).raw("\n");
+                }
+            }
+        }
+    }
 }
 
-/// Sends a read. If the session has ended, its reader says why.
-async fn read(session: &Session, id: &str, topic: &[u8], cursor: &str) {
-    let frames = [b"$zmesh.read", id.as_bytes(), topic, cursor.as_bytes()];
-    session.writer.send(message(&frames).into()).await;
+/// Sends reads. If the session has ended, its reader says why.
+async fn ask(session: &Session, topics: &Topics, questions: &[Question]) {
+    let reads = questions.iter().flat_map(|it| topics.read(*it));
+    session.writer.send(Vec::from_iter(reads).into()).await;
 }
 
-/// The next answer, which is `None` for the probe.
-async fn receive(session: &mut Session) -> Result<Option<Page>, Failure> {
+async fn receive(session: &mut Session, topics: &Topics) -> Result<Page, Failure> {
     loop {
         let received = session.reader.receive().await.map_err(Refusal::from)?;
         let Received::Message(frames) = received else {
             continue;
         };
         let mut frames = frames.into_iter();
-        return match std::array::from_fn(|_| frames.next().unwrap_or_default()) {
-            [verb, code, why, _] if verb == "$zmesh.error" => {
-                Err(Failure::of_code(&text::of(&code), text::of(&why)))
+        match std::array::from_fn(|_| frames.next().unwrap_or_default()) {
+            [verb, code, why, id] if verb == "$zmesh.error" => {
+                let why = topics.explain(topics.question(&id), text::of(&why));
+                return Err(Failure::of_code(&text::of(&code), why));
             }
-            [_, id, status, end] => Ok((id == PAGE).then(|| Page {
-                has_gap: status != "ok",
-                messages: frames,
-                end: text::of(&end),
-            })),
-        };
+            [_, id, status, end] => {
+                if let Some(question) = topics.question(&id) {
+                    return Ok(Page {
+                        question,
+                        has_gap: status != "ok",
+                        is_empty: frames.len() == 0,
+                        messages: frames,
+                        end: text::of(&end),
+                    });
+                }
+            }
+        }
     }
 }
