@@ -14,7 +14,7 @@ use crate::target::Target;
 /// How long to wait for the node, unless the user has set a time.
 pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for a node that restarts. It can drain for 30 s before that.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
 pub(crate) enum Destination<'a> {
@@ -85,8 +85,11 @@ impl Sender {
         Ok(())
     }
 
-    /// Sends each line of stdin.
-    pub(crate) fn send_lines(&mut self) -> Result<()> {
+    /// Sends each line of stdin for which `admits` returns true.
+    pub(crate) fn send_lines(
+        &mut self,
+        mut admits: impl FnMut(&[u8]) -> Result<bool>,
+    ) -> Result<()> {
         let mut lines = Lines::stdin();
         loop {
             // This is so at least every 64 KiB, the size of the buffer.
@@ -101,7 +104,8 @@ impl Sender {
                 self.sender.check()?;
             }
             match line {
-                Some(line) => self.send(line)?,
+                Some(line) if admits(line)? => self.send(line)?,
+                Some(_) => {}
                 None => return Ok(()),
             }
         }

@@ -1,6 +1,7 @@
 //! `zmesh pub`: publishes payloads from arguments or from the lines of stdin.
 
 mod acked;
+mod blank_lines;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use anyhow::{Result, bail, ensure};
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Acked;
+use self::blank_lines::BlankLines;
 use crate::args::{Target, duration, idempotency_key};
 use crate::exit::Outcome;
 use crate::lines::Lines;
@@ -29,7 +31,10 @@ Examples:
 Each message has two frames: the topic and the payload. The command exits when the node has received
 all messages. If the node restarts, it continues with the next line. With --ack, it sends each
 message after the one before it was acked by all subscribers' nodes. If a message is not acked, the
-exit code is 1.";
+exit code is 1.
+
+An empty payload deletes the stored messages of a topic with `keep`. So does a blank line, with a
+warning. For a feed, blank lines are skipped.";
 
 /// `zmesh pub`
 #[derive(Debug, clap::Args)]
@@ -73,8 +78,9 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
         return publish_acked(args, &payloads);
     }
     let mut sender = Sender::open(&args.target, Destination::Topic(&args.topic), args.timeout)?;
+    let mut blank_lines = BlankLines::new(args);
     let done = match payloads.as_slice() {
-        [] => sender.send_lines(),
+        [] => sender.send_lines(|line| blank_lines.admits(line)),
         payloads => payloads.iter().try_for_each(|it| sender.send(it)),
     };
     let node = crate::client::node(&args.target);
@@ -104,8 +110,11 @@ fn publish_acked(args: &PubArgs, payloads: &[Vec<u8>]) -> Result<Outcome> {
     let mut acked = Acked::open(args)?;
     if payloads.is_empty() {
         let mut lines = Lines::stdin();
+        let mut blank_lines = BlankLines::new(args);
         while let Some(line) = lines.next()? {
-            acked.send(line)?;
+            if blank_lines.admits(line)? {
+                acked.send(line)?;
+            }
         }
     }
     for payload in payloads {

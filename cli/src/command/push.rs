@@ -123,7 +123,7 @@ fn push_acked(args: &PushArgs, body: Vec<Vec<u8>>) -> Result<(u64, u64)> {
 fn push(args: &PushArgs, body: &[Vec<u8>]) -> Result<(u64, u64)> {
     let mut sender = Sender::open(&args.target, Destination::Queue(&args.queue), args.timeout)?;
     let done = match body {
-        [] => sender.send_lines(),
+        [] => sender.send_lines(|_| Ok(true)),
         body => sender.send(body),
     };
     let node = crate::client::node(&args.target);

@@ -1,5 +1,7 @@
 //! The program as its users run it.
 
+#[cfg(unix)]
+mod blank_lines;
 mod encodings;
 mod errors;
 #[cfg(unix)]

@@ -50,6 +50,14 @@ impl Client {
         Ok(Kept(Series::new(answers, self.timeout)))
     }
 
+    /// How the mesh stores a topic: `none`, `values` or `feed`.
+    #[doc(hidden)]
+    pub async fn storage(&self, topic: impl AsRef<[u8]>) -> Result<String> {
+        let question = Question::with_id("$zmesh.storage", self.session.new_id(), topic.as_ref());
+        let answer = self.ask(Lane::Reads, question, PASSING).await?;
+        Ok(answer.text(2).into_owned())
+    }
+
     async fn read(&self, question: Question) -> Result<Map> {
         let link = self.session.lane(Lane::Gets);
         let attempt = || async {
