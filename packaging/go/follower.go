@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -53,6 +54,9 @@ type Follower struct {
 // Follow reads a topic with `keep` after [Oldest], [Now], or the cursor of an earlier entry.
 // For the first two, it returns when the position is fixed. The context limits only this wait.
 func (c *Client) Follow(ctx context.Context, topic string, after Cursor) (*Follower, error) {
+	if strings.HasSuffix(topic, ".") || strings.HasSuffix(topic, "*") {
+		c.warn(newError(ErrBadRequest, "%q is followed as one topic, not as a prefix", topic))
+	}
 	f := &Follower{client: c, topic: topic, turn: make(chan struct{}, 1), end: after}
 	f.cursor.Store(&after)
 	if after == Oldest || after == Now {
@@ -120,7 +124,11 @@ func (f *Follower) offer(ctx context.Context, accepts func(Entry) bool) error {
 			if err := f.addPage(f.read.answer, f.read.err); err != nil && f.ctx.Err() == nil {
 				return err
 			}
-			f.readAhead()
+			// A program may take long to handle a gap. The messages after a page that is read
+			// now could be gone by then, which would be the next gap.
+			if f.entries.len() == 0 || !f.entries.all()[0].Gap {
+				f.readAhead()
+			}
 		}
 	}
 	return ErrClosed

@@ -169,10 +169,25 @@ func TestAFollowerLeavesAnOldNodeAndPassesOnAGap(t *testing.T) {
 	node = accept()
 	node.send("$zmesh.messages", node.expect("*t c0"), "gap", "c1")
 	equal(t, must(follower.Next(ctx)).Gap, true)
+	// Nothing is read while the program handles the gap, so this read arrives first.
+	must(client.Follow(ctx, "t", "d0"))
+	node.expect("*t d0")
+	next := background(func() error {
+		entry, err := follower.Next(ctx)
+		equal(t, entry.Body.String(), "a")
+		return err
+	})
 	node.send("$zmesh.messages", node.expect("*t c1"), "ok", "c3", "c2", "2", "t", "a")
-	equal(t, must(follower.Next(ctx)).Body.String(), "a")
+	is(t, receive(t, next), nil)
 	equal(t, follower.Cursor(), "c2")
 	node.expect("*t c3")
+}
+
+func TestFollowingWhatLooksLikeAPrefixCausesAWarning(t *testing.T) {
+	option, warnings := events(zmesh.EventWarning)
+	client, _ := scripted(t, option)
+	must(client.Follow(ctx, "CHAT.", "c0"))
+	contains(t, receive(t, warnings), "not as a prefix")
 }
 
 func TestOnlyTheExpectedAnswerIsAnAck(t *testing.T) {

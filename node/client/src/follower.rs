@@ -25,6 +25,10 @@ impl Client {
         after: impl AsRef<str>,
     ) -> Result<Follower> {
         let (topic, after) = (topic.as_ref(), after.as_ref());
+        if topic.ends_with(b".") || topic.ends_with(b"*") {
+            let topic = topic.escape_ascii();
+            tracing::warn!(%topic, "this is followed as one topic, not as a prefix");
+        }
         let page = match after {
             Follower::OLDEST | Follower::NOW => reading::read(self, topic, after).await?,
             _ => Page::empty(after),

@@ -64,3 +64,13 @@ def test_a_follower_outlasts_its_event_loop(mesh: Mesh) -> None:
         asyncio.run(follower.receive(0))
     asyncio.run(client.publish("t", "1"))
     assert asyncio.run(follower.receive(TIMEOUT)).message == [b"t", b"1"]
+
+
+def test_following_what_looks_like_a_prefix_causes_a_warning(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    with pyzmesh.Client(FakeNode().address) as client:
+        client.follow("CHAT.lobby", after="a0")
+        assert "not as a prefix" not in caplog.text
+        client.follow("CHAT.", after="a0")
+        assert "not as a prefix" in caplog.text

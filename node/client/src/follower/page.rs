@@ -35,6 +35,10 @@ impl Page {
         &self.end
     }
 
+    pub(super) fn is_gap(&self) -> bool {
+        self.has_gap
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         !self.has_gap && self.messages.is_empty()
     }

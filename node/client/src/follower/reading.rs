@@ -26,13 +26,21 @@ pub(super) async fn run(
     (client.timeout, client.retries) = (READ_TIMEOUT, true);
     let mut is_stalled = false;
     while let Ok(room) = pages.reserve().await {
-        let _turn = client.session.reads.acquire().await;
+        let turn = client.session.reads.acquire().await;
         match read(&client, &topic, &cursor).await {
             Ok(page) => {
                 is_stalled = false;
                 if !page.is_empty() || page.end() != cursor {
                     page.end().clone_into(&mut cursor);
+                    let is_gap = page.is_gap();
                     room.send(Ok(page));
+                    drop(turn);
+                    // A program may take long to handle a gap. The messages after a page that is
+                    // read now could be gone by then, which would be the next gap. The program
+                    // takes this empty page when it asks for more.
+                    if is_gap {
+                        drop(pages.send(Ok(Page::empty(&cursor))).await);
+                    }
                 }
             }
             Err(error) if PASSING.contains(&error.kind()) => {

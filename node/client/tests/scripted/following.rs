@@ -53,3 +53,20 @@ async fn a_follower_passes_an_old_node_and_ends_only_at_a_lasting_error() {
     let error = soon(follower.receive()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Denied);
 }
+
+#[tokio::test]
+async fn nothing_is_read_while_the_program_handles_a_gap() {
+    let (listener, client) = start().await;
+    let mut follower = client.follow("t", "a0").await.unwrap();
+    let mut node = Node::accept(&listener).await;
+    answer(&mut node, "a0", "gap b0").await;
+    assert_eq!(next(&mut follower).await, (None, "b0".into()));
+
+    // A read of the first follower would arrive before this one.
+    let _other = client.follow("t", "c0").await.unwrap();
+    assert_eq!(node.expect("$zmesh.read").await[2], "c0");
+
+    assert!(cancel(follower.receive()).await.is_pending());
+    answer(&mut node, "b0", "ok b1 b1 1 t").await;
+    assert_eq!(next(&mut follower).await.1, "b1");
+}

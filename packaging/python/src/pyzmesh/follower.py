@@ -59,6 +59,8 @@ class Pages:
         return self._is_closed or self._has_client_ended()
 
     async def open(self, after: str, seconds: float) -> None:
+        if self._topic.endswith((b".", b"*")):
+            log.warning("%r is followed as one topic, not as a prefix", readable(self._topic))
         self._end = after
         if after in (OLDEST, NOW):
             await self._read(seconds)
