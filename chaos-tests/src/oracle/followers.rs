@@ -1,5 +1,6 @@
 //! Followers: a follower gets every acked message after its cursor, once and in order, or a gap. It
-//! gets no gap while its messages are stored, unless nodes were apart or data was lost.
+//! gets no gap while its messages are stored, unless nodes were apart or data was lost. One absence
+//! causes one gap, and each follower reaches the end of its topic.
 
 use std::collections::BTreeSet;
 
@@ -43,6 +44,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
         let writes = (0..).zip(&history.writes);
         let writes = Vec::from_iter(writes.filter(|it| it.1.sent.name == follower.topic));
         check_gaps(history, follower, &writes, verdict);
+        check_end(history, follower, &writes, verdict);
         for pages in follower.pages.chunk_by(|_, next| !next.is_gap) {
             check_complete(history, pages, &writes, verdict);
             check_order(history, pages, verdict);
@@ -75,6 +77,42 @@ fn check_complete(
                 format!("a follower got {page:?}, but never {missing:?}")
             });
         }
+    }
+}
+
+/// Since its last gap, a follower has got the last acked write of its topic, or a later one, even
+/// if that write is older than the gap.
+fn check_end(
+    history: &History,
+    follower: &Follower,
+    writes: &[(Id, &Write)],
+    verdict: &mut Verdict,
+) {
+    let is_stored = follower.keep > 0 && follower.keep_for.is_none();
+    let Some(end) = follower.pages.last().filter(|it| is_stored && !it.is_gap) else {
+        return;
+    };
+    let Some(gap) = follower.pages.iter().rposition(|it| it.is_gap) else {
+        return;
+    };
+    let got = follower.pages[gap..].iter().flat_map(|it| &it.values);
+    let last = match got.last() {
+        // Deletions look alike, so nobody knows which writes precede this one.
+        Some(None) => return,
+        last => last.copied().flatten(),
+    };
+
+    let is_missing = |(id, write): &&(Id, &Write)| {
+        write.sent.acked.is_some_and(|at| at < end.asked)
+            && last.is_none_or(|it| precedes((it, &history.writes[it as usize]), (*id, write)))
+    };
+    if let Some((_, missing)) = writes.iter().rfind(is_missing) {
+        let since = last.map_or(missing.sent.at, |it| history.writes[it as usize].sent.at);
+        let is_allowed =
+            history.had(APART, since, end.at) || history.was_promise_broken(since, end.at);
+        verdict.reject(Kind::Unanswered, is_allowed, || {
+            format!("a follower has ended with {last:?}, before {missing:?}")
+        });
     }
 }
 
@@ -148,15 +186,11 @@ fn may_have_missed(
         })
     };
 
-    // The cursor of a gap is before all stored messages, so all writes can be unread then. But
-    // only a new write or an eviction displaces one.
     let sent = writes.iter().map(|it| it.1).filter(|it| it.sent.at <= now);
-    let unread = Vec::from_iter(sent.filter(|it| is_new(it) || previous.is_gap));
-    let may_displace = follower.keep == 0 || unread.iter().any(|it| is_new(it));
+    let unread = Vec::from_iter(sent.filter(|it| is_new(it)));
     let has_deletion = unread.len() > 1 && unread.iter().any(|it| it.deletes);
 
-    may_displace && (unread.len() > follower.keep || has_deletion)
-        || unread.iter().any(|it| may_expire(it))
+    unread.len() > follower.keep || has_deletion || unread.iter().any(|it| may_expire(it))
 }
 
 /// Whether the mesh may have learned of a loss of data in a period.

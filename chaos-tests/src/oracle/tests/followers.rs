@@ -135,3 +135,29 @@ fn each_silent_host_that_loses_its_data_explains_one_gap() {
         .unless("deaths/0/loses_data", false)
         .unless("deaths/0/at", at(86_401));
 }
+
+#[test]
+fn a_message_that_displaces_an_older_one_explains_no_second_gap() {
+    let mut history = gaps(&[20, 30]);
+    let writes = [10, 12, 14, 25].map(|it| json!({"sent": acked(it)}));
+    set(&mut history, "writes", json!(writes));
+
+    check(history, &[Kind::FalseGap], &[]);
+}
+
+#[test]
+fn after_a_gap_a_follower_reaches_the_end() {
+    let history = |values: &[u32]| {
+        let mut history = gaps(&[20]);
+        set(&mut history, "followers/0/keep", json!(1));
+        let page = json!({"asked": at(21), "at": at(21), "values": values});
+        set(&mut history, "followers/0/pages/2", page);
+        history
+    };
+
+    check(history(&[1]), &[], &[]);
+    check(history(&[0]), &[Kind::Unanswered], &[]);
+    check(history(&[]), &[Kind::Unanswered], &[]);
+    allows(Kind::Unanswered, with(history(&[0]), fault("Cut", false)))
+        .unless("faults/0/from", at(22));
+}

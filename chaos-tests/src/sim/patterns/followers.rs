@@ -30,6 +30,12 @@ pub(super) const FOLLOWED: [(&str, u32, Option<Time>); 8] = [
     ("f.g", 1000, None),
 ];
 
+/// The prefixes of the followed topics that are feeds.
+const FEEDS: [&str; 4] = ["f.a", "f.c", "f.d", "f.e"];
+
+/// The mean time in which a follower reloads its state after a gap, and reads nothing.
+const RELOAD: Time = Time::from_secs(3);
+
 /// The mean pauses of a topic's followers between an answer and their next read.
 const PAUSES: [Time; 3] = [Time::ZERO, Time::from_secs(2), Time::from_secs(30)];
 
@@ -64,6 +70,7 @@ impl Plan {
                     order,
                     keep,
                     keep_for,
+                    is_feed: FEEDS.contains(&&topic[..3]),
                     ..rule
                 });
             }
@@ -79,6 +86,7 @@ struct Follower {
     topic: &'static str,
     cursor: Bytes,
     pause: Time,
+    reload: Time,
     asked: Time,
     next_at: Option<Time>,
     read_at: Option<Time>,
@@ -108,6 +116,9 @@ impl Follower {
             values: messages.chunks(4).map(value).collect::<Option<_>>()?,
         };
         self.cursor = next.clone();
+        if page.is_gap {
+            self.next_at = self.next_at.map(|it| it + outside.dice.wait(self.reload));
+        }
         outside
             .watch
             .trace(|| format!("{me:?} follows {} to {next:?}: {page:?}", self.topic));
@@ -149,7 +160,9 @@ impl Program for Follower {
     }
 
     fn wind_down(&mut self, now: Time) {
-        (self.pause, self.next_at) = (Time::ZERO, self.next_at.map(|_| now));
+        self.pause = Time::ZERO;
+        self.reload = Time::ZERO;
+        self.next_at = self.next_at.map(|_| now);
     }
 
     fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
@@ -185,6 +198,7 @@ impl World {
                     index,
                     topic,
                     pause,
+                    reload: RELOAD,
                     ..Follower::default()
                 }));
             }
