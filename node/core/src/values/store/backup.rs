@@ -76,9 +76,11 @@ impl Store {
         if theirs.forgotten >= last {
             theirs.forgotten = Stamp::ZERO;
         }
-        // Nobody knows what was published between the backup and the oldest message here.
-        let oldest = self.oldest_with_room(&theirs.name, now);
-        if oldest.is_some_and(|it| !it.is_deletion() && it.stamp > hole_after(last)) {
+        // Nobody knows what was published between the backup and the next message here.
+        let has_room = self.oldest_with_room(&theirs.name, now).is_some();
+        let readable = self.readable(&theirs.name, now);
+        let next = readable.entries().find(|it| it.stamp >= last);
+        if has_room && next.is_some_and(|it| !it.is_deletion() && it.stamp > hole_after(last)) {
             theirs.forgotten = hole_after(last);
         }
         self.merge_topic(theirs, now)
@@ -138,9 +140,13 @@ impl Store {
         self.merge(partition, contents, now)
     }
 
-    /// Whether a backup's topic fits into `kept-size` without evicting another topic.
-    fn has_room_for(&self, topic: &TopicEntries) -> bool {
-        let bytes = self.index.bytes() + topic::cost_of(topic);
+    /// Whether a backup's topic fits into `kept-size` without evicting another topic. Feeds make
+    /// room for last values, with their next messages.
+    fn has_room_for(&mut self, topic: &TopicEntries) -> bool {
+        let mut bytes = self.index.bytes() + topic::cost_of(topic);
+        if !self.is_feed(&topic.name) {
+            bytes -= self.index.live.feed_bytes();
+        }
         self.limit.is_none_or(|it| bytes <= it)
     }
 }

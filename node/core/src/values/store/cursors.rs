@@ -13,7 +13,7 @@ pub(in crate::values) struct Unread<I> {
     pub(in crate::values) cursor: Cursor,
     /// Whether the follower may have missed messages. There are no `messages` then.
     pub(in crate::values) is_gap: bool,
-    /// The unread messages up to any hole, oldest first, each with the place behind it.
+    /// The unread messages, oldest first, each with the place behind it.
     pub(in crate::values) messages: I,
 }
 
@@ -101,7 +101,10 @@ impl<'a> Places<'a> {
     /// Finds the place at which a read begins. The error is a gap, with the cursor that follows it.
     fn find(self, start: Start) -> Result<Place, Cursor> {
         let oldest = || self.backwards().last().expect("the end is a place");
+        let gap = self.cursor(self.newest).after_gap();
         let wanted = match start {
+            // The gap comes first, because at the hole, a follower would discard what it has read.
+            Start::Oldest if self.readable.has_hole => return Err(gap),
             Start::Oldest => return Ok(oldest()),
             Start::End => self.cursor(self.newest),
             Start::At(cursor) => cursor,
@@ -113,11 +116,9 @@ impl<'a> Places<'a> {
                 return Ok(place);
             } else if wanted == cursor.after_gap() {
                 return Ok(oldest());
-            } else if self.is_hole(place) && wanted == cursor.before_hole() {
-                return Err(cursor);
             }
         }
-        Err(self.cursor(self.newest).after_gap())
+        Err(gap)
     }
 
     /// All places, from the end to the one before the oldest message.
@@ -136,23 +137,11 @@ impl<'a> Places<'a> {
     }
 
     fn messages_after(self, start: Place) -> impl Iterator<Item = (Cursor, &'a Entry)> + Clone {
-        let after_hole = self.readable.after_hole.filter(|it| *it < start.unread);
         let entries = self.readable.last(start.unread);
-        let entries = entries.take(start.unread - after_hole.unwrap_or(0));
-
-        entries.scan(start, move |place, entry| {
-            place.seen = place.seen.with(entry.id(), 1);
-            place.unread -= 1;
-            let cursor = self.cursor(place.seen);
-            match self.is_hole(*place) {
-                true => Some((cursor.before_hole(), entry)),
-                false => Some((cursor, entry)),
-            }
+        entries.scan(start.seen, move |seen, entry| {
+            *seen = seen.with(entry.id(), 1);
+            Some((self.cursor(*seen), entry))
         })
-    }
-
-    fn is_hole(self, place: Place) -> bool {
-        self.readable.after_hole == Some(place.unread)
     }
 
     fn cursor(self, seen: Fingerprint) -> Cursor {

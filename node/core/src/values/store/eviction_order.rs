@@ -68,6 +68,10 @@ impl Evictable {
         self.values.bytes + self.feeds.bytes
     }
 
+    pub(super) fn feed_bytes(&self) -> usize {
+        self.feeds.bytes
+    }
+
     pub(super) fn len(&self) -> usize {
         self.values.by_silence.len() + self.feeds.by_silence.len()
     }

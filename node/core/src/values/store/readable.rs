@@ -2,7 +2,7 @@
 //!
 //! A merge with an old copy can bring back messages up to the topic's stamp `forgotten`. Later ones
 //! may be missing, so followers get none of them. A restore adds such messages on purpose. It sets
-//! `forgotten` to the stamp right after its last message, and followers get a gap at that hole.
+//! `forgotten` to the stamp right after its last message. Followers then get them, after a gap.
 
 use super::has_expired;
 use crate::mesh::Time;
@@ -14,8 +14,8 @@ use crate::wire::Stamp;
 pub(super) struct Readable<'a> {
     topic: Option<&'a Topic>,
     pub(super) len: usize,
-    /// If there is a hole: how many entries follow it.
-    pub(super) after_hole: Option<usize>,
+    /// Whether messages may be missing between them.
+    pub(super) has_hole: bool,
 }
 
 /// The value of `forgotten` that marks a hole after a message with this stamp.
@@ -37,7 +37,7 @@ impl<'a> Readable<'a> {
         let mut readable = Self {
             topic: Some(topic),
             len: entries.len().min(keep),
-            after_hole: None,
+            has_hole: false,
         };
 
         let older = entries.partition_point(|it| it.stamp <= topic.forgotten);
@@ -45,7 +45,7 @@ impl<'a> Readable<'a> {
         if (1..readable.len).contains(&newer) {
             let last_older = entries.get(older - 1).expect("not all entries are newer");
             match hole_after(last_older.stamp) == topic.forgotten {
-                true => readable.after_hole = Some(newer),
+                true => readable.has_hole = true,
                 false => readable.len = newer,
             }
         }

@@ -9,6 +9,9 @@ use crate::wire::{Body, Frame};
 /// The length of a cursor's text.
 pub(crate) const CURSOR_BYTES: usize = 40;
 
+/// Tells the cursor of a gap from that of its place. Programs save both.
+const GAP_MARK: u64 = 0x6761_7020_6375_7273;
+
 /// A place in the history of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Cursor {
@@ -25,16 +28,7 @@ impl Cursor {
     ///
     /// To older nodes, it is just an unknown place, so they answer with another gap.
     pub(crate) fn after_gap(self) -> Self {
-        self.marked(0x6761_7020_6375_7273)
-    }
-
-    /// The cursor of the last message before a hole at this place. A read from there gets a gap.
-    pub(crate) fn before_hole(self) -> Self {
-        self.marked(0x686f_6c65_2063_7572)
-    }
-
-    fn marked(self, mark: u64) -> Self {
-        let seen = Fingerprint(self.seen.0 ^ mark);
+        let seen = Fingerprint(self.seen.0 ^ GAP_MARK);
         Self { seen, ..self }
     }
 }
@@ -145,7 +139,6 @@ mod tests {
 
         let cursor = Cursor { epoch, seen };
         assert_eq!(cursor.after_gap().seen.0, 0xb059_30d3_9ab7_44c1);
-        assert_eq!(cursor.before_hole().seen.0, 0xbf57_2c96_d9a1_43c0);
     }
 
     proptest! {

@@ -101,7 +101,7 @@ fn a_history_is_restored_before_newer_messages_and_followers_are_told_of_the_hol
 
     assert_eq!(restore(&mut values, &backup, false), [1, 0, 0]);
     assert_eq!(restore(&mut values, &backup, true), [0, 1, 0]);
-    let expected = ["a", "b", "ok", "gap", "ok"];
+    let expected = ["gap", "a", "b", "ok", "ok"];
     assert_eq!(follow(&mut values, TOPICS[0]), expected);
 
     // The hole moves with the partition, and into the next backup.
@@ -138,7 +138,7 @@ fn again_brings_back_an_erased_history_that_has_a_new_message() {
         assert_eq!(restore(&mut values, &backup, true), [0, 1, 0]);
 
         let mut all = merged(10, [replica, export(&values), backup.clone()]);
-        assert_eq!(follow(&mut all, TOPICS[0]), ["", "a", "b", "gap", "new"]);
+        assert_eq!(follow(&mut all, TOPICS[0]), ["gap", "", "a", "b", "new"]);
     }
 }
 
@@ -151,7 +151,7 @@ fn again_brings_back_an_evicted_history_that_has_a_new_message() {
     history(&mut values, 50, &["new"]);
 
     assert_eq!(restore(&mut values, &backup, true), [1, 0, 0]);
-    assert_eq!(follow(&mut values, TOPICS[0]), ["", "a", "b", "gap", "new"]);
+    assert_eq!(follow(&mut values, TOPICS[0]), ["gap", "", "a", "b", "new"]);
 }
 
 #[test]
@@ -161,4 +161,26 @@ fn again_replaces_no_message_of_a_full_history() {
 
     assert_eq!(restore(&mut values, &backup_of(&["a"]), true), [0, 0, 1]);
     assert_eq!(follow(&mut values, TOPICS[0]), ["x", "y"]);
+}
+
+#[test]
+fn the_last_hole_of_two_restores_is_told_while_it_is_stored() {
+    let mut newer = keeping(10);
+    history(&mut newer, 20, &["c"]);
+    for is_in_order in [true, false] {
+        let mut backups = [backup_of(&["a"]), export(&newer)];
+        if !is_in_order {
+            backups.reverse();
+        }
+        let mut values = keeping(4);
+        history(&mut values, 50, &["d"]);
+        backups
+            .iter()
+            .for_each(|it| _ = restore(&mut values, it, false));
+
+        history(&mut values, 60, &["e", "f"]);
+        assert_eq!(follow(&mut values, TOPICS[0]), ["gap", "c", "d", "e", "f"]);
+        history(&mut values, 70, &["g"]);
+        assert_eq!(follow(&mut values, TOPICS[0]), ["d", "e", "f", "g"]);
+    }
 }
