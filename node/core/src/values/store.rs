@@ -254,9 +254,7 @@ impl Store {
         if self.index.changed.is_some() && is_acked(record) {
             self.hurry_rows(partition);
         }
-        self.trim_for_room();
-        self.evict_oversized(record, now);
-        self.enforce_limits(now);
+        self.make_room(record, now);
         is_last
     }
 

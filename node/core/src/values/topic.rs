@@ -208,6 +208,11 @@ impl Topic {
         self.bytes + TOPIC_BYTES + self.name.len()
     }
 
+    /// The bytes of memory that the topic would take with only its newest message.
+    pub(super) fn cost_with_last_only(&self) -> usize {
+        self.cost() - self.bytes + self.entries.back().map_or(0, Entry::cost)
+    }
+
     /// The number of overwritten messages that the topic retains, so that a merge of copies can
     /// restore them.
     pub(super) fn hidden(&self) -> usize {

@@ -82,47 +82,67 @@ impl Store {
         self.limit_history();
     }
 
-    /// Evicts each topic of a newly stored record that is too large for the memory limit even if
-    /// all other topics were evicted. A feed loses only its oldest messages, later.
-    pub(super) fn evict_oversized(&mut self, record: &Record, now: Time) {
-        let budget = self.limit.unwrap_or(usize::MAX).max(self.taken_over);
-        if self.index.bytes() <= budget {
-            return;
+    /// Makes room for a newly stored record.
+    pub(super) fn make_room(&mut self, record: &Record, now: Time) {
+        self.trim_for_room();
+        let mut spared = 0;
+        if self.index.bytes() > self.budget() {
+            let body = unmarked_body(record);
+            // Ignore a framing error in the record. No message after the error was stored, so none
+            // of those needs evicting.
+            let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
+                let name = name_of(&span, &body);
+                if self.index.is_protected(name) {
+                    return;
+                }
+                match self.is_feed(name) {
+                    true => spared = self.topic(name).map_or(0, Topic::cost_with_last_only),
+                    false => self.evict_oversized(name, now),
+                }
+            });
         }
-        let room = budget.saturating_sub(self.index.protected.bytes);
-        let body = unmarked_body(record);
-        // Ignore a framing error in the record. No message after the error was stored, so none of
-        // those needs evicting.
-        let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
-            let name = name_of(&span, &body);
-            let is_oversized = |it: &Topic| it.messages() > 0 && it.cost() > room;
-            if self.topic(name).is_some_and(is_oversized)
-                && !self.index.is_protected(name)
-                && !self.is_feed(name)
-            {
-                self.forget_topic(name, now);
-                self.evicted += 1;
-            }
-        });
+        self.enforce_limits(spared, now);
+    }
+
+    fn budget(&self) -> usize {
+        self.limit.unwrap_or(usize::MAX).max(self.taken_over)
+    }
+
+    /// Evicts a topic that is too large for the memory limit even if all others were evicted.
+    fn evict_oversized(&mut self, name: &[u8], now: Time) {
+        let room = self.budget().saturating_sub(self.index.protected.bytes);
+        let is_oversized = |it: &Topic| it.messages() > 0 && it.cost() > room;
+        if self.topic(name).is_some_and(is_oversized) {
+            self.forget_topic(name, now);
+            self.evicted += 1;
+        }
     }
 
     /// Trims feeds, and then evicts the least recently written topics, until the store is within
     /// its memory limit.
-    pub(super) fn enforce_limits(&mut self, now: Time) {
+    ///
+    /// If a feed has just got a message, feeds keep the `spared` bytes that it needs, even beyond
+    /// the limit. Otherwise its followers would get only gaps while last values fill the memory.
+    pub(super) fn enforce_limits(&mut self, spared: usize, now: Time) {
         let before = self.index.bytes();
         while let Some(limit) = self.limit
-            && let excess @ 1.. = (self.index.bytes()).saturating_sub(limit.max(self.taken_over))
+            && let excess @ 1.. = self.index.bytes().saturating_sub(self.budget())
             && let Some(victim) = self.index.victim(limit)
         {
             match victim {
-                Victim::Feed(name) => self.trim_feed(&name, excess, now),
+                Victim::Feed(name) => match self.index.live.feed_bytes().saturating_sub(spared) {
+                    0 => break,
+                    most => self.trim_feed(&name, excess.min(most), now),
+                },
                 Victim::Value(name) => {
                     self.forget_topic(&name, now);
                     self.evicted += 1;
                 }
             }
         }
-        self.return_to_limit(before - self.index.bytes(), now);
+
+        let most = self.index.live.feed_bytes().saturating_sub(spared);
+        self.return_to_limit(most.min(before - self.index.bytes()), now);
         if self.limit >= Some(self.index.bytes()) {
             self.taken_over = 0;
         }

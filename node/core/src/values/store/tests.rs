@@ -314,7 +314,7 @@ fn an_evicted_value_can_return_but_an_older_one_cannot() {
     write(&mut values, (2, 1), TOPICS[0], "new", 2);
     let replica = export(&values);
     values.limit = Some(0);
-    values.enforce_limits(NOW);
+    values.enforce_limits(0, NOW);
     assert_eq!((values.stats().evicted, values.stats().bytes), (1, 0));
     let mut next = merged(1, [export(&values), export(&stale)]);
     assert_eq!(read(&mut next), [""; 0]);
@@ -455,7 +455,7 @@ fn evicted_topics_make_only_older_disks_stale_and_do_not_pile_up_for_a_stuck_one
     values.note_changes();
     for number in 1..50_000 {
         write(&mut values, (1, number), &format!("t {number}"), "x", 1);
-        values.enforce_limits(NOW);
+        values.enforce_limits(0, NOW);
     }
     // The reported age of the forgotten topics must count from their writes, 98 s ago, and not from
     // their eviction just now.

@@ -144,3 +144,32 @@ fn a_merge_trims_nothing_and_later_messages_bring_a_feed_back_to_the_limit() {
     feeds.write("f a", 3000);
     assert!((LIMIT - 600..=LIMIT).contains(&feeds.values.stats().bytes));
 }
+
+#[test]
+fn a_feed_keeps_its_newest_message_although_last_values_fill_the_memory() {
+    let mut feeds = Feeds::new();
+    (0..3000).for_each(|it| feeds.write(&format!("s{it}"), 1));
+    let evicted = feeds.values.stats().evicted;
+
+    for topic in ["f1", "f1", "f2", "f1", "f3"] {
+        feeds.write(topic, 1);
+        let newest = follow(&mut feeds.values, topic).pop();
+        assert_eq!(newest, Some(feeds.written.to_string()));
+        assert!(feeds.values.stats().bytes < LIMIT + 600);
+    }
+    assert_eq!(feeds.values.stats().evicted, evicted);
+}
+
+#[test]
+fn a_feed_that_fills_the_memory_keeps_no_last_value_from_being_restored() {
+    let mut backup = Feeds::new();
+    backup.write("s", 1);
+    let contents = backup.values.export(PartitionId::of_topic(b"s"), NOW);
+    let mut feeds = Feeds::new();
+    feeds.write("f", 5000);
+
+    let mut outcomes = crate::disk::Outcomes::default();
+    let topic = contents.topics[0].clone();
+    feeds.values.add_topic(topic, false, &mut outcomes, NOW);
+    assert_eq!([outcomes.added, outcomes.refused], [1, 0]);
+}
