@@ -232,7 +232,8 @@ func (in *inbox) handleMark(c *conn, word string) {
 	if word == "no-rule" {
 		in.client.warn(newError(ErrBadRequest,
 			"no topic with the prefix %s has `keep`, so its watcher "+
-				"gets no last values: correct the prefix, or add a [[topic]] rule", in.title()))
+				"gets no last values: correct the prefix, or add a [[topic]] rule without `feed`",
+			in.title()))
 	}
 	in.askForSnapshot(c, in.reconciler.handleMark(word))
 }

@@ -98,7 +98,7 @@ use crate::wire::{PartitionSet, Stamp};
 
 /// The error for a client that reads the last values of topics without `keep`.
 pub const NO_KEEP_RULE: &str = "no messages of these topics are kept: set `keep` for them in a \
-                                   [[topic]] rule";
+                                   [[topic]] rule, or get a feed at the hub instead of an edge";
 
 /// The last values of one node.
 #[derive(Debug)]

@@ -15,6 +15,9 @@ use crate::stderr;
 /// The node is asked again after this time, because a pipe can outlast a change of the rules.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
 
+/// Stands for the answer of a node that does not know the question.
+const UNKNOWN: &str = "unknown";
+
 /// Decides about the blank lines of one command.
 pub(super) struct BlankLines<'a> {
     args: &'a PubArgs,
@@ -42,12 +45,21 @@ impl<'a> BlankLines<'a> {
             return Ok(true);
         }
         let storage = self.storage()?;
-        if storage == "values" && !std::mem::replace(&mut self.has_warned, true) {
-            stderr::print(&format!(
-                "warning: a blank line deletes the stored messages of {}. If the topic is a log, \
-                 set feed = true in its [[topic]] rule, and blank lines are skipped",
-                printable(&self.args.topic)
-            ));
+        let topic = printable(&self.args.topic);
+        let warning = match storage.as_str() {
+            "values" => Some(format!(
+                "a blank line deletes the stored messages of {topic}. If the topic is a log, set \
+                 feed = true in its [[topic]] rule, and blank lines are skipped"
+            )),
+            UNKNOWN => Some(format!(
+                "a blank line deletes any stored messages of {topic}. The node is too old to say \
+                 whether the topic has any: upgrade it"
+            )),
+            _ => None,
+        };
+        if let Some(warning) = warning.filter(|_| !self.has_warned) {
+            self.has_warned = true;
+            stderr::print(&format!("warning: {warning}"));
         }
         Ok(storage != "feed")
     }
@@ -74,10 +86,9 @@ impl<'a> BlankLines<'a> {
             }
         };
         match client::wait(client.storage(&self.args.topic)) {
-            // Older nodes know neither the question nor feeds. A denied message deletes nothing.
-            Err(error) if matches!(error.kind(), ErrorKind::BadRequest | ErrorKind::Denied) => {
-                Ok("none".into())
-            }
+            Err(error) if error.kind() == ErrorKind::BadRequest => Ok(UNKNOWN.into()),
+            // A denied message deletes nothing.
+            Err(error) if error.kind() == ErrorKind::Denied => Ok("none".into()),
             answer => answer
                 .map_err(client::reason)
                 .context("cannot ask the node whether a blank line would delete a feed"),

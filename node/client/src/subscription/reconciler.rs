@@ -121,7 +121,7 @@ impl Reconciler {
                 tracing::warn!(
                     prefix = self.prefix,
                     "no topic with this prefix has `keep`, so its watcher gets no last values: \
-                     correct the prefix, or add a [[topic]] rule"
+                     correct the prefix, or add a [[topic]] rule without `feed`"
                 );
                 self.phase = Phase::Unsure;
                 self.catch_up();

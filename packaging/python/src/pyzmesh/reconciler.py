@@ -76,7 +76,7 @@ class Reconciler:
         elif word == b"no-rule":
             log.warning(
                 "no topic with the prefix %r has `keep`, so its watcher gets no last values: "
-                "correct the prefix, or add a [[topic]] rule",
+                "correct the prefix, or add a [[topic]] rule without `feed`",
                 readable(self._prefix),
             )
             self._phase = Phase.UNSURE
