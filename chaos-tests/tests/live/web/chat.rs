@@ -17,8 +17,15 @@ use crate::security::keys::Keys;
 
 const ROOMS: usize = 20;
 
-const SETTINGS: &str = "topic = \"CHAT.=keep=1000:feed=true\"\n[[client]]\nname = \"page\"\n\
-                        subscribe = [\"CHAT.\"]\npublish = [\"CHAT.\"]\n";
+const SETTINGS: &str = r#"
+min-copies = 2
+topic = "CHAT.=keep=1000:feed=true"
+
+[[client]]
+name = "page"
+subscribe = ["CHAT."]
+publish = ["CHAT."]
+"#;
 
 struct Chat {
     mesh: Mesh,
@@ -55,7 +62,10 @@ impl Chat {
         });
         let key = format!("--key={key}");
         let settings = format!("--config={settings}");
-        let mesh = Mesh::start_with(3, &[&key, &settings, "--http-origin", &origin]);
+        let mesh = Mesh::start_each(3, |number, options| {
+            let disk = format!("--data-dir={}", keys.path(&number.to_string()));
+            options.flags(&[&key, &settings, &disk, "--http-origin", &origin])
+        });
 
         let browser = Browser::start(800, 600, false);
         let rooms = String::from_iter((0..ROOMS).map(|it| format!("&room={it}")));
