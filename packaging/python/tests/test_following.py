@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import TIMEOUT, Mesh
-from fakes import FakeNode
+from fakes import STOPS, FakeNode
 
 import pyzmesh
 
@@ -33,6 +33,18 @@ def test_the_cursor_never_passes_an_entry_that_the_program_has_not_received() ->
         node.expect("read")
         follower.close()
         assert rest.result(TIMEOUT) == [(None, "b0")]
+
+
+def test_a_read_that_a_stopping_node_refuses_moves_without_an_error(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    first, second = FakeNode(), FakeNode()
+    with ThreadPoolExecutor() as pool, pyzmesh.Client([first.address, second.address]) as client:
+        entry = pool.submit(client.follow("t", after="a0").receive)
+        first.refuse(first.expect("read")[0], STOPS)
+        answer(second, "a0", "ok a1 a1 1 t")
+        assert entry.result(TIMEOUT) == ([b"t"], "a1")
+    assert [it for it in caplog.records if it.exc_info] == []
 
 
 def test_a_follower_passes_an_old_node_and_raises_only_a_lasting_error() -> None:

@@ -320,6 +320,8 @@ class Requests:
     def _refuse(self, channel: Channel, attempts: list[Attempt], error: Frames) -> None:
         if is_about_stop(error):
             self.link.abandon(channel)
+            # That takes reads back.
+            attempts = [it for it in attempts if it.channel is channel]
         is_busy = error[1] == b"busy"
         if is_busy and error[4:5] == [b"full"]:
             # Of several pushes with one id, the node has taken the earlier ones.
