@@ -241,7 +241,9 @@ fn tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
 fn values_after_a_loss(sizes: &[u64], index: usize) -> u64 {
     let lost = fullest_other(sizes, index) * u64::from(sizes.len() > 2);
     let all: u64 = sizes.iter().sum();
-    (sizes[index] as f64 * (all as f64 / (all - lost).max(1) as f64)) as u64
+    let even = (sizes[index] as f64 * (all as f64 / (all - lost).max(1) as f64)) as u64;
+    // A long feed does not spread, but no node gets more than one copy of everything.
+    even.min(all / 2).max(sizes[index])
 }
 
 #[cfg(test)]
@@ -256,7 +258,7 @@ mod tests {
         for sizes in [&[60; 2][..], &[0, 101], &[80; 3]] {
             assert!(tasks_after_a_loss(sizes, 0) > 100, "{sizes:?}");
         }
-        for sizes in [&[0; 3][..], &[60; 3], &[100; 2], &[80; 6]] {
+        for sizes in [&[0; 3][..], &[60; 3], &[100; 2], &[80; 6], &[90, 90, 0]] {
             assert!(values_after_a_loss(sizes, 0) <= 100, "{sizes:?}");
         }
         assert!(values_after_a_loss(&[80; 3], 0) > 100);

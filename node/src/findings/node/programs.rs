@@ -177,7 +177,7 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
         ),
         Cause::FollowerGap => (
             format!("has reported {} to followers", counted(*count, "gap")),
-            "raise `keep` of their topics, so that it covers their pauses",
+            "unless data was lost or restored, raise `keep` of their topics to cover their pauses",
         ),
         Cause::Unwanted => (
             format!(
