@@ -213,3 +213,21 @@ fn a_check_without_its_key_has_an_unknown_result() {
     assert_eq!(run.code, Some(3));
     assert!(run.stdout.contains("/nonexistent/key"), "{}", run.stdout);
 }
+
+#[cfg(unix)]
+#[test]
+fn a_cursor_of_another_topic_is_refused_with_the_name_of_its_file() {
+    let (_node, address) = crate::support::node(&["--topic", "=keep=1"]);
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = format!("--cursor-file={}", folder.path().join("saved").display());
+    run(&["pub", "typo", "x", "--ack", "--node", &address]);
+    let follow = |topic| run(&["sub", topic, &file, "--count=1", "--node", &address]);
+    assert_eq!(follow("typo").code, Some(0));
+
+    let refused = follow("topic");
+    assert!(
+        refused.stderr.contains("saved is damaged"),
+        "{}",
+        refused.stderr
+    );
+}

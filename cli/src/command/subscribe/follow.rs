@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use futures_util::FutureExt;
 use serde::Serialize;
 use serde_json::json;
-use zmesh_client::{Entry, Follower};
+use zmesh_client::{Entry, Error, ErrorKind, Follower};
 
 use super::cursor_file::CursorFile;
 use super::{BATCH, Message, NODE_TIMEOUT, SubArgs, print};
@@ -56,7 +56,7 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
         let printed = print_batch(args, &mut follower, &mut output, &mut left)?;
         output.flush()?;
         file.save(follower.cursor())?;
-        if printed.map_err(client::reason)? > 0 {
+        if printed.map_err(|error| explain(error, path))? > 0 {
             printed_at = Instant::now();
         } else if args.timeout.is_some_and(|it| printed_at.elapsed() >= it) {
             return Ok(Outcome::Negative);
@@ -66,6 +66,18 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
         true => Outcome::Negative,
         false => Outcome::Done,
     })
+}
+
+/// The topic was accepted before, so a refused read is usually due to the saved cursor.
+fn explain(error: Error, path: &Path) -> anyhow::Error {
+    match error.kind() == ErrorKind::BadRequest && error.text().contains("cursor is damaged") {
+        true => anyhow!(
+            "the cursor in {} is damaged, or belongs to another topic: name another file, or \
+             delete it to begin with the oldest message",
+            path.display()
+        ),
+        false => client::reason(error),
+    }
 }
 
 fn follow(args: &SubArgs, topic: &str, saved: &str) -> Result<Follower> {
