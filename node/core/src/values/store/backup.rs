@@ -52,12 +52,13 @@ impl Store {
         is_changed
     }
 
-    /// Whether followers get the messages of a backup's topic, as far as `keep` has room for them.
-    /// It compares bodies, because an earlier restore may have given the messages new ids.
+    /// Whether followers get the messages of a backup's topic, as far as `keep` has room for them,
+    /// and then only newer ones. It compares bodies, because an earlier restore may have given the
+    /// messages new ids.
     fn shows(&mut self, theirs: &TopicEntries, now: Time) -> bool {
         let keep = keep_of(&mut self.rules, &theirs.name);
         let readable = self.readable(&theirs.name, now);
-        let own = Vec::from_iter(readable.entries().map(|it| &*it.message));
+        let own = Vec::from_iter(readable.entries());
         let wanted = theirs.entries.iter().map(|it| &it.message[..]);
 
         let fewest = match own.len() < keep {
@@ -66,7 +67,8 @@ impl Store {
         };
         (fewest..=own.len()).any(|end| {
             let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
-            pairs.all(|(own, wanted)| *own == wanted)
+            own.get(end).is_none_or(|it| it.stamp > last_stamp(theirs))
+                && pairs.all(|(own, wanted)| *own.message == *wanted)
         })
     }
 

@@ -184,3 +184,14 @@ fn the_last_hole_of_two_restores_is_told_while_it_is_stored() {
         assert_eq!(follow(&mut values, TOPICS[0]), ["d", "e", "f", "g"]);
     }
 }
+
+#[test]
+fn a_newer_backup_is_restored_although_an_earlier_message_has_its_body() {
+    let mut backup = keeping(2);
+    history(&mut backup, 50, &["on"]);
+    let mut values = keeping(2);
+    history(&mut values, 1, &["on", "off"]);
+
+    assert_eq!(restore(&mut values, &export(&backup), false), [1, 0, 0]);
+    assert_eq!(read(&mut values), ["off", "on"]);
+}
