@@ -22,13 +22,14 @@ const LIBRARIES: [(&str, &str); 3] = [
 ];
 
 /// The words of the libraries that applications do not use, with the reasons.
-const OTHER_WORDS: [(&str, &str); 6] = [
+const OTHER_WORDS: [(&str, &str); 7] = [
     ("casual", "only `zmesh sub` sends it"),
     ("closing", "it never reaches the core"),
     ("get", "a simulated plain socket sends it"),
     ("messages", "runs with followers have it"),
     ("read", "runs with followers have it"),
     ("request", "a simulated plain socket sends it"),
+    ("storage", "only `zmesh pub` sends it"),
 ];
 
 /// Three nodes. Each host has an application that knows all of them, and one has another that
