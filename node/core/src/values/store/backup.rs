@@ -1,6 +1,8 @@
 //! Restores topics from a backup into the store. That replaces only older messages, and deletes no
 //! topic.
 
+use std::collections::BTreeSet;
+
 use super::forgetting::has_keep;
 use super::readable::hole_after;
 use super::{Store, keep_of};
@@ -28,6 +30,7 @@ impl Store {
             outcomes.finished += 1;
             return false;
         }
+        backdate(&mut theirs, self.stamps.read(now));
         if self.shows(&theirs, now) {
             outcomes.present += 1;
             return false;
@@ -39,7 +42,6 @@ impl Store {
             return false;
         }
 
-        backdate(&mut theirs, self.stamps.read(now));
         let mut is_changed = self.add_with_own_ids(theirs.clone(), now);
         if again && !self.shows(&theirs, now) {
             is_changed |= self.add_again(theirs.clone(), now);
@@ -52,24 +54,12 @@ impl Store {
         is_changed
     }
 
-    /// Whether followers get the messages of a backup's topic, as far as `keep` has room for them,
-    /// and then only newer ones. It compares bodies, because an earlier restore may have given the
-    /// messages new ids.
+    /// Whether followers get the messages of a backup's topic, as far as `keep` has room for them.
     fn shows(&mut self, theirs: &TopicEntries, now: Time) -> bool {
         let keep = keep_of(&mut self.rules, &theirs.name);
-        let readable = self.readable(&theirs.name, now);
-        let own = Vec::from_iter(readable.entries());
-        let wanted = theirs.entries.iter().map(|it| &it.message[..]);
-
-        let fewest = match own.len() < keep {
-            true => theirs.entries.len(),
-            false => 1,
-        };
-        (fewest..=own.len()).any(|end| {
-            let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
-            own.get(end).is_none_or(|it| it.stamp > last_stamp(theirs))
-                && pairs.all(|(own, wanted)| *own.message == *wanted)
-        })
+        let own = Vec::from_iter(self.readable(&theirs.name, now).entries());
+        let is_full = own.len() >= keep;
+        has_ids(&own, theirs, is_full) || has_bodies(&own, theirs, is_full)
     }
 
     fn add_with_own_ids(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
@@ -151,6 +141,28 @@ impl Store {
         }
         self.limit.is_none_or(|it| bytes <= it)
     }
+}
+
+/// Whether `own` has a backup's messages, with or without others between them. A full history may
+/// lack the oldest ones.
+fn has_ids(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
+    let ids = BTreeSet::from_iter(own.iter().map(|it| it.id()));
+    let is_stored = |it: &StoredEntry| ids.contains(&(it.origin, it.number));
+    let is_too_old = |it: &StoredEntry| is_full && it.stamp < own[0].stamp;
+    theirs.entries.last().is_some_and(is_stored)
+        && (theirs.entries.iter()).all(|it| is_stored(it) || is_too_old(it))
+}
+
+/// Whether `own` has the bodies of a backup's messages in a row, and then only newer messages. An
+/// earlier restore may have given them new ids.
+fn has_bodies(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
+    let wanted = theirs.entries.iter().map(|it| &it.message[..]);
+    let fewest = if is_full { 1 } else { theirs.entries.len() };
+    (fewest..=own.len()).any(|end| {
+        let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
+        own.get(end).is_none_or(|it| it.stamp > last_stamp(theirs))
+            && pairs.all(|(own, wanted)| *own.message == *wanted)
+    })
 }
 
 fn last_stamp(topic: &TopicEntries) -> Stamp {

@@ -195,3 +195,28 @@ fn a_newer_backup_is_restored_although_an_earlier_message_has_its_body() {
     assert_eq!(restore(&mut values, &export(&backup), false), [1, 0, 0]);
     assert_eq!(read(&mut values), ["off", "on"]);
 }
+
+#[test]
+fn a_backup_whose_messages_lie_around_a_stored_one_counts_as_added() {
+    let mut backup = keeping(10);
+    history(&mut backup, 1, &["a"]);
+    history(&mut backup, 3, &["c"]);
+    let mut values = keeping(10);
+    history(&mut values, 2, &["b"]);
+
+    assert_eq!(restore(&mut values, &export(&backup), false), [1, 0, 0]);
+    assert_eq!(restore(&mut values, &export(&backup), true), [0, 1, 0]);
+    assert_eq!(read(&mut values), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_backup_from_a_fast_clock_is_present_in_a_second_restore() {
+    let mut fast = keeping(10);
+    history(&mut fast, 1_000_000, &["a", "b"]);
+    let mut values = keeping(10);
+
+    assert_eq!(restore(&mut values, &export(&fast), false), [1, 0, 0]);
+    write(&mut values, (2, 1), TOPICS[0], "c", 90_000);
+    assert_eq!(restore(&mut values, &export(&fast), false), [0, 1, 0]);
+    assert_eq!(read(&mut values), ["a", "b", "c"]);
+}
