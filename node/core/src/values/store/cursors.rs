@@ -103,7 +103,7 @@ impl<'a> Places<'a> {
         let oldest = || self.backwards().last().expect("the end is a place");
         let gap = self.cursor(self.newest).after_gap();
         let wanted = match start {
-            // The gap comes first, because at the hole, a follower would discard what it has read.
+            // Report the gap first. A later gap would make the follower discard restored messages.
             Start::Oldest if self.readable.has_hole => return Err(gap),
             Start::Oldest => return Ok(oldest()),
             Start::End => self.cursor(self.newest),
