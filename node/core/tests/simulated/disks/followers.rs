@@ -1,5 +1,8 @@
 //! Reads from a cursor, of a topic with `keep = 1`, while nodes and their disks come and go.
 
+use zmesh_core::wire::values::Message;
+use zmesh_core::wire::{Carried, PartitionId};
+
 use super::*;
 
 /// Reads the topic `v` from `cursor`, and advances it. Returns `gap`, or `ok` and the values.
@@ -58,6 +61,45 @@ fn a_waiting_read_is_answered_without_a_timer() {
     mesh.carry_all();
     for node in [1, 2] {
         assert_eq!(mesh.read(node, CLIENT)[0][5..], [b"2", b"v", b"a"]);
+    }
+}
+
+#[test]
+fn a_message_wakes_no_read_of_another_topic_in_its_partition() {
+    let partition = PartitionId::of_topic(b"v");
+    let neighbour = (0..)
+        .map(|it| format!("v{it}").into_bytes())
+        .find(|it| PartitionId::of_topic(it) == partition)
+        .expect("some topic shares the partition");
+    let stored = &mut Stored::new(2);
+    let (cursor, mesh) = (first_cursor(stored), &mut stored.mesh);
+
+    // The read that crosses to the owner is overdue at once. So whatever wakes it gets it answered.
+    mesh.intercept = |_, _, message| {
+        if let Carried::Values(Message::Read(read)) = message {
+            read.wait_ms = 1;
+        }
+    };
+    let read: [&[u8]; 4] = [b"$zmesh.read", b"id", b"v", cursor.as_bytes()];
+    for node in [1, 2] {
+        mesh.send_frames(node, CLIENT, &read);
+    }
+    mesh.carry_all();
+    mesh.now += Time::from_millis(2);
+
+    mesh.intercept = |_, _, message| {
+        let is_answer = matches!(message, Carried::Values(Message::Found(..)));
+        assert!(!is_answer, "the read was woken");
+    };
+    mesh.send_frames(1, CLIENT, &[b"$zmesh.publish", b"1", &neighbour, b"a"]);
+    mesh.carry_all();
+    assert_eq!([1, 2].map(|it| mesh.read(it, CLIENT).len()), [0, 0]);
+
+    mesh.intercept = |_, _, _| {};
+    mesh.send_frames(1, CLIENT, &[b"$zmesh.publish", b"2", b"v", b"b"]);
+    mesh.carry_all();
+    for node in [1, 2] {
+        assert_eq!(mesh.read(node, CLIENT)[0][5..], [b"2", b"v", b"b"]);
     }
 }
 
