@@ -13,16 +13,20 @@ use crate::support::{nothing, plain_rules, wide_limits};
 
 const KEEP_FOR: u32 = 6;
 
+fn rule(notifies_expiry: bool) -> TopicRule {
+    TopicRule {
+        keep: 1,
+        keep_for: Some(Time::from_secs(KEEP_FOR.into())),
+        notifies_expiry,
+        ..TopicRule::new("S.")
+    }
+}
+
 /// Values that were written a second ago. Only the last node has `notify-expiry`.
 fn start() -> (Nodes, Subscriber) {
     let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
     for node in ALL {
-        let topics = &[TopicRule {
-            keep: 1,
-            keep_for: Some(Time::from_secs(KEEP_FOR.into())),
-            notifies_expiry: node == 3,
-            ..TopicRule::new("S.")
-        }];
+        let topics = &[rule(node == 3)];
         let rules = plain_rules(&wide_limits());
         mesh.input(node, Input::Rules(Rules { topics, ..rules }));
     }
@@ -46,6 +50,27 @@ fn only_silent_topics_are_deleted_and_their_memory_is_free() {
     subscriber.check(&State::new());
     let mut cores = mesh.nodes.values();
     assert!(cores.all(|it| it.values().stats().bytes == 0));
+}
+
+#[test]
+fn an_evicted_value_is_deleted_before_it_would_expire() {
+    let (mut mesh, mut subscriber) = start();
+    let topics = &[rule(true)];
+    for node in ALL {
+        let rules = Rules {
+            topics,
+            kept_size: 1,
+            ..plain_rules(&wide_limits())
+        };
+        mesh.input(node, Input::Rules(rules));
+    }
+
+    mesh.set(2, TOPICS..2 * TOPICS, "new");
+    subscriber.run(&mut mesh, 1);
+
+    let kept = mesh.current();
+    assert!(kept.values().filter(|it| *it == "old").count() < TOPICS / 2);
+    subscriber.check(&kept);
 }
 
 #[test]
