@@ -78,7 +78,7 @@ pub(crate) const SETTINGS: [Setting; 59] = [
     Setting {
         name: "edition",
         value_name: "1|2",
-        help: "With 2, rules inherit from wider rules, and some defaults are safer",
+        help: "With 2, queue and service rules inherit, and some defaults are safer",
         details: "Give all nodes the same [edition](editions.md).",
         heading: IDENTITY,
         repeated: false,

@@ -65,6 +65,11 @@ fn rules_for_topics_are_tables_of_the_file_and_short_text_elsewhere() {
             "1: the subscribers of a feed have no values: remove notify-expiry",
         ),
         (
+            "prefix = \"A.b\"\nkeep = 5\n[[topic]]\nprefix = \"A.\"\nkeep = 9\nfeed = true",
+            "1: the rule for \"A.b\" lies within the feed \"A.\": give it feed = true, or feed = \
+             false for last values",
+        ),
+        (
             "prefix = \"$group.\"\norder = \"topic\"",
             "2: prefix = $group.: names that begin with $zmesh., $group. or $client. \
              are reserved",

@@ -37,17 +37,51 @@ const KEEP_FOR: RangeInclusive<Duration> =
 
 /// Parses the rules of a flag, a variable or a list of strings in the file.
 pub(super) fn read(given: &Given) -> Result<Vec<TopicRule>, Refusal> {
-    let rules: Result<Vec<TopicRule>, Refusal> = match given {
+    let written: Result<Vec<Written>, Refusal> = match given {
         Given::Text(text) => text.split(',').map(|text| read_one(text.trim())).collect(),
         Given::List(all) => all.iter().map(|text| read_one(text)).collect(),
-        Given::Topics(rules) => Ok(rules.clone()),
+        Given::Topics(rules) => return Ok(rules.clone()),
         _ => Err(format!(
             "{FORM}, or a table [[topic]] with prefix and order or keep"
         )),
     };
-    let rules = rules?;
-    check_rules(&rules, |rule| &rule.prefix)?;
+    let written = written?;
+    check_rules(&written, |it| &it.rule.prefix)?;
+    check_feeds(written).map_err(|(_, refusal)| refusal)
+}
+
+/// A rule, and whether its text has the key `feed`.
+struct Written {
+    rule: TopicRule,
+    names_feed: bool,
+}
+
+/// Topic rules inherit nothing. So a rule that only changes `keep` for a part of a feed would end
+/// that feed by accident. The error has the position of such a rule.
+fn check_feeds(written: Vec<Written>) -> Result<Vec<TopicRule>, (usize, Refusal)> {
+    let rules = Vec::from_iter(written.iter().map(|it| it.rule.clone()));
+    for (position, it) in written.iter().enumerate() {
+        if let Some(feed) = feed_around(&it.rule, &rules).filter(|_| !it.names_feed) {
+            let refusal = format!(
+                "the rule for {:?} lies within the feed {:?}: give it feed = true, or feed = \
+                 false for last values",
+                it.rule.prefix, feed.prefix
+            );
+            return Err((position, refusal));
+        }
+    }
     Ok(rules)
+}
+
+/// The feed that would have the messages of `rule` without that rule.
+fn feed_around<'a>(rule: &TopicRule, rules: &'a [TopicRule]) -> Option<&'a TopicRule> {
+    let is_wider =
+        |it: &&TopicRule| it.prefix != rule.prefix && rule.prefix.starts_with(&it.prefix);
+    let nearest = rules
+        .iter()
+        .filter(is_wider)
+        .max_by_key(|it| it.prefix.len());
+    nearest.filter(|it| it.is_feed && rule.keep > 0)
 }
 
 /// The rules as tables.
@@ -61,7 +95,7 @@ pub(super) fn show(rules: &[TopicRule]) -> Vec<Vec<(&'static str, String)>> {
             rule.keep_for.map(units::show_duration),
             rule.is_protected.then(|| "refuse".into()),
             rule.notifies_expiry.then(|| "true".into()),
-            rule.is_feed.then(|| "true".into()),
+            (rule.is_feed || feed_around(rule, rules).is_some()).then(|| rule.is_feed.to_string()),
         ];
         let keys = KEYS.into_iter().zip(values);
         keys.filter_map(|(key, value)| Some((key, value?)))
@@ -86,9 +120,9 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRul
         };
         let rule = values.rule(prefix);
         rules.push(rule.map_err(|refusal| (*at, refusal))?);
-        check_rules(&rules, |rule| &rule.prefix).map_err(|refusal| (*at, refusal))?;
+        check_rules(&rules, |it| &it.rule.prefix).map_err(|refusal| (*at, refusal))?;
     }
-    Ok(rules)
+    check_feeds(rules).map_err(|(position, refusal)| (tables[position].0, refusal))
 }
 
 /// The values of a rule.
@@ -104,7 +138,7 @@ struct Values {
 
 impl Values {
     /// Combines them, and checks that they match.
-    fn rule(self, prefix: String) -> Result<TopicRule, Refusal> {
+    fn rule(self, prefix: String) -> Result<Written, Refusal> {
         let keep = self.keep.unwrap_or_default();
         if self.order.is_none() && self.keep.is_none() {
             return Err("[[topic]] has no order and no keep".into());
@@ -128,7 +162,7 @@ impl Values {
         if is_feed && self.notifies_expiry == Some(true) {
             return Err("the subscribers of a feed have no values: remove notify-expiry".into());
         }
-        Ok(TopicRule {
+        let rule = TopicRule {
             prefix,
             order: match keep {
                 0 => self.order.unwrap_or_default(),
@@ -140,7 +174,9 @@ impl Values {
             notifies_expiry: self.notifies_expiry == Some(true),
             is_feed,
             is_removed: false,
-        })
+        };
+        let names_feed = self.is_feed.is_some();
+        Ok(Written { rule, names_feed })
     }
 
     /// Parses the part of a flag after the prefix.
@@ -176,7 +212,7 @@ fn read_keep(given: &Given) -> Result<u32, Refusal> {
     Ok(keep as u32)
 }
 
-fn read_one(text: &str) -> Result<TopicRule, Refusal> {
+fn read_one(text: &str) -> Result<Written, Refusal> {
     // A prefix can contain `=`, too.
     let splits = text.rmatch_indices('=');
     let mut splits = splits.map(|(at, _)| (&text[..at], &text[at + 1..]));
