@@ -7,11 +7,14 @@ use super::forgetting::has_keep;
 use super::readable::hole_after;
 use super::{Store, keep_of};
 use crate::disk::Outcomes;
-use crate::mesh::Time;
+use crate::mesh::{Time, mix};
 use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
 use crate::values::topic::{self, Entry, stand_in};
-use crate::wire::values::{Contents, StoredEntry, TopicEntries};
-use crate::wire::{PartitionId, Stamp};
+use crate::wire::values::{Contents, Id, StoredEntry, TopicEntries};
+use crate::wire::{MessageSeq, PartitionId, Stamp};
+
+/// The low bits that make a [`last_id`] unique. The others tell the time to within 8 ms.
+const UNIQUE_BITS: u32 = 23;
 
 impl Store {
     /// Restores a topic from a backup, and counts the result in `outcomes`. Messages that were
@@ -24,13 +27,15 @@ impl Store {
         outcomes: &mut Outcomes,
         now: Time,
     ) -> bool {
-        theirs.entries.retain(|it| !topic::is_deletion(&it.message));
+        backdate(&mut theirs, self.stamps.read(now));
+        let is_deletion = |it: &StoredEntry| topic::is_deletion(&it.message);
+        let deletion = theirs.entries.first().filter(|it| is_deletion(it)).cloned();
+        theirs.entries.retain(|it| !is_deletion(it));
         theirs.fingerprint = Default::default();
         if theirs.entries.is_empty() {
             outcomes.finished += 1;
             return false;
         }
-        backdate(&mut theirs, self.stamps.read(now));
         if self.shows(&theirs, now) {
             outcomes.present += 1;
             return false;
@@ -42,7 +47,7 @@ impl Store {
             return false;
         }
 
-        let mut is_changed = self.add_with_own_ids(theirs.clone(), now);
+        let mut is_changed = self.add_with_own_ids(theirs.clone(), deletion, now);
         if again && !self.shows(&theirs, now) {
             is_changed |= self.add_again(theirs.clone(), now);
         }
@@ -62,23 +67,44 @@ impl Store {
         has_ids(&own, theirs, is_full) || has_bodies(&own, theirs, is_full)
     }
 
-    fn add_with_own_ids(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
+    /// Merges a backup's messages. The `deletion` with which their history begins erases what an
+    /// older backup has brought.
+    fn add_with_own_ids(
+        &mut self,
+        mut theirs: TopicEntries,
+        deletion: Option<StoredEntry>,
+        now: Time,
+    ) -> bool {
+        let first = theirs.entries[0].stamp;
         let last = last_stamp(&theirs);
         // The backup's history can have a hole of its own.
         if theirs.forgotten >= last {
             theirs.forgotten = Stamp::ZERO;
         }
-        // Nobody knows what was published between the backup and the next message here.
-        let has_room = self.oldest_with_room(&theirs.name, now).is_some();
-        let readable = self.readable(&theirs.name, now);
-        let next = readable.entries().find(|it| it.stamp >= last);
+
+        // Unless the two histories overlap, nobody knows what was published between them.
+        let keep = keep_of(&mut self.rules, &theirs.name);
+        let own = Vec::from_iter(self.readable(&theirs.name, now).entries());
+        let previous = own.iter().rfind(|it| it.stamp <= first);
+        if let Some(hole) = previous.map(|it| hole_after(it.stamp))
+            && hole < first
+            && deletion.is_none()
+            && theirs.entries.len() < keep
+        {
+            theirs.forgotten = theirs.forgotten.max(hole);
+        }
+        let has_room = own.iter().filter(|it| !it.is_deletion()).count() < keep;
+        let next = own.iter().find(|it| it.stamp >= last);
         if has_room && next.is_some_and(|it| !it.is_deletion() && it.stamp > hole_after(last)) {
             theirs.forgotten = hole_after(last);
         }
+
+        theirs.entries.splice(..0, deletion);
         self.merge_topic(theirs, now)
     }
 
-    /// Restores erased messages under new ids. They go before any newer messages of the topic.
+    /// Restores erased messages under new ids. They go before any newer messages of the topic, and
+    /// replace those that were brought back from an older backup.
     fn add_again(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
         let last = last_stamp(&theirs);
         // Without a deletion before them, a merge could bring the messages back under their old
@@ -87,40 +113,37 @@ impl Store {
         deletion.message = topic::deletion_of(&deletion.message).into();
         theirs.entries.insert(0, deletion);
 
-        let readable = self.readable(&theirs.name, now);
-        let newer = readable.entries().find(|it| !it.is_deletion());
-        let Some(newer) = newer.map(|it| it.stamp) else {
+        let own = Vec::from_iter(self.readable(&theirs.name, now).entries().cloned());
+        let is_replaced = |it: &Entry| it.is_deletion() || ends_older_backup(it, last);
+        let (replaced, newer) =
+            own.split_at(own.iter().rposition(is_replaced).map_or(0, |at| at + 1));
+        let Some(next) = newer.first() else {
             let first = self.next_stamp(PartitionId::of_topic(&theirs.name), now);
             restamp(&mut theirs, first);
             theirs.silent_ms = 0;
             theirs.forgotten = Stamp::ZERO;
             return self.merge_topic(theirs, now);
         };
-        let oldest = self.oldest_with_room(&theirs.name, now);
         let forgotten = self.topic(&theirs.name).map(|it| it.forgotten);
-        let is_erased = |it: &Entry| it.is_deletion() || forgotten >= Some(last);
-        let Some(oldest) = oldest.filter(|it| it.stamp > last && is_erased(it)) else {
-            return false;
+        let is_erased = match replaced.last() {
+            Some(it) => it.stamp > last,
+            None => next.stamp > last && forgotten >= Some(last),
         };
+        if !is_erased || newer.len() >= keep_of(&mut self.rules, &theirs.name) {
+            return false;
+        }
 
-        let first = newer.saturating_sub(theirs.entries.len() as u64 + 1);
+        let first = next.stamp.saturating_sub(theirs.entries.len() as u64 + 1);
         restamp(&mut theirs, first);
         theirs.forgotten = hole_after(last_stamp(&theirs));
-        if oldest.is_deletion() && oldest.stamp >= first {
-            // Of two entries with one id, the lower stamp counts. So this moves the deletion.
-            let mut moved = StoredEntry::from(&oldest);
-            moved.stamp = first.saturating_sub(1);
-            theirs.entries.insert(0, moved);
-        }
+        // Of two entries with one id, the lower stamp counts. So this moves them out of the way.
+        let in_the_way = replaced.iter().filter(|it| it.stamp >= first);
+        let moved = in_the_way.map(|it| StoredEntry {
+            stamp: first.saturating_sub(1),
+            ..it.into()
+        });
+        theirs.entries.splice(..0, moved);
         self.merge_topic(theirs, now)
-    }
-
-    /// The oldest entry that followers get, unless the topic has as many messages as it keeps.
-    fn oldest_with_room(&mut self, name: &[u8], now: Time) -> Option<Entry> {
-        let keep = keep_of(&mut self.rules, name);
-        let entries = self.readable(name, now).entries();
-        let messages = entries.clone().filter(|it| !it.is_deletion()).count();
-        entries.take_while(|_| messages < keep).next().cloned()
     }
 
     fn merge_topic(&mut self, topic: TopicEntries, now: Time) -> bool {
@@ -171,10 +194,32 @@ fn last_stamp(topic: &TopicEntries) -> Stamp {
 
 /// Gives a topic's entries new ids, and the stamps from `first` on.
 fn restamp(topic: &mut TopicEntries, first: Stamp) {
+    let saved = last_stamp(topic);
     for (stamp, entry) in (first.get()..u64::MAX).zip(&mut topic.entries) {
-        (entry.origin, entry.number) = stand_in(stamp);
+        // The messages of an older backup may have had these stamps, and need other ids.
+        (entry.origin, entry.number) = stand_in(stamp ^ mix(saved.get()));
         entry.stamp = Stamp::new(stamp);
     }
+    if let Some(last) = topic.entries.last_mut() {
+        (last.origin, last.number) = last_id(last.stamp, saved.get() >> UNIQUE_BITS);
+    }
+}
+
+/// The id of the last message that `again` restores under the new `stamp`. Its high bits are the
+/// `age`, which is those of its stamp in the backup. So a later restore can tell whose backup is
+/// newer.
+fn last_id(stamp: Stamp, age: u64) -> Id {
+    let (origin, number) = stand_in(stamp.get());
+    let unique = number.get() % (1 << UNIQUE_BITS);
+    (origin, MessageSeq::new(age << UNIQUE_BITS | unique))
+}
+
+/// Whether `again` has restored this entry as the last one of a history that ends before `last`.
+fn ends_older_backup(entry: &Entry, last: Stamp) -> bool {
+    let age = entry.number.get() >> UNIQUE_BITS;
+    // Older versions give all restored messages such ids, which tell no age.
+    let is_plain = entry.id() == stand_in(entry.stamp.get());
+    !is_plain && entry.id() == last_id(entry.stamp, age) && age < last.get() >> UNIQUE_BITS
 }
 
 /// Lowers the stamps of a backup's topic if they are ahead of this mesh's clock, and so cannot be

@@ -220,3 +220,82 @@ fn a_backup_from_a_fast_clock_is_present_in_a_second_restore() {
     assert_eq!(restore(&mut values, &export(&fast), false), [0, 1, 0]);
     assert_eq!(read(&mut values), ["a", "b", "c"]);
 }
+
+#[test]
+fn again_replaces_what_it_has_brought_back_from_an_older_backup() {
+    let backups = [backup_of(&["a", "b"]), backup_of(&["a", "b", "c"])];
+    // A new message may come before the first restore, between the two, or not at all.
+    for new_before in 0..=2 {
+        let mut values = merged(10, [backups[1].clone()]);
+        history(&mut values, 50, &[""]);
+        let mut copies = Vec::new();
+        for (turn, backup) in backups.iter().enumerate() {
+            if turn == new_before {
+                write(&mut values, (2, 1), TOPICS[0], "new", 90_000);
+            }
+            assert_eq!(restore(&mut values, backup, true), [1, 0, 0]);
+            copies.push(export(&values));
+        }
+        assert_eq!(restore(&mut values, &backups[0], true), [0, 1, 0]);
+
+        let expected = &["a", "b", "c", "new"][..3 + usize::from(new_before < 2)];
+        assert_eq!(read(&mut values), expected);
+        assert_eq!(read(&mut merged(10, copies)), expected);
+    }
+}
+
+#[test]
+fn again_leaves_the_value_of_the_newer_backup_in_either_order() {
+    let backups = [(1, "monday"), (2, "tuesday")].map(|(second, body)| {
+        let mut values = keeping(1);
+        history(&mut values, second, &[body]);
+        export(&values)
+    });
+    for order in [[0, 1], [1, 0]] {
+        let mut values = keeping(1);
+        history(&mut values, 50, &[""]);
+        for index in order {
+            restore(&mut values, &backups[index], true);
+        }
+        assert_eq!(read(&mut values), ["tuesday"]);
+    }
+}
+
+#[test]
+fn a_history_that_was_erased_between_two_backups_stays_erased() {
+    let backups = [backup_of(&["a", "b"]), backup_of(&["a", "b", "c", "", "d"])];
+    for order in [[0, 1], [1, 0]] {
+        let mut values = keeping(10);
+        for index in order {
+            restore(&mut values, &backups[index], false);
+        }
+        assert_eq!(follow(&mut values, TOPICS[0]), ["", "d"]);
+    }
+}
+
+#[test]
+fn a_history_that_was_brought_back_between_two_backups_is_restored_once() {
+    let older = backup_of(&["a", "b"]);
+    let mut first = merged(10, [older.clone()]);
+    history(&mut first, 50, &[""]);
+    restore(&mut first, &older, true);
+    write(&mut first, (2, 1), TOPICS[0], "c", 86_410);
+
+    let mut values = keeping(10);
+    for backup in [older, export(&first)] {
+        assert_eq!(restore(&mut values, &backup, false), [1, 0, 0]);
+    }
+    assert_eq!(read(&mut values), ["a", "b", "c"]);
+}
+
+#[test]
+fn followers_are_told_of_the_hole_between_an_older_backup_and_a_newer_one() {
+    let mut newer = keeping(10);
+    history(&mut newer, 20, &["c"]);
+    let mut values = keeping(10);
+
+    for backup in [backup_of(&["a"]), export(&newer)] {
+        restore(&mut values, &backup, false);
+    }
+    assert_eq!(follow(&mut values, TOPICS[0]), ["gap", "a", "c"]);
+}
