@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use super::forgetting::has_keep;
 use super::readable::hole_after;
 use super::{Store, keep_of};
+use crate::copies::STAND_IN;
 use crate::disk::Outcomes;
-use crate::mesh::{Time, mix};
+use crate::mesh::Time;
 use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
 use crate::values::topic::{self, Entry, stand_in};
 use crate::wire::values::{Contents, Id, StoredEntry, TopicEntries};
@@ -27,15 +28,13 @@ impl Store {
         outcomes: &mut Outcomes,
         now: Time,
     ) -> bool {
-        backdate(&mut theirs, self.stamps.read(now));
-        let is_deletion = |it: &StoredEntry| topic::is_deletion(&it.message);
-        let deletion = theirs.entries.first().filter(|it| is_deletion(it)).cloned();
-        theirs.entries.retain(|it| !is_deletion(it));
+        theirs.entries.retain(|it| !topic::is_deletion(&it.message));
         theirs.fingerprint = Default::default();
         if theirs.entries.is_empty() {
             outcomes.finished += 1;
             return false;
         }
+        backdate(&mut theirs, self.stamps.read(now));
         if self.shows(&theirs, now) {
             outcomes.present += 1;
             return false;
@@ -47,7 +46,7 @@ impl Store {
             return false;
         }
 
-        let mut is_changed = self.add_with_own_ids(theirs.clone(), deletion, now);
+        let mut is_changed = self.add_with_own_ids(theirs.clone(), now);
         if again && !self.shows(&theirs, now) {
             is_changed |= self.add_again(theirs.clone(), now);
         }
@@ -67,14 +66,7 @@ impl Store {
         has_ids(&own, theirs, is_full) || has_bodies(&own, theirs, is_full)
     }
 
-    /// Merges a backup's messages. The `deletion` with which their history begins erases what an
-    /// older backup has brought.
-    fn add_with_own_ids(
-        &mut self,
-        mut theirs: TopicEntries,
-        deletion: Option<StoredEntry>,
-        now: Time,
-    ) -> bool {
+    fn add_with_own_ids(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
         let first = theirs.entries[0].stamp;
         let last = last_stamp(&theirs);
         // The backup's history can have a hole of its own.
@@ -88,7 +80,6 @@ impl Store {
         let previous = own.iter().rfind(|it| it.stamp <= first);
         if let Some(hole) = previous.map(|it| hole_after(it.stamp))
             && hole < first
-            && deletion.is_none()
             && theirs.entries.len() < keep
         {
             theirs.forgotten = theirs.forgotten.max(hole);
@@ -98,8 +89,6 @@ impl Store {
         if has_room && next.is_some_and(|it| !it.is_deletion() && it.stamp > hole_after(last)) {
             theirs.forgotten = hole_after(last);
         }
-
-        theirs.entries.splice(..0, deletion);
         self.merge_topic(theirs, now)
     }
 
@@ -133,16 +122,24 @@ impl Store {
             return false;
         }
 
-        let first = next.stamp.saturating_sub(theirs.entries.len() as u64 + 1);
+        // Another copy may still have the replaced messages, so the new deletion must follow them.
+        // The earliest stamps leave room for the messages of a further backup.
+        let latest = next.stamp.saturating_sub(theirs.entries.len() as u64 + 1);
+        let erased = replaced.last().map(|it| it.stamp).max(forgotten);
+        let first = erased.map_or(latest, |it| it.next().min(latest));
+        let in_the_way = replaced.last().filter(|it| it.stamp >= first);
+        if in_the_way.is_some_and(|it| !it.is_deletion()) {
+            return false;
+        }
+
         restamp(&mut theirs, first);
         theirs.forgotten = hole_after(last_stamp(&theirs));
-        // Of two entries with one id, the lower stamp counts. So this moves them out of the way.
-        let in_the_way = replaced.iter().filter(|it| it.stamp >= first);
-        let moved = in_the_way.map(|it| StoredEntry {
-            stamp: first.saturating_sub(1),
-            ..it.into()
-        });
-        theirs.entries.splice(..0, moved);
+        if let Some(deletion) = in_the_way {
+            // Of two entries with one id, the lower stamp counts. So this moves the deletion.
+            let mut moved = StoredEntry::from(deletion);
+            moved.stamp = first.saturating_sub(1);
+            theirs.entries.insert(0, moved);
+        }
         self.merge_topic(theirs, now)
     }
 
@@ -176,14 +173,16 @@ fn has_ids(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
         && (theirs.entries.iter()).all(|it| is_stored(it) || is_too_old(it))
 }
 
-/// Whether `own` has the bodies of a backup's messages in a row, and then only newer messages. An
-/// earlier restore may have given them new ids.
+/// Whether `own` has the bodies of a backup's messages in a row, under the new ids of an earlier
+/// restore. In a full history, any newer messages with these bodies count.
 fn has_bodies(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
     let wanted = theirs.entries.iter().map(|it| &it.message[..]);
     let fewest = if is_full { 1 } else { theirs.entries.len() };
     (fewest..=own.len()).any(|end| {
+        let last = own[end - 1];
         let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
-        own.get(end).is_none_or(|it| it.stamp > last_stamp(theirs))
+        last.stamp >= last_stamp(theirs)
+            && (is_full || last.origin == STAND_IN)
             && pairs.all(|(own, wanted)| *own.message == *wanted)
     })
 }
@@ -196,8 +195,7 @@ fn last_stamp(topic: &TopicEntries) -> Stamp {
 fn restamp(topic: &mut TopicEntries, first: Stamp) {
     let saved = last_stamp(topic);
     for (stamp, entry) in (first.get()..u64::MAX).zip(&mut topic.entries) {
-        // The messages of an older backup may have had these stamps, and need other ids.
-        (entry.origin, entry.number) = stand_in(stamp ^ mix(saved.get()));
+        (entry.origin, entry.number) = stand_in(stamp);
         entry.stamp = Stamp::new(stamp);
     }
     if let Some(last) = topic.entries.last_mut() {
@@ -217,7 +215,7 @@ fn last_id(stamp: Stamp, age: u64) -> Id {
 /// Whether `again` has restored this entry as the last one of a history that ends before `last`.
 fn ends_older_backup(entry: &Entry, last: Stamp) -> bool {
     let age = entry.number.get() >> UNIQUE_BITS;
-    // Older versions give all restored messages such ids, which tell no age.
+    // The other restored messages have such ids, which tell no age.
     let is_plain = entry.id() == stand_in(entry.stamp.get());
     !is_plain && entry.id() == last_id(entry.stamp, age) && age < last.get() >> UNIQUE_BITS
 }

@@ -223,12 +223,19 @@ fn a_backup_from_a_fast_clock_is_present_in_a_second_restore() {
 
 #[test]
 fn again_replaces_what_it_has_brought_back_from_an_older_backup() {
-    let backups = [backup_of(&["a", "b"]), backup_of(&["a", "b", "c"])];
+    // These are more messages than a copy hides behind a deletion.
+    let bodies = Vec::from_iter((1..=40).map(|it| it.to_string()));
+    let bodies = Vec::from_iter(bodies.iter().map(String::as_str));
+    let backups = [&bodies[..30], &bodies].map(|bodies| {
+        let mut values = keeping(100);
+        history(&mut values, 1, bodies);
+        export(&values)
+    });
     // A new message may come before the first restore, between the two, or not at all.
     for new_before in 0..=2 {
-        let mut values = merged(10, [backups[1].clone()]);
+        let mut values = merged(100, [backups[1].clone()]);
         history(&mut values, 50, &[""]);
-        let mut copies = Vec::new();
+        let mut copies = vec![export(&values)];
         for (turn, backup) in backups.iter().enumerate() {
             if turn == new_before {
                 write(&mut values, (2, 1), TOPICS[0], "new", 90_000);
@@ -238,9 +245,10 @@ fn again_replaces_what_it_has_brought_back_from_an_older_backup() {
         }
         assert_eq!(restore(&mut values, &backups[0], true), [0, 1, 0]);
 
-        let expected = &["a", "b", "c", "new"][..3 + usize::from(new_before < 2)];
+        let mut expected = bodies.clone();
+        expected.extend((new_before < 2).then_some("new"));
         assert_eq!(read(&mut values), expected);
-        assert_eq!(read(&mut merged(10, copies)), expected);
+        assert_eq!(read(&mut merged(100, copies)), expected);
     }
 }
 
@@ -262,30 +270,35 @@ fn again_leaves_the_value_of_the_newer_backup_in_either_order() {
 }
 
 #[test]
-fn a_history_that_was_erased_between_two_backups_stays_erased() {
+fn a_deletion_in_a_backup_erases_nothing_and_shows_as_a_gap() {
     let backups = [backup_of(&["a", "b"]), backup_of(&["a", "b", "c", "", "d"])];
     for order in [[0, 1], [1, 0]] {
         let mut values = keeping(10);
         for index in order {
             restore(&mut values, &backups[index], false);
         }
-        assert_eq!(follow(&mut values, TOPICS[0]), ["", "d"]);
+        assert_eq!(follow(&mut values, TOPICS[0]), ["gap", "a", "b", "d"]);
     }
 }
 
 #[test]
-fn a_history_that_was_brought_back_between_two_backups_is_restored_once() {
-    let older = backup_of(&["a", "b"]);
-    let mut first = merged(10, [older.clone()]);
-    history(&mut first, 50, &[""]);
-    restore(&mut first, &older, true);
-    write(&mut first, (2, 1), TOPICS[0], "c", 86_410);
-
-    let mut values = keeping(10);
-    for backup in [older, export(&first)] {
-        assert_eq!(restore(&mut values, &backup, false), [1, 0, 0]);
+fn the_newest_of_three_backups_wins_although_the_oldest_has_its_value() {
+    let mut values = keeping(1);
+    for (second, body) in [(1, "on"), (3, "on"), (2, "off")] {
+        let mut backup = keeping(1);
+        history(&mut backup, second, &[body]);
+        restore(&mut values, &export(&backup), false);
     }
-    assert_eq!(read(&mut values), ["a", "b", "c"]);
+    assert_eq!(read(&mut values), ["on"]);
+}
+
+#[test]
+fn a_history_is_restored_although_newer_messages_have_its_bodies() {
+    let mut values = keeping(10);
+    history(&mut values, 50, &["start", "done"]);
+
+    restore(&mut values, &backup_of(&["start", "done"]), false);
+    assert_eq!(read(&mut values), ["start", "done", "start", "done"]);
 }
 
 #[test]
