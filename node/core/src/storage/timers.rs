@@ -8,8 +8,9 @@ use crate::mesh::Time;
 
 // Timers for writing batches to the disk
 
-/// Changes that no ack waits for are written to the disk this long after the previous batch began.
-pub(super) const LAZY_BATCH_EVERY: Time = Time::from_millis(100);
+/// Changes that no ack waits for are written to the disk this long after the first of them. Often,
+/// an ack begins to wait for them a moment later, and one batch then serves both.
+pub(super) const LAZY_BATCH_AFTER: Time = Time::from_millis(100);
 
 /// If nothing was written to the disk for this long, the node rewrites the disk's header. That
 /// keeps the stored clock readings fresh, from which the next start estimates the downtime.

@@ -10,7 +10,7 @@ use super::members::Members;
 use super::recent::Recent;
 use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
-use super::timers::{HEADER_EVERY, LAZY_BATCH_EVERY, SHORTAGE_CHECK_EVERY, WRITE_STUCK_AFTER};
+use super::timers::{HEADER_EVERY, LAZY_BATCH_AFTER, SHORTAGE_CHECK_EVERY, WRITE_STUCK_AFTER};
 use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
 use crate::invariants::invariant;
 use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
@@ -53,7 +53,8 @@ pub(super) struct Storage {
     /// last restart. `None` if the disk was not full, or has recovered since.
     was_full_at_bytes: Option<u64>,
     is_leaving: bool,
-    lazy_at: Time,
+    /// When the changes that no ack waits for are due, if there are any.
+    lazy_at: Option<Time>,
     header_at: Time,
 }
 
@@ -88,7 +89,7 @@ impl Storage {
             stale: None,
             shortage: None,
             is_leaving: false,
-            lazy_at: Time::ZERO,
+            lazy_at: None,
             header_at: Time::ZERO,
         }
     }
@@ -148,7 +149,12 @@ impl Storage {
     fn next_batch_at(&self, patterns: &Patterns, now: Time) -> Time {
         match patterns.unsynced() {
             Some(true) => now,
-            Some(false) => self.lazy_at.max(now),
+            Some(false) if self.groups.is_changed() => now,
+            Some(false) => self
+                .lazy_at
+                .unwrap_or(now + LAZY_BATCH_AFTER)
+                .min(self.header_at)
+                .max(now),
             None if self.groups.is_changed() => now,
             None => self.header_at.max(now),
         }
@@ -157,6 +163,9 @@ impl Storage {
     /// Returns [`Output::Disk`] once when a batch is due. That tells the driver to take the batch
     /// and write it.
     pub(super) fn poll_output(&mut self, patterns: &Patterns, now: Time) -> Option<Output> {
+        if self.lazy_at.is_none() && patterns.unsynced().is_some() {
+            self.lazy_at = Some(now + LAZY_BATCH_AFTER);
+        }
         if !matches!(self.phase, Phase::Idle) || now < self.next_batch_at(patterns, now) {
             return None;
         }
@@ -180,7 +189,8 @@ impl Storage {
         patterns.queues.note_batch();
         patterns.values.note_batch();
         self.phase = Phase::Writing(now);
-        (self.lazy_at, self.header_at) = (now + LAZY_BATCH_EVERY, now + HEADER_EVERY);
+        self.lazy_at = None;
+        self.header_at = now + HEADER_EVERY;
         Some(batch)
     }
 
