@@ -13,8 +13,9 @@ use crate::requests::Requests;
 use crate::sender::Unacked;
 use crate::{ErrorKind, Options, Result, Status};
 
-/// A node accepts 100 gets of a client, and 1000 in all.
-const MAX_GETS: usize = 32;
+/// A node accepts 100 gets of a client, and 1000 in all. A get of one topic takes one of these
+/// turns, and a get of a prefix takes two.
+const GET_TURNS: usize = 64;
 
 /// A client of the mesh, which fails over between its nodes. Clones share their connections.
 ///
@@ -94,7 +95,7 @@ impl Client {
         let session = Arc::new(Session {
             nodes: Arc::new(nodes),
             name,
-            gets: Semaphore::new(MAX_GETS),
+            gets: Semaphore::new(GET_TURNS),
             reads: Semaphore::new(MAX_WAITING_READS),
             ending: Ending::default(),
             publish_buffer,

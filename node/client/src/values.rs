@@ -15,10 +15,15 @@ use crate::{Client, ErrorKind, Frames, Message, Result};
 
 type Map = BTreeMap<Vec<u8>, Frames>;
 
+/// How many of a client's turns a get takes. That of a prefix asks all nodes, and may be large.
+const TOPIC_TURNS: u32 = 1;
+const PREFIX_TURNS: u32 = 2;
+
 impl Client {
     /// The last value of each topic with this prefix.
     pub async fn get(&self, prefix: impl AsRef<[u8]>) -> Result<BTreeMap<Vec<u8>, Frames>> {
-        (self.read(Question::get(("$zmesh.get", prefix.as_ref())))).await
+        let question = Question::get(("$zmesh.get", prefix.as_ref()));
+        self.read(question, PREFIX_TURNS).await
     }
 
     /// Like [`Self::get`], as a map in which text finds a topic, too.
@@ -30,7 +35,7 @@ impl Client {
     pub async fn value(&self, topic: impl AsRef<[u8]>) -> Result<Option<Frames>> {
         let topic = topic.as_ref();
         let question = Question::get(("$zmesh.get-topic", topic)).needing("a get of one topic");
-        let mut values = match self.read(question).await {
+        let mut values = match self.read(question, TOPIC_TURNS).await {
             // Nodes of 0.2.0 and earlier know only prefixes.
             Err(error) if error.kind() == ErrorKind::BadRequest => self.get(topic).await?,
             values => values?,
@@ -58,10 +63,10 @@ impl Client {
         Ok(answer.text(2).into_owned())
     }
 
-    async fn read(&self, question: Question) -> Result<Map> {
+    async fn read(&self, question: Question, turns: u32) -> Result<Map> {
         let link = self.session.lane(Lane::Gets);
         let attempt = || async {
-            let _turn = self.session.gets.acquire().await;
+            let _turn = self.session.gets.acquire_many(turns).await;
             let (mut answers, mut values) = (Answers::to(question.clone(), link)?, Map::new());
             while let Some(message) = value(answers.next().await?) {
                 values.extend([topic_and_value(message)]);

@@ -97,6 +97,24 @@ async fn an_old_node_gives_one_value_but_takes_no_key_or_deadline() {
 }
 
 #[tokio::test]
+async fn gets_of_single_topics_fill_most_of_what_a_node_accepts_and_no_more() {
+    let (listener, client) = start().await;
+    let mut gets = tokio::task::JoinSet::new();
+    for _ in 0..200 {
+        let client = client.clone();
+        gets.spawn(async move { client.value("a").await });
+    }
+
+    let mut node = Node::accept(&listener).await;
+    for _ in 0..64 {
+        assert_eq!(node.receive().await[1..], ["$zmesh.get-topic", "a"]);
+    }
+    gets.shutdown().await;
+    drop(client);
+    assert_eq!(node.rest().await, Vec::<Vec<String>>::new());
+}
+
+#[tokio::test]
 async fn workers_and_replies_are_streams() {
     let (listener, client) = start().await;
     let (worker, mut node) = tokio::join!(client.worker("q", 2), Node::accept(&listener));

@@ -240,7 +240,9 @@ impl Gets {
         if open.is_full() || !has_room {
             return;
         }
-        let nodes = context.mesh.live().iter().copied().chain([context.me]);
+        let all = context.mesh.live().iter().copied().chain([context.me]);
+        let owner = open.reading.first_owner(&context.mesh);
+        let nodes = all.filter(|it| owner.is_none_or(|owner| owner == *it));
         let mut last_id = FetchKind::Get.id(self.asked);
         let has_turn = |node| self.turns.is_free(context, node);
         let reader = &mut open.reading.reader;

@@ -29,6 +29,12 @@ pub(crate) struct Reading {
 pub(crate) struct Owners(BTreeMap<Instance, PartitionSet>);
 
 impl Reading {
+    /// The only node that a get of one topic asks at first. If that fails, it asks all nodes.
+    pub(crate) fn first_owner(&self, mesh: &Mesh) -> Option<Instance> {
+        let is_first = self.is_exact && !self.reader.has_asked();
+        is_first.then(|| mesh.live_owner_of(Partition::of_topic(&self.reader.prefix)))
+    }
+
     /// Passes the messages of a page to `found`. Skips the `doubted` partitions, for which the
     /// caller does not trust the page's sender. Returns whether the get has read any new partition
     /// from the page.

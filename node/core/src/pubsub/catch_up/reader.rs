@@ -92,6 +92,11 @@ impl Reader {
         allowed.map(ask).collect()
     }
 
+    /// Whether this reader has sent any request.
+    pub(crate) fn has_asked(&self) -> bool {
+        self.active_at.is_some()
+    }
+
     /// Whether a request to this node is due.
     pub(crate) fn wants(&self, node: Instance) -> bool {
         self.more.contains(&node)

@@ -287,3 +287,29 @@ fn a_get_waits_for_an_owner_that_is_behind_unless_its_page_is_complete() {
         );
     }
 }
+
+#[test]
+fn a_get_of_one_topic_asks_only_its_owner_until_that_dies() {
+    let owner =
+        |topic: &String| ring(&[READER, DYING, NEXT]).owner(Partition::of_topic(topic.as_bytes()));
+    let topic = (0..TOPICS)
+        .map(|it| it.to_string())
+        .find(|it| owner(it) == Some(Instance(DYING)));
+    let topic = topic.expect("each node owns some");
+    let mut mesh = Nodes::with_values();
+    mesh.intercept = |mesh, ends, message| {
+        assert!(ends.1 == DYING || !is_fetch(message), "{ends:?}");
+        drop_request(mesh, ends, message);
+    };
+    mesh.open(READER, CLIENT, ClientKind::Dealer);
+    mesh.send_frames(READER, CLIENT, &[b"$zmesh.get-topic", topic.as_bytes()]);
+    mesh.carry_all();
+    assert_eq!(mesh.received(), 0);
+
+    mesh.intercept = |_, _, _| {};
+    mesh.crash(DYING);
+    let rest = [READER, NEXT];
+    rest.iter().for_each(|it| mesh.view_of(*it, &rest, &rest));
+    mesh.carry_all();
+    assert_eq!(mesh.received(), 1);
+}
