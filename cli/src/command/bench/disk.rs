@@ -1,5 +1,5 @@
 //! `zmesh bench disk`: acked pushes to three nodes without disks, to three with disks, and to a
-//! JetStream work queue with three replicas on files.
+//! JetStream work queue with three replicas on files, with and without a sync before its acks.
 
 mod single;
 
@@ -25,6 +25,7 @@ use crate::stderr;
 const TIMEOUT_MS: i32 = 30_000;
 
 const JETSTREAM: &str = "JetStream";
+const SYNCED: &str = "JetStream synced";
 
 /// The parameters of a run.
 pub(super) struct Plan {
@@ -76,7 +77,7 @@ impl Series {
         measure: fn(&Plan, &mut dyn Pusher, &[u8]) -> Result<T>,
     ) -> Result<T> {
         let mut pusher: Box<dyn Pusher> = match self.name {
-            JETSTREAM => Box::new(JetStream::connect(self.address, queue)?),
+            JETSTREAM | SYNCED => Box::new(JetStream::connect(self.address, queue)?),
             _ => Box::new(MeshPusher::connect(self.address, queue)?),
         };
         let body = vec![b'x'; plan.size];
@@ -111,7 +112,7 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
             "sync_seconds": sync.as_secs_f64(),
         });
         for it in series {
-            let name = it.name.to_lowercase();
+            let name = it.name.to_lowercase().replace(' ', "_");
             all["acks_per_second"][&name] = it.rate().json();
             all["one_at_a_time"][&name] = it.single.json();
         }
@@ -125,7 +126,7 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
     let on_disk = series[1].rate().median;
     for (name, it) in series.iter().map(|it| (it.name, it.rate())) {
         let [median, min, max] = [it.median, it.min, it.max].map(|it| thousands(it as u64));
-        text += &format!("\n{name:<10} {median:>9} ({min} to {max})");
+        text += &format!("\n{name:<16} {median:>9} ({min} to {max})");
         if name != "disk" {
             text += &format!(
                 ": with disks, zmesh has {:.2} times this",
@@ -135,10 +136,15 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
     }
     text += "\n\none acked push at a time";
     for it in &series {
-        text += &format!("\n{:<10} {}", it.name, it.single.text());
+        text += &format!("\n{:<16} {}", it.name, it.single.text());
     }
-    if series.iter().any(|it| it.name == JETSTREAM) {
-        text += "\n\nJetStream acks before it syncs. zmesh acks after two disks have synced.";
+    let has = |name| series.iter().any(|it| it.name == name);
+    if has(JETSTREAM) {
+        text += "\n\nzmesh acks after two disks have synced. By default, JetStream acks before it \
+                 syncs.\nTo go on after the loss of a host, it needs three copies, and zmesh two.";
+    }
+    if has(JETSTREAM) && !has(SYNCED) {
+        text += "\nTo compare a JetStream that syncs first, install NATS 2.10 or later.";
     }
     Ok(text)
 }
@@ -162,8 +168,10 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
         Series::new("memory", started.three_nodes(None)?),
         Series::new("disk", started.three_nodes(Some(folder))?),
     ];
-    let jetstream = started.jetstream(folder)?;
+    let jetstream = started.jetstream(folder, None)?;
     all.extend(jetstream.map(|it| Series::new(JETSTREAM, it)));
+    let synced = started.synced_jetstream(folder)?;
+    all.extend(synced.map(|it| Series::new(SYNCED, it)));
     // Single pushes come first, because a disk goes on erasing a large queue after its deletion.
     for run in 1..=plan.runs {
         stderr::print(&format!("one at a time {run}/{}", plan.runs));

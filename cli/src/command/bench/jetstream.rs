@@ -1,5 +1,5 @@
-//! Pushes to a JetStream work queue with three replicas on files. It has the defaults of NATS, so
-//! acks do not wait for a sync, and it sends no ids for deduplication.
+//! Pushes to a JetStream work queue with three replicas on files. It sends no ids for
+//! deduplication.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

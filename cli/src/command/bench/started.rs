@@ -82,8 +82,25 @@ impl Started {
         Ok(self.mesh(Layout::THREE_NODES, folder)?[0])
     }
 
+    /// Starts three NATS servers with JetStream that sync before each ack, unless NATS is missing or
+    /// older than 2.10. Returns the first one.
+    pub(super) fn synced_jetstream(&mut self, folder: &Path) -> Result<Option<SocketAddr>> {
+        let settings = folder.join("synced.conf");
+        std::fs::write(&settings, "jetstream { sync_interval: always }\n")?;
+        let mut check = Command::new("nats-server");
+        check.args(["-t", "-c"]).arg(&settings);
+        match check.output().is_ok_and(|it| it.status.success()) {
+            true => self.jetstream(folder, Some(&settings)),
+            false => Ok(None),
+        }
+    }
+
     /// Starts three NATS servers with JetStream, if that is installed. Returns the first one.
-    pub(super) fn jetstream(&mut self, folder: &Path) -> Result<Option<SocketAddr>> {
+    pub(super) fn jetstream(
+        &mut self,
+        folder: &Path,
+        settings: Option<&Path>,
+    ) -> Result<Option<SocketAddr>> {
         // Each server must know the routes before it starts.
         let free = (0..6).map(|_| TcpListener::bind("127.0.0.1:0"));
         let free = free.collect::<Result<Vec<_>, _>>()?.into_iter();
@@ -104,6 +121,9 @@ impl Started {
             command.args(["--cluster_name", "bench", "-cluster", route]);
             command.args(["-routes", &routes.join(","), "-js", "-sd"]);
             command.arg(folder.join(port));
+            if let Some(settings) = settings {
+                command.arg("-c").arg(settings);
+            }
             let started = self.start(command.stdout(Stdio::null()).stderr(Stdio::null()));
             if if_installed(started)?.is_none() {
                 return Ok(None);
