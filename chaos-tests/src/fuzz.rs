@@ -16,6 +16,7 @@ pub mod sealed_gossip;
 pub mod settings_file;
 pub mod token;
 pub mod uplink_session;
+pub mod wal;
 pub mod websocket;
 pub mod zmtp_frames;
 pub mod zmtp_handshake;
@@ -50,7 +51,7 @@ macro_rules! targets {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 16] = targets![
+pub const TARGETS: [Target; 17] = targets![
     curve,
     zmtp_frames,
     zmtp_handshake,
@@ -58,6 +59,7 @@ pub const TARGETS: [Target; 16] = targets![
     websocket,
     token,
     backup,
+    wal,
     gossip_packet,
     sealed_gossip,
     gossip_machine,

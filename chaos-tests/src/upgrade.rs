@@ -41,7 +41,7 @@ pub struct UpgradeArgs {
     /// Give the mesh a key, so that its links are encrypted
     #[arg(long)]
     pub key: bool,
-    /// Give each node a data folder, and also upgrade a mesh that was killed whole
+    /// Give each node a data folder, and also upgrade a mesh that was killed whole, and go back
     #[arg(long)]
     pub disks: bool,
 }
@@ -143,6 +143,7 @@ impl Plan {
         complaints.extend(Site::start(self).upgrade_each(Stop::Kill));
         if self.disks {
             complaints.extend(Site::start(self).upgrade_all());
+            complaints.extend(Site::start(self).go_back());
         }
         ensure!(complaints.is_empty(), "{}", complaints.join("\n"));
         Ok(())
@@ -300,20 +301,58 @@ impl<'a> Site<'a> {
         state.check("before the upgrade", &self.all());
         state.note_fault(Effect::Outage);
         self.nodes.iter_mut().for_each(Node::kill);
-        for node in &mut self.nodes {
-            node.options.program = Some(self.plan.to.path.clone());
-            node.spawn_again();
-        }
-        for node in &mut self.nodes {
-            node.wait_ready();
-            self.plan.assert_runs(node, &self.plan.to);
-        }
-        settle(&self.all());
+        self.start_all(&self.plan.to);
         state.move_to(&self.nodes[0]);
         state.check("after the upgrade", &self.all());
         state.flow();
         state.check("after new writes", &self.all());
         self.finish_state(state, "Kill all")
+    }
+
+    /// Upgrades all nodes, and goes back to the older program. That must refuse the folder of a
+    /// node that has crashed, and find everything after an orderly stop. Returns the violations.
+    fn go_back(&mut self) -> Vec<String> {
+        self.nodes.iter_mut().for_each(Node::kill);
+        self.start_all(&self.plan.to);
+        let mut state = State::start(&self.network, &self.nodes[0]);
+        state.flow();
+        state.note_fault(Effect::Outage);
+        self.nodes.iter_mut().for_each(Node::kill);
+        for node in &mut self.nodes {
+            node.options.program = Some(self.plan.from.path.clone());
+            node.spawn_again();
+            assert_eq!(node.wait_end(), Some(2), "{} is refused", node.options.name);
+            node.logged("use the version that has written it");
+        }
+
+        self.start_all(&self.plan.to);
+        state.move_to(&self.nodes[0]);
+        state.flow();
+        state.note_fault(Effect::Outage);
+        self.nodes.iter().for_each(|it| it.signal("TERM"));
+        for node in &mut self.nodes {
+            assert_eq!(node.wait_end(), Some(0), "{} stops", node.options.name);
+        }
+
+        self.start_all(&self.plan.from);
+        state.move_to(&self.nodes[0]);
+        state.check("after going back", &self.all());
+        state.flow();
+        state.check("after new writes", &self.all());
+        self.finish_state(state, "Go back")
+    }
+
+    /// Starts all nodes again with this program.
+    fn start_all(&mut self, program: &Program) {
+        for node in &mut self.nodes {
+            node.options.program = Some(program.path.clone());
+            node.spawn_again();
+        }
+        for node in &mut self.nodes {
+            node.wait_ready();
+            self.plan.assert_runs(node, program);
+        }
+        settle(&self.all());
     }
 
     /// Finishes all tasks, and prints the totals. Returns the violations.

@@ -220,8 +220,8 @@ fn the_files_of_all_formats_open_whole() {
             formats.join(format.to_string()),
             tempfile::tempdir().unwrap(),
         );
-        for file in ["zmesh.redb", "lock"] {
-            fs::copy(kept.join("data").join(file), folder.path().join(file)).unwrap();
+        for file in fs::read_dir(kept.join("data")).unwrap().map(Result::unwrap) {
+            fs::copy(file.path(), folder.path().join(file.file_name())).unwrap();
         }
         let rules = ["--topic", "STATE.=keep=2", "--data-dir"];
         let options = Options::new("n1", "formats").flags(&rules);

@@ -463,9 +463,13 @@ fn a_node_without_its_folder_advises_a_backup_and_confirms_no_retry() {
 fn the_drain_of_a_last_node_reports_what_its_disk_has_lost() {
     for fault in ["removed", "truncated", "overwritten"] {
         let mut stored = StoredMesh::start(1, &[]);
-        let (folder, node) = (stored.folder(0), &mut stored.mesh.nodes[0]);
+        let folder = stored.folder(0);
         let file = folder.join("zmesh.redb");
+        stored.kill_all();
+        // A start commits to the database, so this copy gets outdated. Small writes do not.
         let older = fs::read(&file).unwrap();
+        stored.start_all([0]);
+        let node = &mut stored.mesh.nodes[0];
         fill(node);
         match fault {
             "removed" => fs::rename(&folder, folder.with_extension("old")).unwrap(),

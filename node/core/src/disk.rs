@@ -24,9 +24,9 @@ use crate::wire::queues::Attempts;
 use crate::wire::values::{Ancestry, Fingerprint};
 use crate::wire::{MessageSeq, PartitionId, Stamp};
 
-/// The version of the storage format that this release writes to disks. Data with a higher version
-/// is refused.
-pub const FORMAT: u32 = 2;
+/// The highest version of the storage format that this release writes to disks. Data with a higher
+/// version is refused.
+pub const FORMAT: u32 = 3;
 
 /// The version of the storage format in which backups are written. Every release that supports
 /// disks can read it.

@@ -1,9 +1,11 @@
-//! The disk of a node: its data folder, the database in it, and the thread that writes to it.
+//! The disk of a node: its data folder, the database and the write-ahead log in it, and the thread
+//! that writes to them.
 //!
 //! The core decides what is stored (`zmesh_core::disk`). A backup is a database, too.
 
 mod anchor;
 mod checksums;
+mod device;
 mod file;
 mod folder;
 mod guard;
@@ -11,10 +13,15 @@ mod members;
 mod memory;
 mod overlay;
 mod paced;
+#[cfg(all(test, target_os = "linux"))]
+mod power_tests;
 mod progress;
+#[doc(hidden)]
+pub mod records;
 mod reserve;
 mod table;
 mod upkeep;
+mod wal;
 mod writer;
 
 pub use self::file::{DataFile, FileError};

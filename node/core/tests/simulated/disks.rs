@@ -5,6 +5,7 @@ mod backlogs;
 mod backups;
 mod clocks;
 mod commands;
+mod commits;
 mod deferral;
 mod followers;
 mod full;
@@ -382,7 +383,7 @@ fn the_last_node_to_drain_acks_nothing_if_only_the_others_had_disks() {
 #[test]
 fn backups_travel_in_format_1_and_a_newer_format_is_refused() {
     assert_eq!(Rows::default().to_bytes()[0], 1);
-    assert_eq!(Rows::from_bytes(&[3]), Err(FormatError::Newer(3)));
+    assert_eq!(Rows::from_bytes(&[4]), Err(FormatError::Newer(4)));
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The checksums of rows, and the first row, which says which rows have one.
+//! The checksums of rows, and the first row, which says which rows have one, and whether a
+//! write-ahead log continues the database.
 //!
 //! redb checks pages only when it opens a file, and gives a damaged page a new checksum when it
 //! rewrites it. A row keeps the checksum that it got from memory.
@@ -6,8 +7,12 @@
 use zmesh_core::disk::{BACKUP_FORMAT, FORMAT, FormatError};
 
 use super::file::FileError;
+use super::records::WalKey;
 
 pub(super) const FORMAT_KEY: &[u8] = &[0];
+
+/// The format of a database that is complete without a write-ahead log.
+const PLAIN_FORMAT: u32 = 2;
 
 const CHECKSUM_BYTES: usize = 4;
 
@@ -19,31 +24,44 @@ pub(super) enum Checked {
     /// A migration has come up to this key.
     Below(Vec<u8>),
     All,
+    /// Later commits may be in the write-ahead log with this key. Only this needs format 3.
+    AllWithWal(WalKey),
 }
 
 impl Checked {
     /// Reads the value of the first row.
     pub(super) fn read(value: &[u8]) -> Result<Self, FileError> {
         let (format, rest) = value.split_first().ok_or(FormatError::Malformed)?;
-        // If only the number is damaged, the checksum still fits this format.
-        let own = [&[FORMAT as u8], rest].concat();
-        match (u32::from(*format), Self::All.verify(FORMAT_KEY, &own)) {
-            (BACKUP_FORMAT, _) if rest.is_empty() => Ok(Self::None),
-            (FORMAT, Ok([_])) => Ok(Self::All),
-            (FORMAT, Ok([_, key @ ..])) => Ok(Self::Below(key.into())),
-            (newer, Err(_)) if newer > FORMAT => Err(FormatError::Newer(newer).into()),
+        let fits = |format: u32| {
+            let value = [&[format as u8], rest].concat();
+            Self::All.verify(FORMAT_KEY, &value).is_ok()
+        };
+        let key = &rest[..rest.len().saturating_sub(CHECKSUM_BYTES)];
+        match u32::from(*format) {
+            BACKUP_FORMAT if rest.is_empty() => Ok(Self::None),
+            PLAIN_FORMAT if fits(PLAIN_FORMAT) && key.is_empty() => Ok(Self::All),
+            PLAIN_FORMAT if fits(PLAIN_FORMAT) => Ok(Self::Below(key.into())),
+            FORMAT if fits(FORMAT) => {
+                let key = key.try_into().map_err(|_| FormatError::Malformed)?;
+                Ok(Self::AllWithWal(key))
+            }
+            // If only the number is damaged, the checksum still fits a known format.
+            newer if newer > FORMAT && !fits(PLAIN_FORMAT) && !fits(FORMAT) => {
+                Err(FormatError::Newer(newer).into())
+            }
             _ => Err(FormatError::Malformed.into()),
         }
     }
 
     /// The value of the first row.
     pub(super) fn to_value(&self) -> Vec<u8> {
-        let key = match self {
+        let (format, key): (u32, &[u8]) = match self {
             Self::None => return vec![BACKUP_FORMAT as u8],
-            Self::Below(key) => &key[..],
-            Self::All => &[],
+            Self::Below(key) => (PLAIN_FORMAT, key),
+            Self::All => (PLAIN_FORMAT, &[]),
+            Self::AllWithWal(key) => (FORMAT, key),
         };
-        Self::All.seal(FORMAT_KEY, &[&[FORMAT as u8], key].concat())
+        Self::All.seal(FORMAT_KEY, &[&[format as u8], key].concat())
     }
 
     /// A value as it is stored.
@@ -84,7 +102,7 @@ impl Checked {
         match self {
             Self::None => false,
             Self::Below(end) => key < &end[..],
-            Self::All => true,
+            Self::All | Self::AllWithWal(_) => true,
         }
     }
 }

@@ -1,21 +1,28 @@
 //! A redb database with the rows of a node or a backup: see docs/design/storage-format.md.
 
+mod loading;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use redb::{
-    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata,
-    TableDefinition,
+    BackendError, Builder, CompactionMode, Database, ReadableDatabase, ReadableTable,
+    ReadableTableMetadata, TableDefinition,
 };
 use zmesh_core::disk::{FormatError, Rows};
 
+pub(super) use self::loading::Loaded;
+use self::loading::{load_with_wal, rows_in};
 use super::checksums::{Checked, FORMAT_KEY};
+use super::folder::witnessed_for;
 use super::guard::Guard;
-use super::memory::{Estimate, Limits};
+use super::memory::Limits;
 use super::overlay::Overlay;
 use super::progress::Progress;
-use super::table::{Table, add_checksums, write_rows};
+use super::records::{Record, WalKey};
+use super::table::{Table, add_checksums, write_records, write_rows};
+use super::wal;
 
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 
@@ -49,6 +56,12 @@ pub enum FileError {
         /// The limit.
         limit_mib: u64,
     },
+    /// Its last commits are in a write-ahead log, which is gone or damaged.
+    #[error(
+        "its last commits are in {0}, which is gone, damaged or another one: put the zmesh.wal of \
+         the same folder there. To go without these commits, put an empty file there"
+    )]
+    LacksWal(PathBuf),
     /// redb has refused for a reason that is no sign of damage.
     #[error("{0}")]
     Refused(String),
@@ -67,6 +80,12 @@ impl FileError {
 
 impl From<redb::StorageError> for FileError {
     fn from(error: redb::StorageError) -> Self {
+        redb::Error::from(error).into()
+    }
+}
+
+impl From<BackendError> for FileError {
+    fn from(error: BackendError) -> Self {
         redb::Error::from(error).into()
     }
 }
@@ -102,17 +121,12 @@ pub(super) struct Stamp {
     pub(super) commits: u64,
 }
 
-/// The rows of a database, and the bytes of their keys and values.
-pub(super) struct Loaded {
-    pub(super) rows: Rows,
-    pub(super) bytes: u64,
-}
-
 /// A database that is open for writing.
 ///
 /// Invariant: `checked` is what its first row says. After an error, it must be opened again.
 #[derive(Debug)]
 pub struct DataFile {
+    path: PathBuf,
     database: Database,
     checked: Checked,
     /// A file that is still being created has none.
@@ -132,10 +146,11 @@ impl DataFile {
         progress: &Progress,
     ) -> Result<Self, FileError> {
         create_private(path)?;
-        let file = Guard::new(path, progress).map_err(redb::Error::from)?;
+        let file = Guard::new(path, progress)?;
         let database = builder().create_with_backend(file);
         let database = database.map_err(redb::Error::from)?;
         Ok(Self {
+            path: path.into(),
             database,
             checked,
             guard: None,
@@ -144,11 +159,12 @@ impl DataFile {
 
     /// Opens one, and verifies the checksums of its pages.
     pub(super) fn open(path: &Path, progress: &Progress) -> Result<Self, FileError> {
-        let guard = Guard::open(path, progress).map_err(redb::Error::from)?;
+        let guard = Guard::open(path, progress)?;
         let database = builder().create_with_backend(guard.clone());
         let database = database.map_err(redb::Error::from)?;
         let checked = checked_in(&table_of(&database)?)?;
         Ok(Self {
+            path: path.into(),
             database,
             checked,
             guard: Some(guard),
@@ -158,12 +174,25 @@ impl DataFile {
     /// Fails if another program has overwritten or truncated it.
     pub(super) fn verify(&self) -> Result<(), FileError> {
         let verified = self.guard.iter().try_for_each(Guard::verify);
-        Ok(verified.map_err(redb::Error::from)?)
+        Ok(verified?)
     }
 
     /// All rows of a backup, or of a node that does not run.
     pub fn load(path: &Path) -> Result<Rows, FileError> {
-        Ok(rows_of(&*open_to_read(path)?, Limits::NONE)?.rows)
+        let database = open_to_read(path)?;
+        let table = table_of(&*database)?;
+        if !matches!(checked_in(&table)?, Checked::AllWithWal(_)) {
+            return Ok(rows_in(&table, Limits::NONE)?.0);
+        }
+        drop((table, database));
+
+        let loaded = Self::inspect(path, Limits::NONE)?;
+        let log = wal::path_beside(path);
+        let is_given_up = log.metadata().is_ok_and(|it| it.len() == 0);
+        if loaded.lacks_records() || !is_given_up && witnessed_for(path) > Some(loaded.commits()) {
+            return Err(FileError::LacksWal(log));
+        }
+        Ok(loaded.rows)
     }
 
     /// Whose database it is, if that node does not run.
@@ -171,11 +200,9 @@ impl DataFile {
         Ok(stamp_of(&open_unchanged(path)?)?)
     }
 
-    /// Like [`Self::load_stamp`], but fails unless a node with this memory could load all rows.
-    pub(super) fn inspect(path: &Path, memory: Limits) -> Result<Option<Stamp>, FileError> {
-        let database = open_unchanged(path)?;
-        rows_of(&database, memory)?;
-        Ok(stamp_of(&database)?)
+    /// Reads the file of a node that does not run, as that node would with this memory.
+    pub(super) fn inspect(path: &Path, memory: Limits) -> Result<Loaded, FileError> {
+        load_with_wal(&open_unchanged(path)?, path, memory)
     }
 
     /// Whether a file is an intact backup.
@@ -196,7 +223,7 @@ impl DataFile {
     }
 
     pub(super) fn rows(&self, memory: Limits) -> Result<Loaded, FileError> {
-        rows_of(&self.database, memory)
+        load_with_wal(&self.database, &self.path, memory)
     }
 
     pub(super) fn stamp(&self) -> Result<Option<Stamp>, FileError> {
@@ -216,12 +243,42 @@ impl DataFile {
         })?)
     }
 
-    /// From the next commit on, it has the current format. That rewrites no row.
+    /// Commits the records of the write-ahead log that it lacks, and then `rows`. From then on, the
+    /// log with the key `wal` continues it, or none. Returns by how many bytes the rows have grown.
+    pub(super) fn fold(
+        &mut self,
+        records: &[Record],
+        rows: Option<&Rows>,
+        stamp: &Stamp,
+        wal: Option<WalKey>,
+    ) -> Result<i64, FileError> {
+        if !self.is_migrating() {
+            self.checked = wal.map_or(Checked::All, Checked::AllWithWal);
+        }
+        // A fold that has reported an error may have succeeded all the same.
+        let folded = match records {
+            [] => 0,
+            _ => self.stamp()?.map_or(0, |it| it.commits),
+        };
+        let lacking = &records[records.partition_point(|it| it.number() <= folded)..];
+
+        Ok(self.transact(Some(stamp), |table| {
+            table.insert(FORMAT_KEY, &self.checked.to_value()[..])?;
+            let growth = write_records(table, lacking)?;
+            Ok(growth + rows.map_or(Ok(0), |it| write_rows(table, it, &self.checked))?)
+        })?)
+    }
+
+    /// From the next commit on, it has format 2 or higher. That rewrites no row.
     pub(super) fn upgraded(mut self) -> Self {
         if self.checked == Checked::None {
             self.checked = Checked::Below(vec![1]);
         }
         self
+    }
+
+    pub(super) fn names_wal(&self) -> bool {
+        matches!(self.checked, Checked::AllWithWal(_))
     }
 
     pub(super) fn is_migrating(&self) -> bool {
@@ -271,6 +328,11 @@ impl DataFile {
         std::fs::rename(from, to)?;
         Ok(sync_parent(to)?)
     }
+}
+
+/// Whether the device could not complete a read: `ERROR_CRC` or `EIO`.
+pub(super) fn is_bad_sector(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(if cfg!(windows) { 23 } else { 5 })
 }
 
 /// Creates or empties a file that only this user can read.
@@ -323,7 +385,9 @@ fn table_of(database: &dyn ReadableDatabase) -> Result<ReadTable, redb::Error> {
     Ok(database.begin_read()?.open_table(ROWS)?)
 }
 
-fn checked_in(table: &ReadTable) -> Result<Checked, FileError> {
+fn checked_in(
+    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+) -> Result<Checked, FileError> {
     Checked::read(
         table
             .get(FORMAT_KEY)?
@@ -332,31 +396,10 @@ fn checked_in(table: &ReadTable) -> Result<Checked, FileError> {
     )
 }
 
-fn rows_of(database: &dyn ReadableDatabase, memory: Limits) -> Result<Loaded, FileError> {
-    let (table, mut memory) = (table_of(database)?, Estimate::new(memory));
-    let (checked, expected) = (checked_in(&table)?, table.len()?);
-    let (mut rows, mut bytes, mut count) = (Rows::default(), 0, 0);
-    for row in table.iter()? {
-        let (key, value) = row?;
-        let (key, value) = (key.value(), value.value());
-        (bytes, count) = (bytes + (key.len() + value.len()) as u64, count + 1);
-        memory.add(key, value);
-        // Beyond the limit, rows are only counted.
-        if key != FORMAT_KEY && memory.check().is_ok() {
-            rows.read(key, checked.verify(key, value)?)?;
-        }
-    }
-    if count != expected {
-        return Err(FileError::Damaged(format!(
-            "it has {count} of {expected} rows"
-        )));
-    }
-    memory.check()?;
-    Ok(Loaded { rows, bytes })
-}
-
 /// Makes the name of a file survive a power failure. Windows cannot open folders, and needs none.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
+    #[cfg(all(test, target_os = "linux"))]
+    super::power_tests::take_step(path, super::power_tests::Step::SyncFolder)?;
     match std::path::absolute(path)?.parent() {
         Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),
         _ => Ok(()),

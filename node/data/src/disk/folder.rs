@@ -1,5 +1,6 @@
 //! The data folder: its lock, whose it is, and the files that are set aside in it.
 
+mod commits;
 mod database;
 mod preflight;
 mod refusals;
@@ -11,13 +12,15 @@ use std::path::{Path, PathBuf};
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
 
-use self::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
+use self::commits::Unfolded;
+use self::refusals::{check_commits, check_stamp, damaged, unusable, with_bad_sectors};
 use super::anchor::Anchor;
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
 use super::memory::Limits;
 use super::progress::Progress;
 use super::reserve::Reserve;
+use super::wal;
 
 const DATA: &str = "zmesh.redb";
 
@@ -62,6 +65,9 @@ pub struct Folder {
     progress: Progress,
     lock: File,
     stamp: Stamp,
+    /// How many of the commits in `stamp` the database has.
+    folded_commits: u64,
+    unfolded: Unfolded,
     is_replicated: bool,
     /// The names in [`REPLICATED`].
     members: Vec<String>,
@@ -92,19 +98,22 @@ impl Folder {
                 name: name.into(),
                 commits: 0,
             },
+            folded_commits: 0,
+            unfolded: Unfolded::default(),
             is_replicated: path.join(REPLICATED).exists(),
             members: members.lines().map(String::from).collect(),
         };
         let data = path.join(DATA);
         let memory = folder.limits.to_check_in(path);
-        let commits = witnessed(&folder.lock);
+        let witnessed = witnessed(&folder.lock);
+        let mut commits = witnessed.unwrap_or(0);
         let mut rows = Rows::of_members(folder.members.clone());
-        let opened = match folder.with_reserve(|it| read(&data, memory, &it.progress)) {
-            Ok((file, stamp, loaded)) => {
-                folder.adopt(stamp, commits)?;
-                (folder.file, folder.row_bytes) = (Some(file), loaded.bytes);
-                rows = loaded.rows;
-                Ok(())
+        let opened = match folder.with_all_room(|it| read(&data, memory, &it.progress)) {
+            Ok((file, loaded)) => {
+                check_stamp(path, &folder.stamp, loaded.stamp.as_ref())?;
+                commits = check_commits(path, &loaded, witnessed, folder.is_replicated)?;
+                let adopted = folder.adopt(file, loaded, commits);
+                adopted.map(|it| rows = it)
             }
             Err(FileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
                 if commits > 0 {
@@ -120,7 +129,12 @@ impl Folder {
             Err(error @ FileError::Damaged(_)) => return Err(damaged(&data, &error)),
             Err(error) => Err(error),
         };
-        let anchor = opened.and_then(|()| Ok(Anchor::open(&data)?));
+        let anchor = opened.and_then(|()| {
+            if !folder.has_wal() {
+                folder.set_foreign_wal_aside()?;
+            }
+            Ok(Anchor::open(&data)?)
+        });
         folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
         if folder.stamp.commits < commits {
             rows.note_loss(folder.is_replicated);
@@ -129,19 +143,27 @@ impl Folder {
         Ok((folder, rows))
     }
 
-    /// Checks that a database is this node's, and that it has all commits.
-    fn adopt(&mut self, found: Option<Stamp>, commits: u64) -> Result<(), FolderError> {
-        let found = check_stamp(&self.path, &self.stamp, found, commits, self.is_replicated)?;
-        let (folder, missing) = (self.path.display(), commits.saturating_sub(found.commits));
-        if missing > 0 {
+    /// Takes over this node's database, which should have this many commits. Returns its rows.
+    fn adopt(&mut self, file: DataFile, loaded: Loaded, commits: u64) -> Result<Rows, FileError> {
+        self.stamp.commits = loaded.commits();
+        if commits > self.stamp.commits {
             tracing::error!(
-                %folder,
-                missing,
+                folder = %self.path.display(),
+                missing = commits - self.stamp.commits,
                 "the data file lacks its last commits: replicas take their place. Check the disk"
             );
+            // The log may be the only evidence, and can go before a batch has stored the loss.
+            self.with_reserve(|it| Ok(it.witness(commits)?))?;
+            self.lock.sync_all()?;
         }
-        self.stamp = found;
-        Ok(())
+        self.folded_commits = loaded.stamp.as_ref().map_or(0, |it| it.commits);
+        if file.names_wal() {
+            let is_kept = loaded.lacks_records();
+            self.unfolded = Unfolded::left_over(loaded.tail.records, is_kept);
+        }
+        self.file = Some(file);
+        self.row_bytes = loaded.bytes;
+        Ok(loaded.rows)
     }
 
     /// Begins an empty database.
@@ -149,7 +171,7 @@ impl Folder {
         let (new, data) = (self.path.join(NEW), self.path.join(DATA));
         let file = DataFile::create_with(&new, Checked::All, &self.progress)?;
         file.commit(&Rows::default(), Some(&self.stamp))?;
-        self.witness()?;
+        self.witness(self.stamp.commits)?;
         self.lock.sync_all()?;
         file.finish(&new, &data)?;
         self.file = Some(DataFile::open(&data, &self.progress)?);
@@ -159,6 +181,10 @@ impl Folder {
     fn replace_damaged(&mut self, why: &str) -> Result<(), FileError> {
         let file = self.unused_name(DAMAGED);
         fs::rename(self.path.join(DATA), &file)?;
+        if self.wal_path().exists() {
+            wal::release_room(&self.wal_path())?;
+            fs::rename(self.wal_path(), wal::path_beside(&file))?;
+        }
         tracing::error!(
             file = %file.display(),
             why,
@@ -190,31 +216,35 @@ impl Folder {
     fn unused_name(&self, kind: &str) -> PathBuf {
         let mut names = (1..).map(|number: u64| self.path.join(format!("{kind}{number}.redb")));
         names
-            .find(|it| !it.exists())
+            .find(|it| !it.exists() && !wal::path_beside(it).exists())
             .expect("there is no last name")
     }
 
     /// Writes and syncs a batch, unless that takes space from the reserve. After an error, repeat
     /// it.
     pub(super) fn write(&mut self, batch: &Batch) -> Result<(), FileError> {
-        self.reserve.refill()?;
-        self.commit(&batch.rows)?;
+        self.commit_beside_reserve(&batch.rows)?;
         self.note_replicas(batch)
+    }
+
+    pub(super) fn commit_beside_reserve(&mut self, rows: &Rows) -> Result<(), FileError> {
+        let commit = |folder: &mut Self| {
+            folder.reserve.refill()?;
+            folder.commit(rows)
+        };
+        match commit(self) {
+            // The rows may need the space of the log, and erasures there would free none.
+            Err(error) if error.is_full() && self.has_wal() => {
+                self.close_wal()?;
+                commit(self)
+            }
+            committed => committed,
+        }
     }
 
     pub(super) fn note_replicas(&mut self, batch: &Batch) -> Result<(), FileError> {
         let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
         self.with_reserve(|it| Ok(it.mark_replicated(is_replicated, batch.rows.members())?))
-    }
-
-    pub(super) fn commit(&mut self, rows: &Rows) -> Result<(), FileError> {
-        let stamp = Stamp {
-            commits: self.stamp.commits + 1,
-            ..self.stamp.clone()
-        };
-        let growth = self.with_file(|file| file.commit(rows, Some(&stamp)))?;
-        (self.stamp, self.row_bytes) = (stamp, self.row_bytes.saturating_add_signed(growth));
-        Ok(self.witness()?)
     }
 
     /// Repeats a write that finds the disk full, with the space of the reserve.
@@ -244,7 +274,7 @@ impl Folder {
     /// Shrinks the database on a full disk. Its file is sparse, so it could otherwise fail to use
     /// its free pages, and could never pay the reserve back.
     pub(super) fn reclaim(&mut self) -> Result<(), FileError> {
-        let is_mostly_free = self.row_bytes < self.allocated_bytes() / 4;
+        let is_mostly_free = self.row_bytes < allocated_bytes(&self.path.join(DATA)) / 4;
         let share = match is_mostly_free {
             true => 0.0,
             // A compact file doubles at its next write, and on Windows, that takes space.
@@ -271,6 +301,11 @@ impl Folder {
         self.file.as_ref().is_some_and(DataFile::is_migrating)
     }
 
+    /// Whether the database is open, and all its rows have checksums.
+    pub(super) fn is_migrated(&self) -> bool {
+        self.file.is_some() && !self.is_migrating()
+    }
+
     pub(super) fn row_bytes(&self) -> u64 {
         self.row_bytes
     }
@@ -285,21 +320,12 @@ impl Folder {
 
     /// The space that this node can use in all. Its own writes do not change it.
     pub(super) fn room_bytes(&self) -> u64 {
-        let own = self.allocated_bytes() + self.reserve.bytes();
-        own.saturating_add(self.free_bytes().unwrap_or(0))
-    }
-
-    fn allocated_bytes(&self) -> u64 {
-        #[cfg(unix)]
-        let bytes = |it: fs::Metadata| std::os::unix::fs::MetadataExt::blocks(&it) * 512;
-        #[cfg(not(unix))]
-        let bytes = |it: fs::Metadata| it.len();
-        fs::metadata(self.path.join(DATA)).map_or(0, bytes)
+        let files = allocated_bytes(&self.path.join(DATA)) + allocated_bytes(&self.wal_path());
+        (files + self.reserve.bytes()).saturating_add(self.free_bytes().unwrap_or(0))
     }
 
     /// Notes the number of commits. It needs no sync, because a lower one does no harm.
-    fn witness(&mut self) -> io::Result<()> {
-        let commits = self.stamp.commits;
+    fn witness(&mut self, commits: u64) -> io::Result<()> {
         self.lock.rewind()?;
         self.lock
             .write_all([commits, !commits].map(u64::to_be_bytes).as_flattened())
@@ -329,12 +355,13 @@ impl Folder {
         &self.path
     }
 
-    /// The number of files that are set aside.
+    /// The number of databases that are set aside.
     pub(super) fn set_aside_files(&self) -> usize {
         let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
         let names = files.filter_map(|it| it.file_name().into_string().ok());
         names
             .filter(|it| it.starts_with(DAMAGED) || it.starts_with(STALE))
+            .filter(|it| !it.ends_with(".wal"))
             .count()
     }
 }
@@ -349,17 +376,19 @@ fn name_in(path: &Path) -> Option<String> {
     Some(fs::read_to_string(path).ok()?.strip_suffix('\n')?.into())
 }
 
-fn read(
-    path: &Path,
-    memory: Limits,
-    progress: &Progress,
-) -> Result<(DataFile, Option<Stamp>, Loaded), FileError> {
+fn allocated_bytes(path: &Path) -> u64 {
+    #[cfg(unix)]
+    let bytes = |it: fs::Metadata| std::os::unix::fs::MetadataExt::blocks(&it) * 512;
+    #[cfg(not(unix))]
+    let bytes = |it: fs::Metadata| it.len();
+    fs::metadata(path).map_or(0, bytes)
+}
+
+fn read(path: &Path, memory: Limits, progress: &Progress) -> Result<(DataFile, Loaded), FileError> {
     let read = || {
         let file = DataFile::open(path, progress)?;
-        // The version is in the first row. Other tables may differ in later formats.
-        let rows = file.rows(memory)?;
-        let stamp = file.stamp()?;
-        Ok((file, stamp, rows))
+        let loaded = file.rows(memory)?;
+        Ok((file, loaded))
     };
     read().map_err(with_bad_sectors)
 }
@@ -385,12 +414,18 @@ fn lock(folder: &Path) -> Result<File, FolderError> {
     }
 }
 
-/// The number of commits in the lock file, or 0 if it has none or is damaged itself.
-fn witnessed(mut lock: &File) -> u64 {
+/// The number of commits in the lock file of a database that is still in its folder.
+pub(super) fn witnessed_for(database: &Path) -> Option<u64> {
+    let lock = File::open(database.with_file_name(LOCK)).ok()?;
+    witnessed(&lock).filter(|_| database.ends_with(DATA))
+}
+
+/// The number of commits in the lock file, unless it has none or is damaged itself.
+fn witnessed(mut lock: &File) -> Option<u64> {
     let mut bytes = [[0; 8]; 2];
     let is_read = lock.read_exact(bytes.as_flattened_mut()).is_ok();
     match bytes.map(u64::from_be_bytes) {
-        [commits, check] if is_read && check == !commits => commits,
-        _ => 0,
+        [commits, check] if is_read && check == !commits => Some(commits),
+        _ => None,
     }
 }

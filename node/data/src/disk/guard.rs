@@ -3,15 +3,14 @@
 //! The header of a database names its last commit, so it differs in each other copy. A commit would
 //! hide that with its own header, so the check sits between redb and the file.
 
-use std::fs::File;
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 
+use super::device::Device;
 use super::paced::Paced;
 use super::progress::Progress;
 
@@ -25,7 +24,7 @@ type Result<T> = std::result::Result<T, BackendError>;
 /// Invariant: it writes nothing after it has noticed a foreign change.
 #[derive(Clone, Debug)]
 pub(super) struct Guard {
-    file: Arc<FileBackend>,
+    device: Arc<Device>,
     written: Arc<Mutex<Written>>,
     paced: Arc<Mutex<Paced>>,
 }
@@ -41,9 +40,8 @@ struct Written {
 impl Guard {
     /// Takes a file as it is.
     pub(super) fn new(path: &Path, progress: &Progress) -> Result<Self> {
-        let file = File::options().read(true).write(true).open(path)?;
         Ok(Self {
-            file: Arc::new(FileBackend::new(file)),
+            device: Arc::new(Device::open(path)?),
             written: Arc::default(),
             paced: Arc::new(Mutex::new(Paced::new(progress))),
         })
@@ -64,7 +62,7 @@ impl Guard {
         written.is_overwritten |= self.len()? < written.length;
         if !written.is_overwritten {
             let header = &mut buffer[..written.header.len()];
-            self.file.read(0, header)?;
+            self.device.read(0, header)?;
             written.is_overwritten = *header != *written.header;
         }
         if written.is_overwritten {
@@ -88,7 +86,7 @@ impl StorageBackend for Guard {
         if offset == 0 || self.written().is_overwritten {
             self.verify()?;
         }
-        self.paced().write(&*self.file, offset, data)?;
+        self.paced().write(&*self.device, offset, data)?;
         if offset == 0 {
             data[..data.len().min(HEADER_BYTES)].clone_into(&mut self.written().header);
         }
@@ -97,50 +95,50 @@ impl StorageBackend for Guard {
 
     fn set_len(&self, length: u64) -> Result<()> {
         self.verify()?;
-        self.file.set_len(length)?;
+        self.device.set_len(length)?;
         self.written().length = length;
         Ok(())
     }
 
     fn len(&self) -> Result<u64> {
-        self.file.len()
+        self.device.len()
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<()> {
-        self.file.read(offset, out)?;
+        self.device.read(offset, out)?;
         self.paced().note_read(out.len());
         Ok(())
     }
 
     fn sync_data(&self) -> Result<()> {
-        self.paced().sync(&*self.file)
+        self.paced().sync(&*self.device)
     }
 
     fn close(&self) -> Result<()> {
-        self.file.close()
+        self.device.file.close()
     }
 
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool> {
-        self.file.try_lock_range(start, end)
+        self.device.file.try_lock_range(start, end)
     }
 
     fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool> {
-        self.file.try_lock_shared_range(start, end)
+        self.device.file.try_lock_shared_range(start, end)
     }
 
     fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<()> {
-        self.file.lock_range(start, end)
+        self.device.file.lock_range(start, end)
     }
 
     fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<()> {
-        self.file.lock_shared_range(start, end)
+        self.device.file.lock_shared_range(start, end)
     }
 
     fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<()> {
-        self.file.unlock_range(start, end)
+        self.device.file.unlock_range(start, end)
     }
 
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool> {
-        self.file.query_lock_range(start, end)
+        self.device.file.query_lock_range(start, end)
     }
 }

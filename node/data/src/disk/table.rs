@@ -8,6 +8,7 @@ use redb::{CursorError, Error, ReadableTable};
 use zmesh_core::disk::{Rows, Write};
 
 use super::checksums::Checked;
+use super::records::{Change, Record};
 
 pub(super) type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
@@ -41,35 +42,80 @@ impl Puts {
     }
 }
 
+/// Applies the changes of one batch. It has each key once, and erases a range before it writes into
+/// it. So the rows to insert can wait.
+struct Applier<'a, 't> {
+    table: &'a mut Table<'t>,
+    checked: &'a Checked,
+    puts: Puts,
+    growth: i64,
+}
+
+impl<'a, 't> Applier<'a, 't> {
+    fn new(table: &'a mut Table<'t>, checked: &'a Checked) -> Self {
+        Self {
+            table,
+            checked,
+            puts: Puts::default(),
+            growth: 0,
+        }
+    }
+
+    fn apply(&mut self, change: Change<'_>) -> Result<(), Error> {
+        match change {
+            Change::Put(key, value) => self.puts.add(key, value, self.checked),
+            Change::Erase(key) => {
+                let erased = self.table.remove(key)?;
+                self.growth -= erased.map_or(0, |it| size(key, it.value()));
+            }
+            Change::EraseRange(from, to) => self.table.retain_in(from..to, |key, value| {
+                self.growth -= size(key, value);
+                false
+            })?,
+        }
+        if self.puts.is_full() {
+            self.growth += insert(self.table, &std::mem::take(&mut self.puts))?;
+        }
+        Ok(())
+    }
+
+    fn put_large(&mut self, key: &[u8], value: &mut Vec<u8>) -> Result<(), Error> {
+        self.checked.seal_in_place(key, value);
+        let replaced = self.table.insert(key, &value[..])?;
+        self.growth += size(key, value) - replaced.map_or(0, |it| size(key, it.value()));
+        Ok(())
+    }
+
+    fn finish(self) -> Result<i64, Error> {
+        Ok(self.growth + insert(self.table, &self.puts)?)
+    }
+}
+
 /// Returns by how many bytes the rows have grown.
 pub(super) fn write_rows(
     table: &mut Table<'_>,
     rows: &Rows,
     checked: &Checked,
 ) -> Result<i64, Error> {
-    let mut growth = 0;
-    // A batch has each key once, and erases a range before it writes into it.
-    let mut puts = Puts::default();
-    rows.write(|write| {
-        match write {
-            Write::Put(key, value) if value.len() >= SORTED_BYTES => {
-                checked.seal_in_place(key, value);
-                let replaced = table.insert(key, &value[..])?;
-                growth += size(key, value) - replaced.map_or(0, |it| size(key, it.value()));
-            }
-            Write::Put(key, value) => puts.add(key, value, checked),
-            Write::Erase(key) => growth -= table.remove(key)?.map_or(0, |it| size(key, it.value())),
-            Write::EraseRange(from, to) => table.retain_in(from..to, |key, value| {
-                growth -= size(key, value);
-                false
-            })?,
-        }
-        if puts.is_full() {
-            growth += insert(table, &std::mem::take(&mut puts))?;
-        }
-        Ok::<(), Error>(())
+    let mut applier = Applier::new(table, checked);
+    rows.write(|write| match write {
+        Write::Put(key, value) if value.len() >= SORTED_BYTES => applier.put_large(key, value),
+        Write::Put(key, value) => applier.apply(Change::Put(key, value)),
+        Write::Erase(key) => applier.apply(Change::Erase(key)),
+        Write::EraseRange(from, to) => applier.apply(Change::EraseRange(from, to)),
     })?;
-    Ok(growth + insert(table, &puts)?)
+    applier.finish()
+}
+
+/// The same for records of the write-ahead log.
+pub(super) fn write_records(table: &mut Table<'_>, records: &[Record]) -> Result<i64, Error> {
+    let mut growth = 0;
+    for record in records {
+        let mut applier = Applier::new(table, &Checked::All);
+        record.changes().try_for_each(|it| applier.apply(it))?;
+        growth += applier.finish()?;
+    }
+    Ok(growth)
 }
 
 /// Gives the next rows from a key on their checksums. Returns which rows have one then.

@@ -1,8 +1,9 @@
-//! What the disk thread does between batches: it migrates the database, and shrinks it.
+//! What the disk thread does between batches: it migrates the database, shrinks it, and
+//! opens, folds and closes its write-ahead log.
 
 use std::time::{Duration, Instant};
 
-use super::file::DataFile;
+use super::file::{DataFile, FileError};
 use super::folder::Folder;
 
 /// A step of the migration needs less free space than this, unless it meets a larger row.
@@ -18,6 +19,19 @@ const SHRINK_AFTER: Duration = Duration::from_secs(10);
 const MAX_MOVED_BYTES: u64 = 12 << 20;
 const MAX_MOVED_FOR_SPACE_BYTES: u64 = 128 << 20;
 
+/// The write-ahead log holds 34 MiB, and delays the erasures that make room. So it begins only with
+/// the first amount of free space, and ends below the second.
+const WAL_FROM_BYTES: u64 = 256 << 20;
+const WAL_UNTIL_BYTES: u64 = 64 << 20;
+
+/// A log that does not fill is folded after the first time, because its erasures may let the
+/// database shrink. If that is large enough to shrink, a pause of the second time suffices.
+const FOLD_AFTER: Duration = Duration::from_secs(60);
+const FOLD_AFTER_PAUSE: Duration = Duration::from_secs(10);
+
+/// How often the state of the log is reconsidered.
+const TEND_EVERY: Duration = Duration::from_secs(1);
+
 /// The pause after an error, and after the file has shrunk.
 const PAUSE: Duration = Duration::from_secs(60);
 
@@ -26,6 +40,8 @@ pub(super) struct Upkeep {
     /// When the file was last seen with a fitting size.
     fitted_at: Instant,
     paused_until: Instant,
+    /// When the log is due. A node that has not written a batch yet leaves it alone.
+    wal_at: Option<Instant>,
 }
 
 impl Upkeep {
@@ -34,12 +50,24 @@ impl Upkeep {
         Self {
             fitted_at: now,
             paused_until: now,
+            wal_at: None,
         }
+    }
+
+    pub(super) fn note_batch(&mut self) {
+        self.wal_at.get_or_insert_with(Instant::now);
     }
 
     /// Takes the next step, if one is due. Returns whether it has.
     pub(super) fn step(&mut self, folder: &mut Folder) -> bool {
         let now = Instant::now();
+        if self.wal_at.is_some_and(|it| it <= now) {
+            self.wal_at = Some(now + TEND_EVERY);
+            if let Err(error) = tend_wal(folder) {
+                self.wal_at = Some(now + PAUSE);
+                tracing::warn!(%error, "cannot open or fold the write-ahead log: trying again later");
+            }
+        }
         if !should_shrink(folder.row_bytes(), folder.file_bytes(), || {
             folder.free_bytes()
         }) {
@@ -66,6 +94,23 @@ impl Upkeep {
         }
         true
     }
+}
+
+fn tend_wal(folder: &mut Folder) -> Result<(), FileError> {
+    let free = folder.free_bytes().unwrap_or(u64::MAX);
+    if !folder.has_wal() {
+        if free >= WAL_FROM_BYTES && folder.is_migrated() {
+            folder.open_wal()?;
+        }
+    } else if free < WAL_UNTIL_BYTES || !folder.appends_to_wal() {
+        folder.close_wal()?;
+    } else if let Some((first, last)) = folder.unfolded_times() {
+        let may_shrink = folder.file_bytes() > SLACK_BYTES;
+        if first.elapsed() >= FOLD_AFTER || may_shrink && last.elapsed() >= FOLD_AFTER_PAUSE {
+            folder.fold()?;
+        }
+    }
+    Ok(())
 }
 
 fn should_shrink(rows: u64, file: u64, free: impl FnOnce() -> Option<u64>) -> bool {

@@ -38,8 +38,10 @@ const COMPARED_FOR: Duration = Duration::from_secs(60);
 /// A larger batch counts with its time for this many bytes. A busy disk is not a slow one.
 const COMPARED_BYTES: f64 = (1 << 20) as f64;
 
-/// How long a stopping node waits until the database is closed. An open one is recovered later.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a stopping node waits until the database is closed. An open one is recovered later. It
+/// waits less if a batch is still being written, because the disk has probably failed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+const FAILED_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 type Job = (Batch, oneshot::Sender<Written>);
 
@@ -173,7 +175,11 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         self.jobs = None;
-        let _ = self.ended.recv_timeout(CLOSE_TIMEOUT);
+        let timeout = match lock(&self.status).writing_since {
+            Some(_) => FAILED_CLOSE_TIMEOUT,
+            None => CLOSE_TIMEOUT,
+        };
+        let _ = self.ended.recv_timeout(timeout);
     }
 }
 
@@ -215,6 +221,9 @@ impl DiskThread {
         }
         self.members.update();
         self.verify();
+        if let Err(error) = self.folder.close_wal() {
+            tracing::warn!(%error, "cannot fold the write-ahead log: the next start does that");
+        }
     }
 
     fn next_job(&mut self, timeout: Duration) -> Result<Job, RecvTimeoutError> {
@@ -329,6 +338,7 @@ impl DiskThread {
 
     fn note_success(&mut self, start: Instant) {
         self.refused_at = None;
+        self.upkeep.note_batch();
         self.metrics.observe(&DISK_SYNC, start.elapsed());
         self.folder.progress().set_failed(false);
         let size = self.folder.progress().take_written() as f64 / COMPARED_BYTES;

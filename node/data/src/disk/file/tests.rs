@@ -145,3 +145,30 @@ fn a_large_row_is_stored_and_counted_like_small_ones() {
     let format_row = FORMAT_KEY.len() + Checked::All.to_value().len();
     assert_eq!(growth, [loaded.bytes as i64 - format_row as i64, 0]);
 }
+
+#[test]
+fn a_fold_applies_erasures_in_their_order_and_each_record_once() {
+    let change = |kind: u8, first: &[u8], second: &[u8]| {
+        let [a, b] = [first, second].map(|it| (it.len() as u32).to_be_bytes());
+        [&[kind][..], &a, first, &b, second].concat()
+    };
+    let records = [
+        Record::of(1, &tasks(0..6)),
+        Record::decode(2, &change(2, &key(0), &[])),
+        Record::decode(3, &change(3, &key(2), &key(5))),
+        Record::of(4, &tasks([3])),
+    ];
+    let records = records.map(Option::unwrap);
+    let stamp = |commits| Stamp {
+        commits,
+        ..Stamp::default()
+    };
+    let path = NamedTempFile::new().unwrap().into_temp_path();
+    let mut file = DataFile::create_with(&path, Checked::All, &Progress::default()).unwrap();
+    file.commit(&Rows::default(), Some(&stamp(0))).unwrap();
+
+    file.fold(&records, Some(&tasks([0])), &stamp(5), None)
+        .unwrap();
+    file.fold(&records, None, &stamp(5), None).unwrap();
+    assert!(file.rows(Limits::NONE).unwrap().rows == tasks([0, 1, 3, 5]));
+}

@@ -12,6 +12,14 @@ impl Folder {
         &mut self,
         change: impl FnOnce(&mut DataFile) -> Result<T, FileError>,
     ) -> Result<T, FileError> {
+        let changed = self.change_file(change);
+        changed.inspect_err(|_| self.unfolded.stop_appending())
+    }
+
+    fn change_file<T>(
+        &mut self,
+        change: impl FnOnce(&mut DataFile) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
         let changed = self.take_file().and_then(|file| {
             let mut file = file.upgraded();
             let result = change(&mut file)?;
@@ -32,14 +40,15 @@ impl Folder {
         self.put_back()?;
         if was_open || self.is_damaged {
             let file = self.take_file();
+            let file = file.inspect_err(|_| self.unfolded.stop_appending());
             self.file = Some(self.note_damage(file)?);
         }
-        Ok(())
+        self.verify_wal()
     }
 
     /// Whether the next start would not find what was synced.
     pub(in crate::disk) fn is_lost(&self) -> bool {
-        self.is_damaged || matches!(self.is_in_place(), Ok(false))
+        self.is_damaged || self.unfolded.is_lost() || matches!(self.is_in_place(), Ok(false))
     }
 
     /// After an error, it verifies all pages. So a false alarm costs only time.
@@ -54,7 +63,7 @@ impl Folder {
         let found = file
             .stamp()?
             .filter(|it| (&it.cluster, &it.name) == (&own.cluster, &own.name));
-        if found.is_none_or(|it| it.commits < own.commits) {
+        if found.is_none_or(|it| it.commits < self.folded_commits) {
             return Err(FileError::Damaged("it lacks its last commits".into()));
         }
         self.is_damaged = false;

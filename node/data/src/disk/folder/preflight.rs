@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
+use super::refusals::{check_commits, check_stamp, damaged, unusable, with_bad_sectors};
 use super::{CLUSTER, DATA, Folder, FolderError, LOCK, NAME, REPLICATED, name_in, witnessed};
 use crate::disk::file::{DataFile, FileError, Stamp};
 use crate::disk::memory::Limits;
@@ -31,13 +31,16 @@ impl Folder {
         if file.is_none() {
             return Ok(());
         }
-        let commits = lock.as_ref().map_or(0, witnessed);
+        let commits = lock.as_ref().and_then(witnessed);
         let read = || DataFile::inspect(&data, Limits::of_process(memory).to_check_in(path));
         let found = (!may_be_in_use(&data)).then(|| read().map_err(with_bad_sectors));
         // A node may have started meanwhile.
         match found.filter(|_| !may_be_in_use(&data)) {
-            None => check_stamp(path, &own, Some(noted(path, &own)), 0, is_replicated).map(drop),
-            Some(Ok(found)) => check_stamp(path, &own, found, commits, is_replicated).map(drop),
+            None => check_stamp(path, &own, Some(&noted(path, &own))),
+            Some(Ok(loaded)) => {
+                check_stamp(path, &own, loaded.stamp.as_ref())?;
+                check_commits(path, &loaded, commits, is_replicated).map(drop)
+            }
             Some(Err(FileError::Damaged(_))) if is_replicated => Ok(()),
             Some(Err(error @ FileError::Damaged(_))) => Err(damaged(&data, &error)),
             Some(Err(error)) => Err(unusable(&data, &error)),

@@ -4,19 +4,15 @@ use std::io;
 use std::path::Path;
 
 use super::{DATA, FolderError, LOCK};
-use crate::disk::file::{FileError, Stamp};
+use crate::disk::file::{FileError, Loaded, Stamp, is_bad_sector};
+use crate::disk::wal;
 
-/// The error of a read that the device could not complete: `ERROR_CRC` or `EIO`.
-const BAD_SECTOR: i32 = if cfg!(windows) { 23 } else { 5 };
-
-/// Returns the stamp of a database if that is this node's, and has all commits or replicas.
+/// Fails unless a database is this node's.
 pub(super) fn check_stamp(
     path: &Path,
     own: &Stamp,
-    found: Option<Stamp>,
-    commits: u64,
-    is_replicated: bool,
-) -> Result<Stamp, FolderError> {
+    found: Option<&Stamp>,
+) -> Result<(), FolderError> {
     let folder = path.display();
     let Some(found) = found else {
         return Err(FolderError(format!(
@@ -32,22 +28,48 @@ pub(super) fn check_stamp(
             found.name, found.cluster
         )));
     }
-    let missing = commits.saturating_sub(found.commits);
-    if missing > 0 && !is_replicated {
+    Ok(())
+}
+
+/// Returns how many commits a node has made at least. Fails if some are neither in its files nor in
+/// replicas. `witnessed` is the number in the lock file, without which the operator accepts a loss.
+pub(super) fn check_commits(
+    path: &Path,
+    loaded: &Loaded,
+    witnessed: Option<u64>,
+    is_replicated: bool,
+) -> Result<u64, FolderError> {
+    let lock = path.join(LOCK);
+    let known = loaded.tail.highest.max(witnessed.unwrap_or(0));
+    if loaded.tail.is_absent {
+        let data = path.join(DATA);
+        return match is_replicated {
+            true => Ok(known.max(loaded.commits() + 1)),
+            false => Err(FolderError(format!(
+                "cannot read {}: {}, and remove {}. No other node has replicas",
+                data.display(),
+                FileError::LacksWal(wal::path_beside(&data)),
+                lock.display()
+            ))),
+        };
+    }
+
+    let missing = known.saturating_sub(loaded.commits());
+    if missing > 0 && !is_replicated && witnessed.is_some() {
         return Err(FolderError(format!(
-            "{DATA} in {folder} lacks its last {missing} commits: it is damaged, or an older \
-             copy, and no other node has replicas. To start without these commits, remove {}",
-            path.join(LOCK).display()
+            "{DATA} in {} lacks its last {missing} commits: it or its write-ahead log is damaged, \
+             or an older copy, and no other node has replicas. To start without these commits, \
+             remove {}",
+            path.display(),
+            lock.display()
         )));
     }
-    Ok(found)
+    Ok(known)
 }
 
 pub(super) fn with_bad_sectors(error: FileError) -> FileError {
     match error {
-        FileError::Io(error) if error.raw_os_error() == Some(BAD_SECTOR) => {
-            FileError::Damaged(error.to_string())
-        }
+        FileError::Io(error) if is_bad_sector(&error) => FileError::Damaged(error.to_string()),
         error => error,
     }
 }

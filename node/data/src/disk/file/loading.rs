@@ -1,0 +1,96 @@
+//! Reads all rows of a database, with the commits of its write-ahead log.
+
+use std::path::Path;
+
+use redb::{Database, ReadableTable};
+use zmesh_core::disk::Rows;
+
+use super::{FileError, ROWS, Stamp, checked_in, stamp_of, table_of};
+use crate::disk::checksums::{Checked, FORMAT_KEY};
+use crate::disk::memory::{Estimate, Limits};
+use crate::disk::records::Tail;
+use crate::disk::table::write_records;
+use crate::disk::wal;
+
+/// The content of a database and its write-ahead log.
+pub(in crate::disk) struct Loaded {
+    pub(in crate::disk) rows: Rows,
+    /// The bytes of the keys and values in the database alone.
+    pub(in crate::disk) bytes: u64,
+    /// That of the database alone. A backup has none.
+    pub(in crate::disk) stamp: Option<Stamp>,
+    pub(in crate::disk) tail: Tail,
+}
+
+impl Loaded {
+    /// The number of commits that `rows` has.
+    pub(in crate::disk) fn commits(&self) -> u64 {
+        let folded = self.stamp.as_ref().map_or(0, |it| it.commits);
+        folded + self.tail.records.len() as u64
+    }
+
+    /// Whether the log itself shows that `rows` lacks some of its records.
+    pub(in crate::disk) fn lacks_records(&self) -> bool {
+        self.tail.is_absent || self.tail.highest > self.commits()
+    }
+}
+
+/// Applies the log in a transaction that is never committed, so that a full disk can be read.
+pub(super) fn load_with_wal(
+    database: &Database,
+    path: &Path,
+    memory: Limits,
+) -> Result<Loaded, FileError> {
+    // The version is in the first row. Other tables may differ in later formats.
+    let checked = checked_in(&table_of(database)?)?;
+    let stamp = stamp_of(database)?;
+    let tail = match (checked, &stamp) {
+        (Checked::AllWithWal(key), Some(it)) => {
+            wal::read(&wal::path_beside(path), &key, it.commits)?
+        }
+        _ => Tail::default(),
+    };
+
+    let (rows, bytes) = if tail.records.is_empty() {
+        rows_in(&table_of(database)?, memory)?
+    } else {
+        let transaction = database.begin_write().map_err(redb::Error::from)?;
+        let mut table = transaction.open_table(ROWS).map_err(redb::Error::from)?;
+        let growth = write_records(&mut table, &tail.records)?;
+        let (rows, bytes) = rows_in(&table, memory)?;
+        (rows, bytes.saturating_add_signed(-growth))
+    };
+    Ok(Loaded {
+        rows,
+        bytes,
+        stamp,
+        tail,
+    })
+}
+
+/// The rows of a table, and the bytes of their keys and values.
+pub(super) fn rows_in(
+    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    memory: Limits,
+) -> Result<(Rows, u64), FileError> {
+    let mut memory = Estimate::new(memory);
+    let (checked, expected) = (checked_in(table)?, table.len()?);
+    let (mut rows, mut bytes, mut count) = (Rows::default(), 0, 0);
+    for row in table.iter()? {
+        let (key, value) = row?;
+        let (key, value) = (key.value(), value.value());
+        (bytes, count) = (bytes + (key.len() + value.len()) as u64, count + 1);
+        memory.add(key, value);
+        // Beyond the limit, rows are only counted.
+        if key != FORMAT_KEY && memory.check().is_ok() {
+            rows.read(key, checked.verify(key, value)?)?;
+        }
+    }
+    if count != expected {
+        return Err(FileError::Damaged(format!(
+            "it has {count} of {expected} rows"
+        )));
+    }
+    memory.check()?;
+    Ok((rows, bytes))
+}

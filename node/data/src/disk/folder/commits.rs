@@ -1,0 +1,210 @@
+//! Commits batches, to the write-ahead log if they are small, and folds that log into the database.
+//!
+//! The database names its log before the first record is written, and stops naming it only in a
+//! commit that has all records. So a database without that name is complete, and has format 2.
+
+use std::path::PathBuf;
+use std::time::Instant;
+use std::{fs, io};
+
+use zmesh_core::disk::Rows;
+
+use super::{DATA, Folder, STALE};
+use crate::disk::file::{FileError, Stamp};
+use crate::disk::records::Record;
+use crate::disk::wal::{self, Wal};
+
+/// The commits that only the write-ahead log has, and the state of that file.
+///
+/// Invariant: there is a `wal` only while the database is known to name it durably. After any
+/// error, nobody knows that, so the next commit goes to the database and ends the log.
+#[derive(Debug, Default)]
+pub(super) struct Unfolded {
+    records: Vec<Record>,
+    /// When this process wrote the first of them, and the last.
+    times: Option<(Instant, Instant)>,
+    wal: Option<Wal>,
+    /// Whether the file may exist, or the database may name it.
+    is_in_use: bool,
+    /// The file may no longer have the records.
+    is_lost: bool,
+    /// The file has records that cannot be applied, so it is set aside instead of removed.
+    is_kept: bool,
+}
+
+impl Unfolded {
+    /// Takes over the log of an earlier process. It gets no further records.
+    pub(super) fn left_over(records: Vec<Record>, is_kept: bool) -> Self {
+        Self {
+            records,
+            is_kept,
+            is_in_use: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    pub(super) fn stop_appending(&mut self) {
+        self.wal = None;
+    }
+}
+
+impl Folder {
+    /// Writes and syncs rows, all or none. After an error, repeat it.
+    pub(in crate::disk) fn commit(&mut self, rows: &Rows) -> Result<(), FileError> {
+        let number = self.stamp.commits + 1;
+        if !self.append(number, rows)? {
+            self.fold_with(Some(rows), number)?;
+        }
+        self.stamp.commits = number;
+        Ok(self.witness(number)?)
+    }
+
+    /// Returns whether the log has taken the commit.
+    fn append(&mut self, number: u64, rows: &Rows) -> Result<bool, FileError> {
+        let Some(wal) = &mut self.unfolded.wal else {
+            return Ok(false);
+        };
+        let Some(record) = Record::of(number, rows).filter(|it| wal.has_room_for(it)) else {
+            return Ok(false);
+        };
+        if let Err(error) = wal.append(&record) {
+            self.give_up_wal(&error);
+            return Ok(false);
+        }
+        self.progress.note_written(record.size());
+        // A record is worth nothing without its database.
+        self.with_file(|_| Ok(()))?;
+        self.unfolded.records.push(record);
+        let now = Instant::now();
+        self.unfolded.times.get_or_insert((now, now)).1 = now;
+        Ok(true)
+    }
+
+    /// Moves the records of the log into the database.
+    pub(in crate::disk) fn fold(&mut self) -> Result<(), FileError> {
+        self.fold_with(None, self.stamp.commits)
+    }
+
+    fn fold_with(&mut self, rows: Option<&Rows>, commits: u64) -> Result<(), FileError> {
+        let stamp = Stamp {
+            commits,
+            ..self.stamp.clone()
+        };
+        let key = self.unfolded.wal.as_ref().map(Wal::key);
+        let records = std::mem::take(&mut self.unfolded.records);
+        let folded = self.with_file(|file| file.fold(&records, rows, &stamp, key));
+        let growth = folded.inspect_err(|_| self.unfolded.records = records)?;
+
+        self.row_bytes = self.row_bytes.saturating_add_signed(growth);
+        self.folded_commits = commits;
+        self.unfolded.times = None;
+        self.unfolded.is_lost = false;
+        if let Some(wal) = &mut self.unfolded.wal {
+            wal.rewind();
+        } else if std::mem::take(&mut self.unfolded.is_in_use) {
+            // A file that stays does no harm, because the database no longer names it.
+            let _ = match std::mem::take(&mut self.unfolded.is_kept) {
+                true => self.set_wal_aside(),
+                false => fs::remove_file(self.wal_path()),
+            };
+        }
+        Ok(())
+    }
+
+    /// Sends small commits to a new log from now on. The folder must have none.
+    pub(in crate::disk) fn open_wal(&mut self) -> Result<(), FileError> {
+        let path = self.wal_path();
+        let wal = Wal::create(&path).inspect_err(|_| _ = fs::remove_file(&path))?;
+        self.unfolded.wal = Some(wal);
+        self.unfolded.is_in_use = true;
+        self.fold()
+    }
+
+    /// Folds and removes the log, also on a full disk.
+    pub(in crate::disk) fn close_wal(&mut self) -> Result<(), FileError> {
+        if !self.has_wal() {
+            return Ok(());
+        }
+        self.unfolded.stop_appending();
+        self.with_all_room(Self::fold)
+    }
+
+    /// Repeats a write that finds the disk full, with the space of the log and of the reserve.
+    pub(super) fn with_all_room<T>(
+        &mut self,
+        mut write: impl FnMut(&mut Self) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        match write(self) {
+            Err(error) if error.is_full() => {
+                // There may be no log. The write reports any other error.
+                let _ = wal::release_room(&self.wal_path());
+                self.borrow(0.0, write)
+            }
+            written => written,
+        }
+    }
+
+    pub(in crate::disk) fn has_wal(&self) -> bool {
+        self.unfolded.is_in_use
+    }
+
+    pub(in crate::disk) fn appends_to_wal(&self) -> bool {
+        self.unfolded.wal.is_some()
+    }
+
+    /// When the first and the last record since the last fold were written.
+    pub(in crate::disk) fn unfolded_times(&self) -> Option<(Instant, Instant)> {
+        self.unfolded.times
+    }
+
+    /// Saves the records in the database if another program has changed the log.
+    pub(super) fn verify_wal(&mut self) -> Result<(), FileError> {
+        if let Some(Err(error)) = self.unfolded.wal.as_ref().map(Wal::verify) {
+            self.give_up_wal(&error);
+        }
+        match self.unfolded.is_lost {
+            true => self.close_wal(),
+            false => Ok(()),
+        }
+    }
+
+    fn give_up_wal(&mut self, error: &FileError) {
+        self.unfolded.stop_appending();
+        self.unfolded.is_lost = !error.is_full();
+        tracing::warn!(
+            file = %self.wal_path().display(),
+            %error,
+            "cannot use the write-ahead log: its commits go from memory to the data file"
+        );
+    }
+
+    /// Clears away a log that the database does not name. If it has later commits, its own database
+    /// was moved away, and needs it for a restore.
+    pub(super) fn set_foreign_wal_aside(&mut self) -> io::Result<()> {
+        let path = self.wal_path();
+        match wal::highest_in(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Ok(highest) if highest <= self.stamp.commits => fs::remove_file(&path),
+            _ => self.set_wal_aside(),
+        }
+    }
+
+    fn set_wal_aside(&self) -> io::Result<()> {
+        let file = wal::path_beside(&self.unused_name(STALE));
+        fs::rename(self.wal_path(), &file)?;
+        tracing::warn!(
+            file = %file.display(),
+            "a write-ahead log that is damaged, or belongs to another data file, was set aside. \
+             Remove it, unless you still want to restore that file"
+        );
+        wal::release_room(&file)
+    }
+
+    pub(super) fn wal_path(&self) -> PathBuf {
+        wal::path_beside(&self.path.join(DATA))
+    }
+}

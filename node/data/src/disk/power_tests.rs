@@ -1,0 +1,346 @@
+//! Cuts the power at every write and sync of a short history, and makes each of them fail.
+//!
+//! A cut drops or tears what was not synced, which the end of a process does not.
+
+mod damage;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use tempfile::TempDir;
+use zmesh_core::disk::Rows;
+
+use super::folder::{Folder, FolderError};
+use super::records::PAGE_BYTES;
+
+const DATA: &str = "zmesh.redb";
+const WAL: &str = "zmesh.wal";
+const LOCK: &str = "lock";
+
+const SECTOR_BYTES: usize = 512;
+
+/// The number of batches in the history.
+const BATCHES: u64 = 26;
+
+/// After a failed step, the power is cut at this many further ones, and after some batches.
+const RECOVERY_STEPS: usize = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Step {
+    Write,
+    Sync,
+    SyncFolder,
+}
+
+type Files = BTreeMap<&'static str, Vec<u8>>;
+
+/// A moment at which the power fails.
+struct Cut {
+    /// The content that the disk is sure to have, of the files whose names it is sure to have.
+    synced: Files,
+    /// What the system has.
+    cached: Files,
+    acked: u64,
+}
+
+/// The disk under the folder that this thread writes.
+#[derive(Default)]
+struct Disk {
+    folder: PathBuf,
+    synced: Files,
+    /// The names that the last sync of the folder has saved.
+    named: Vec<&'static str>,
+    acked: u64,
+    steps: Vec<Step>,
+    /// The step that fails, and how.
+    fault: Option<(usize, io::ErrorKind)>,
+    /// Another program has filled the disk. Only the room in the log is left.
+    is_full: bool,
+    cuts: Vec<Cut>,
+}
+
+thread_local! {
+    static DISK: RefCell<Option<Disk>> = const { RefCell::new(None) };
+}
+
+/// Called before each write and sync.
+pub(super) fn take_step(path: &Path, step: Step) -> io::Result<()> {
+    DISK.with_borrow_mut(|disk| disk.as_mut().map_or(Ok(()), |it| it.take_step(path, step)))
+}
+
+impl Disk {
+    fn take_step(&mut self, path: &Path, step: Step) -> io::Result<()> {
+        let number = self.steps.len();
+        // A new file of the same name needs a sync of the folder again.
+        if path.ends_with(WAL) && fs::metadata(path).is_ok_and(|it| it.len() == 0) {
+            self.named.retain(|it| *it != WAL);
+            self.synced.remove(WAL);
+        }
+        if self.is_full && path.ends_with(DATA) && holds_room(&self.folder) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.steps.push(step);
+        match self.fault {
+            Some((at, kind)) if at == number => return Err(kind.into()),
+            Some((at, _)) if !(at..at + RECOVERY_STEPS).contains(&number) => {}
+            _ => self.cut(),
+        }
+        let name = [DATA, WAL].into_iter().find(|it| path.ends_with(it));
+        match (step, name) {
+            (Step::Sync, Some(name)) => self.synced.extend(read(&self.folder, name)),
+            (Step::SyncFolder, _) => {
+                self.named = Vec::from_iter(files_in(&self.folder).into_keys());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn cut(&mut self) {
+        let mut synced = self.synced.clone();
+        synced.retain(|name, _| self.named.contains(name));
+        self.cuts.push(Cut {
+            synced,
+            cached: files_in(&self.folder),
+            acked: self.acked,
+        });
+    }
+}
+
+fn holds_room(folder: &Path) -> bool {
+    fs::metadata(folder.join(WAL)).is_ok_and(|it| it.len() > 1 << 20)
+}
+
+fn with_disk(change: impl FnOnce(&mut Disk)) {
+    DISK.with_borrow_mut(|disk| disk.iter_mut().next().map(change));
+}
+
+/// A file without the room behind the records of a log.
+fn read(folder: &Path, name: &'static str) -> Option<(&'static str, Vec<u8>)> {
+    use std::io::Read;
+    let most = if name == WAL { 1 << 16 } else { u64::MAX };
+    let mut bytes = Vec::new();
+    let file = fs::File::open(folder.join(name)).ok()?;
+    file.take(most).read_to_end(&mut bytes).unwrap();
+    Some((name, bytes))
+}
+
+fn files_in(folder: &Path) -> Files {
+    let names = [DATA, WAL, LOCK].into_iter();
+    names.filter_map(|it| read(folder, it)).collect()
+}
+
+fn folder_with(files: &Files) -> TempDir {
+    // The model decides what is synced, and real syncs would only take time.
+    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+    for (name, bytes) in files {
+        fs::write(folder.path().join(name), bytes).unwrap();
+    }
+    folder
+}
+
+fn open(folder: &TempDir) -> Result<(Folder, Rows), FolderError> {
+    Folder::open(folder.path(), "cluster", "node", None)
+}
+
+fn put_task(rows: &mut Rows, id: u64, body: &[u8]) {
+    let key = [&[4, 0, 0, 0, 1, b'q'][..], &[0; 8], &id.to_be_bytes()].concat();
+    let length = body.len();
+    let varint = [
+        length as u8 | 0x80,
+        (length >> 7) as u8 | 0x80,
+        (length >> 14) as u8,
+    ];
+    let value = [&[0; 4][..], &varint, body, &[0]].concat();
+    rows.read(&key, &value).unwrap();
+}
+
+/// What these batches write. Each adds a task, and overwrites task 0, so their order matters. Some
+/// take several pages of the log, and one is too large for it.
+fn rows_of(numbers: RangeInclusive<u64>) -> Rows {
+    let mut rows = Rows::default();
+    put_task(&mut rows, 0, &[*numbers.end() as u8]);
+    for number in numbers {
+        let length = match number {
+            12 => 300_000,
+            _ if number % 5 == 0 => 6000,
+            _ => 200,
+        };
+        put_task(&mut rows, number, &vec![number as u8; length]);
+    }
+    rows
+}
+
+fn batch(number: u64) -> Rows {
+    rows_of(number..=number)
+}
+
+/// The rows after this many batches.
+fn state(batches: u64) -> Rows {
+    let mut rows = rows_of(1..=batches);
+    rows.put_in_order();
+    rows
+}
+
+/// Does what the disk thread does: it repeats a batch until that succeeds, and ignores errors of
+/// the upkeep.
+fn commit(folder: &mut Folder, numbers: RangeInclusive<u64>) {
+    for number in numbers {
+        if folder.commit(&batch(number)).is_err() {
+            folder.commit(&batch(number)).unwrap();
+        }
+        with_disk(|disk| {
+            disk.acked = number;
+            if disk.fault.is_none_or(|it| it.0 < disk.steps.len()) {
+                disk.cut();
+            }
+        });
+        if !folder.has_wal() {
+            let _ = folder.open_wal();
+        }
+    }
+}
+
+/// The files of a node that was killed with the batches 2 to 4 in its log.
+fn crashed() -> Files {
+    let place = folder_with(&Files::new());
+    let (mut folder, _) = open(&place).unwrap();
+    commit(&mut folder, 1..=4);
+    files_in(place.path())
+}
+
+/// A start after a crash, folds for all reasons, and an orderly stop.
+fn run_history(fault: Option<(usize, io::ErrorKind)>) -> Disk {
+    let files = crashed();
+    let place = folder_with(&files);
+    DISK.set(Some(Disk {
+        folder: place.path().into(),
+        named: Vec::from_iter(files.keys().copied()),
+        synced: files,
+        acked: 4,
+        fault,
+        ..Disk::default()
+    }));
+
+    let (mut folder, _) = open(&place).or_else(|_| open(&place)).unwrap();
+    commit(&mut folder, 5..=8);
+    let _ = folder.fold();
+    commit(&mut folder, 9..=BATCHES);
+    let _ = folder.close_wal();
+    drop(folder);
+    with_disk(Disk::cut);
+    DISK.take().unwrap()
+}
+
+impl Cut {
+    /// The files afterwards, if each unsynced sector and name reaches the disk with this chance.
+    fn outcome(&self, chance: f64, random: &mut StdRng) -> Files {
+        let mut files = Files::new();
+        for name in [DATA, WAL, LOCK] {
+            let (synced, cached) = (self.synced.get(name), self.cached.get(name));
+            let (Some(old), Some(new)) = (synced, cached) else {
+                let survivor = if random.random_bool(chance) {
+                    cached
+                } else {
+                    synced
+                };
+                files.extend(survivor.map(|it| (name, it.clone())));
+                continue;
+            };
+            let mut bytes = old.clone();
+            if random.random_bool(chance) {
+                bytes.resize(new.len(), 0);
+            }
+            for (old, new) in bytes.chunks_mut(SECTOR_BYTES).zip(new.chunks(SECTOR_BYTES)) {
+                if old != new && random.random_bool(chance) {
+                    let length = old.len().min(new.len());
+                    old[..length].copy_from_slice(&new[..length]);
+                }
+            }
+            files.insert(name, bytes);
+        }
+        files
+    }
+
+    /// Checks that a node starts with all acked batches, and with all or nothing of the next.
+    fn check(&self, chances: &[f64], seed: u64, context: &str) {
+        let mut random = StdRng::seed_from_u64(seed);
+        for chance in chances {
+            let context = format!("{context}, cut {seed}, chance {chance}");
+            let place = folder_with(&self.outcome(*chance, &mut random));
+            let (_, rows) = open(&place).unwrap_or_else(|error| panic!("{context}: {error}"));
+            let found = rows.tasks() as u64 - 1;
+            assert!(
+                (self.acked..=self.acked + 1).contains(&found),
+                "{context}: {found}"
+            );
+            assert!(rows == state(found), "{context}");
+        }
+    }
+}
+
+#[test]
+fn a_power_cut_at_any_write_or_sync_loses_nothing_acked() {
+    let disk = run_history(None);
+    assert!(disk.cuts.len() > disk.steps.len() && disk.steps.len() > 100);
+    for (seed, cut) in (0..).zip(&disk.cuts) {
+        cut.check(&[0.0, 0.5, 0.9, 1.0], seed, "no fault");
+    }
+}
+
+#[test]
+fn a_power_cut_after_any_failed_write_or_sync_loses_nothing_acked() {
+    let steps = run_history(None).steps;
+    for (at, step) in steps.iter().enumerate() {
+        let kind = [io::ErrorKind::Other, io::ErrorKind::StorageFull][at % 2];
+        let disk = run_history(Some((at, kind)));
+        let context = format!("{step:?} {at} fails");
+        let cuts = disk
+            .cuts
+            .iter()
+            .take(RECOVERY_STEPS + 3)
+            .chain(disk.cuts.last());
+        for (seed, cut) in (0..).zip(cuts) {
+            cut.check(&[[0.0, 0.5][(at + seed as usize) % 2]], seed, &context);
+        }
+    }
+}
+
+#[test]
+fn a_small_commit_is_one_write_and_one_sync() {
+    let place = folder_with(&Files::new());
+    let (mut folder, _) = open(&place).unwrap();
+    commit(&mut folder, 1..=1);
+    folder.progress().take_written();
+
+    DISK.set(Some(Disk::default()));
+    commit(&mut folder, 2..=2);
+    assert_eq!(DISK.take().unwrap().steps, [Step::Write, Step::Sync]);
+    assert_eq!(folder.progress().take_written(), PAGE_BYTES as u64);
+}
+
+#[test]
+fn a_disk_that_fills_suddenly_gets_the_room_of_the_log() {
+    let place = folder_with(&Files::new());
+    let (mut folder, _) = open(&place).unwrap();
+    commit(&mut folder, 1..=4);
+    assert!(holds_room(place.path()));
+    DISK.set(Some(Disk {
+        folder: place.path().into(),
+        is_full: true,
+        ..Disk::default()
+    }));
+
+    for number in 5..=BATCHES {
+        folder.commit_beside_reserve(&batch(number)).unwrap();
+    }
+    DISK.take();
+    assert!(!folder.has_wal());
+    drop(folder);
+    assert!(open(&place).unwrap().1 == state(BATCHES));
+}

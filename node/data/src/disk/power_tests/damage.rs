@@ -1,0 +1,137 @@
+//! Logs that are damaged, gone, overwritten or apart from their database.
+
+use zmesh_core::disk::FORMAT;
+
+use super::*;
+use crate::disk::checksums::Checked;
+use crate::disk::file::{DataFile, FileError};
+use crate::disk::memory::Limits;
+
+/// Why a node without replicas refuses these files. The check before a start must agree.
+fn refusal(files: &Files) -> String {
+    let place = folder_with(files);
+    let checked = Folder::check(place.path(), "cluster", "node", None);
+    let refused = open(&place).map(drop);
+    assert_eq!(checked, refused);
+    refused.unwrap_err().to_string()
+}
+
+fn batches_in(files: &Files) -> u64 {
+    open(&folder_with(files)).unwrap().1.tasks() as u64 - 1
+}
+
+#[test]
+fn a_damaged_record_does_not_pass_for_a_torn_one() {
+    let older_lock = [1u64, !1].map(u64::to_be_bytes).concat();
+    // The lock file reveals the last record. A later record reveals an earlier one by itself.
+    for (page, lock, missing) in [(3, None, 1), (2, Some(older_lock), 2)] {
+        let mut files = crashed();
+        files.get_mut(WAL).unwrap()[page * PAGE_BYTES + 40] ^= 1;
+        files.extend(lock.map(|it| (LOCK, it)));
+        assert!(refusal(&files).contains(&format!("lacks its last {missing} commits")));
+
+        let loaded = DataFile::load(&folder_with(&files).path().join(DATA));
+        assert!(matches!(loaded, Err(FileError::LacksWal(_))));
+
+        files.remove(LOCK);
+        assert_eq!(batches_in(&files), 4 - missing);
+    }
+}
+
+#[test]
+fn a_database_is_not_read_without_its_own_log() {
+    for other in [None, crashed().remove(WAL)] {
+        let mut files = crashed();
+        files.remove(LOCK);
+        files.remove(WAL);
+        files.extend(other.map(|it| (WAL, it)));
+        assert!(refusal(&files).contains("put an empty file there"));
+        let loaded = DataFile::load(&folder_with(&files).path().join(DATA));
+        assert!(matches!(loaded, Err(FileError::LacksWal(_))));
+
+        files.insert(WAL, Vec::new());
+        assert_eq!(batches_in(&files), 1);
+    }
+}
+
+#[test]
+fn a_node_with_replicas_notes_the_loss_of_records_until_a_batch_has_stored_it() {
+    let mut damaged = crashed();
+    damaged.get_mut(WAL).unwrap()[PAGE_BYTES + 40] ^= 1;
+    let mut foreign = crashed();
+    foreign.insert(WAL, crashed()[WAL].clone());
+    let mut expected = state(1);
+    expected.note_loss(true);
+
+    for mut files in [damaged, foreign] {
+        files.remove(LOCK);
+        files.insert("replicated", Vec::new());
+        let place = folder_with(&files);
+        for _start in 0..2 {
+            let (mut folder, rows) = open(&place).unwrap();
+            assert!(rows == expected);
+            folder.close_wal().unwrap();
+        }
+        assert_eq!(
+            fs::read(place.path().join("stale-1.wal")).unwrap().len(),
+            8 * PAGE_BYTES
+        );
+    }
+}
+
+#[test]
+fn a_log_is_set_aside_with_its_database_and_restored_with_it() {
+    let mut files = crashed();
+    let database = files.remove(DATA).unwrap();
+    files.insert("replicated", Vec::new());
+    for (damaged, name) in [(None, "stale-1.redb"), (Some(vec![1]), "damaged-1.redb")] {
+        files.extend(damaged.map(|it| (DATA, it)));
+        let place = folder_with(&files);
+        assert_eq!(open(&place).unwrap().1.tasks(), 0);
+
+        let moved = place.path().join(name);
+        fs::write(&moved, &database).unwrap();
+        assert!(DataFile::load(&moved).unwrap() == rows_of(1..=4));
+    }
+}
+
+#[test]
+fn a_running_node_loses_nothing_with_its_log() {
+    let faults: [fn(&Path, &[u8]); 3] = [
+        |path, _| fs::remove_file(path).unwrap(),
+        |path, _| fs::write(path, []).unwrap(),
+        |path, older| fs::write(path, older).unwrap(),
+    ];
+    for (fault, is_idle) in faults.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let place = folder_with(&Files::new());
+        let (mut folder, _) = open(&place).unwrap();
+        commit(&mut folder, 1..=2);
+        let older = files_in(place.path()).remove(WAL).unwrap();
+        commit(&mut folder, 3..=3);
+
+        fault(&place.path().join(WAL), &older);
+        match is_idle {
+            true => folder.verify().unwrap(),
+            false => commit(&mut folder, 4..=4),
+        }
+        assert!(!folder.is_lost());
+        assert_eq!(batches_in(&files_in(place.path())), 4 - u64::from(is_idle));
+    }
+}
+
+#[test]
+fn only_a_database_that_needs_its_log_has_the_higher_format() {
+    let names_wal = |place: &TempDir| {
+        let loaded = DataFile::inspect(&place.path().join(DATA), Limits::NONE);
+        loaded.unwrap().tail.is_absent
+    };
+    let place = folder_with(&crashed());
+    let (mut folder, _) = open(&place).unwrap();
+    folder.close_wal().unwrap();
+    drop(folder);
+    assert!(!place.path().join(WAL).exists() && !names_wal(&place));
+    assert!(DataFile::load(&place.path().join(DATA)).unwrap() == rows_of(1..=4));
+
+    let formats = [Checked::All, Checked::AllWithWal([7; 32])].map(|it| it.to_value()[0]);
+    assert_eq!(formats, [2, FORMAT as u8]);
+}

@@ -1,0 +1,210 @@
+//! The bytes of the write-ahead log: see docs/design/storage-format.md.
+
+use bytes::{Buf, BufMut};
+use zmesh_core::disk::{Rows, Write};
+
+/// Each record begins a page. So a torn write cannot damage an earlier record.
+pub const PAGE_BYTES: usize = 4096;
+
+/// A larger batch gains little from the log, and would be written twice.
+const MOST_BYTES: usize = 256 << 10;
+
+const MAGIC: &[u8] = b"zmesh write-ahead log\n";
+const HASH_BYTES: usize = 16;
+
+/// The hash, the number and the length, with which a record begins.
+const HEAD_BYTES: usize = HASH_BYTES + 8 + 4;
+
+const PUT: u8 = 1;
+const ERASE: u8 = 2;
+const ERASE_RANGE: u8 = 3;
+
+/// The random key of one log's hashes. Its database has it, too. So neither the records of another
+/// log nor bytes from a message can pass for a record.
+pub type WalKey = [u8; 32];
+
+/// One change to the table of rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change<'a> {
+    /// A key and its value, without a checksum.
+    Put(&'a [u8], &'a [u8]),
+    /// A key.
+    Erase(&'a [u8]),
+    /// The first key, and the key after the last.
+    EraseRange(&'a [u8], &'a [u8]),
+}
+
+/// The changes of one commit.
+///
+/// Invariant: `bytes` consists of exactly `count` changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    number: u64,
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+/// What a log has beyond its database.
+#[derive(Debug, Default)]
+pub struct Tail {
+    /// The commits that follow the last one of the database, without a hole.
+    pub records: Vec<Record>,
+    /// The highest number of any intact record. If it is not in `records`, one before it is
+    /// damaged: a record is written only after the previous one is synced.
+    pub highest: u64,
+    /// The database has a log, but that file is gone or another one.
+    pub is_absent: bool,
+}
+
+impl Record {
+    /// Encodes a batch, unless it is too large for the log.
+    pub fn of(number: u64, rows: &Rows) -> Option<Self> {
+        let mut bytes = Vec::new();
+        let mut count = 0;
+        let written = rows.write(|write| {
+            let (kind, key, second): (u8, &[u8], &[u8]) = match write {
+                Write::Put(key, value) => (PUT, key, value),
+                Write::Erase(key) => (ERASE, key, &[]),
+                Write::EraseRange(from, to) => (ERASE_RANGE, from, to),
+            };
+            if bytes.len() + 9 + key.len() + second.len() > MOST_BYTES {
+                return Err(());
+            }
+            bytes.put_u8(kind);
+            for part in [key, second] {
+                bytes.put_u32(part.len() as u32);
+                bytes.put_slice(part);
+            }
+            count += 1;
+            Ok(())
+        });
+        written.ok().map(|()| Self {
+            number,
+            bytes,
+            count,
+        })
+    }
+
+    /// Takes encoded changes, unless they are malformed.
+    pub fn decode(number: u64, bytes: &[u8]) -> Option<Self> {
+        let mut rest = bytes;
+        let mut count = 0;
+        while !rest.is_empty() {
+            take_change(&mut rest)?;
+            count += 1;
+        }
+        Some(Self {
+            number,
+            bytes: bytes.into(),
+            count,
+        })
+    }
+
+    /// The number of its commit.
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Its changes, in the order in which they apply.
+    pub fn changes(&self) -> impl Iterator<Item = Change<'_>> {
+        let mut rest = &self.bytes[..];
+        std::iter::from_fn(move || take_change(&mut rest))
+    }
+
+    /// Its encoded changes.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
+    /// The bytes that it takes in the log.
+    pub(super) fn size(&self) -> usize {
+        (HEAD_BYTES + self.bytes.len()).next_multiple_of(PAGE_BYTES)
+    }
+
+    /// What is written to the log with this key.
+    pub fn to_pages(&self, key: &WalKey) -> Vec<u8> {
+        let mut pages = Vec::with_capacity(self.size());
+        pages.put_bytes(0, HASH_BYTES);
+        pages.put_u64(self.number);
+        pages.put_u32(self.bytes.len() as u32);
+        pages.put_slice(&self.bytes);
+
+        let hash = hash_of(key, &pages[HASH_BYTES..]);
+        pages[..HASH_BYTES].copy_from_slice(&hash);
+        pages.resize(self.size(), 0);
+        pages
+    }
+}
+
+impl Tail {
+    /// Reads the log of a database that has this key and this many commits.
+    pub fn parse(log: &[u8], key: &WalKey, commits: u64) -> Self {
+        let mut tail = Self::default();
+        let mut next_at = PAGE_BYTES;
+        for at in (PAGE_BYTES..log.len()).step_by(PAGE_BYTES) {
+            let Some((number, changes)) = intact_record(&log[at..], key) else {
+                continue;
+            };
+            tail.highest = tail.highest.max(number);
+            let previous = tail.records.last().map_or(commits, Record::number);
+            if at == next_at
+                && previous.checked_add(1) == Some(number)
+                && let Some(record) = Record::decode(number, changes)
+            {
+                next_at += record.size();
+                tail.records.push(record);
+            }
+        }
+        // An empty file is how an operator gives up a lost log.
+        tail.is_absent = !log.is_empty() && tail.highest == 0 && key_in(log) != Some(*key);
+        tail
+    }
+}
+
+/// The page with which a log begins.
+pub fn first_page(key: &WalKey) -> Vec<u8> {
+    let mut page = [MAGIC, key].concat();
+    page.resize(PAGE_BYTES, 0);
+    page
+}
+
+/// The key that a log states itself.
+pub(super) fn key_in(log: &[u8]) -> Option<WalKey> {
+    log.strip_prefix(MAGIC)?.first_chunk().copied()
+}
+
+/// The number and the changes of the record at the start of `bytes`, if its hash is right.
+fn intact_record<'a>(bytes: &'a [u8], key: &WalKey) -> Option<(u64, &'a [u8])> {
+    let (hash, hashed) = bytes.split_first_chunk()?;
+    let mut rest = hashed;
+    let number = rest.try_get_u64().ok()?;
+    let changes = take_part(&mut rest).filter(|it| it.len() <= MOST_BYTES)?;
+    let hashed = &hashed[..hashed.len() - rest.len()];
+    (hash_of(key, hashed) == *hash).then_some((number, changes))
+}
+
+fn hash_of(key: &WalKey, bytes: &[u8]) -> [u8; HASH_BYTES] {
+    let hash = blake3::keyed_hash(key, bytes);
+    *hash.as_bytes().first_chunk().expect("it has 32 bytes")
+}
+
+fn take_change<'a>(bytes: &mut &'a [u8]) -> Option<Change<'a>> {
+    let kind = bytes.try_get_u8().ok()?;
+    let key = take_part(bytes)?;
+    let second = take_part(bytes)?;
+    match kind {
+        PUT => Some(Change::Put(key, second)),
+        ERASE if second.is_empty() => Some(Change::Erase(key)),
+        ERASE_RANGE => Some(Change::EraseRange(key, second)),
+        _ => None,
+    }
+}
+
+fn take_part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = bytes.try_get_u32().ok()?;
+    bytes.split_off(..length as usize)
+}

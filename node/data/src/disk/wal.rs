@@ -1,0 +1,175 @@
+//! The file of the write-ahead log. A small commit is one page and one sync here, and about eight
+//! pages and two syncs in the database.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use redb::StorageBackend;
+
+use super::anchor::Anchor;
+use super::device::Device;
+use super::file::{FileError, create_private, is_bad_sector, sync_parent};
+use super::records::{PAGE_BYTES, Record, Tail, WalKey, first_page, key_in};
+
+/// The part of the file with the first page and the records. The tests of power failures fill it
+/// several times, and stop at each of its writes.
+const RECORDS_BYTES: usize = PAGE_BYTES * if cfg!(test) { 8 } else { 512 };
+
+/// The most changes between two folds. This bounds the time and the space of a fold.
+const MOST_CHANGES: usize = 6144;
+
+/// The space that the file holds behind its records, for a fold on a full disk. Each change may
+/// rewrite a page of the database, and new pages may stay mostly empty.
+const ROOM_BYTES: usize = MOST_CHANGES * PAGE_BYTES + 4 * RECORDS_BYTES;
+
+/// So many bytes of a page tell it from that of any other log or commit.
+const MARK_BYTES: usize = 64;
+
+/// A log that takes records.
+///
+/// Invariant: the file has all its pages on the disk, so a sync of a record changes no metadata.
+/// After an error, it must be dropped.
+#[derive(Debug)]
+pub(super) struct Wal {
+    path: PathBuf,
+    device: Device,
+    anchor: Anchor,
+    key: WalKey,
+    /// Where the next record goes, and how many changes lie before it.
+    end: usize,
+    changes: usize,
+    last: Mark,
+}
+
+/// The beginning of what was written last. If it is gone, another program has written the file.
+#[derive(Debug)]
+struct Mark {
+    offset: usize,
+    bytes: [u8; MARK_BYTES],
+}
+
+impl Mark {
+    fn of(offset: usize, pages: &[u8]) -> Self {
+        let bytes = *pages.first_chunk().expect("a page is longer");
+        Self { offset, bytes }
+    }
+}
+
+impl Wal {
+    /// Creates an empty log with a new key, durably.
+    pub(super) fn create(path: &Path) -> Result<Self, FileError> {
+        let file = create_private(path)?;
+        let device = Device::open(path)?;
+        let key = rand::random();
+        let first = first_page(&key);
+        device.write(0, &first)?;
+        // A longer write would give the cache larger units, each of which gets dirty as a whole.
+        for offset in (PAGE_BYTES..RECORDS_BYTES).step_by(PAGE_BYTES) {
+            device.write(offset as u64, &[0; PAGE_BYTES])?;
+        }
+        match fs4::FileExt::allocate(&file, (RECORDS_BYTES + ROOM_BYTES) as u64) {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {}
+            allocated => allocated?,
+        }
+        device.sync_data()?;
+        sync_parent(path)?;
+
+        Ok(Self {
+            path: path.into(),
+            device,
+            anchor: Anchor::open(path)?,
+            key,
+            end: PAGE_BYTES,
+            changes: 0,
+            last: Mark::of(0, &first),
+        })
+    }
+
+    pub(super) fn key(&self) -> WalKey {
+        self.key
+    }
+
+    pub(super) fn has_room_for(&self, record: &Record) -> bool {
+        self.end + record.size() <= RECORDS_BYTES && self.changes + record.count() <= MOST_CHANGES
+    }
+
+    /// Writes and syncs a record that it has room for.
+    pub(super) fn append(&mut self, record: &Record) -> Result<(), FileError> {
+        let pages = record.to_pages(&self.key);
+        self.device.write(self.end as u64, &pages)?;
+        self.device.sync_data()?;
+        self.verify()?;
+
+        self.last = Mark::of(self.end, &pages);
+        self.end += pages.len();
+        self.changes += record.count();
+        Ok(())
+    }
+
+    /// Begins again at the first page, because the database has synced all records.
+    pub(super) fn rewind(&mut self) {
+        self.end = PAGE_BYTES;
+        self.changes = 0;
+        self.last = Mark::of(0, &first_page(&self.key));
+    }
+
+    /// Fails if another program has removed, overwritten or truncated it.
+    pub(super) fn verify(&self) -> Result<(), FileError> {
+        let mut found = [0; MARK_BYTES];
+        self.device.read(self.last.offset as u64, &mut found)?;
+        if found != self.last.bytes || !self.anchor.is_at(&self.path)? {
+            return Err(io::Error::other("it was removed or overwritten").into());
+        }
+        Ok(())
+    }
+}
+
+/// The log that belongs to a database, such as `zmesh.wal` for `zmesh.redb`.
+pub(super) fn path_beside(database: &Path) -> PathBuf {
+    database.with_extension("wal")
+}
+
+/// Reads the log of a database that has this key and this many commits.
+pub(super) fn read(path: &Path, key: &WalKey, commits: u64) -> io::Result<Tail> {
+    match read_records(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Tail {
+            is_absent: true,
+            ..Tail::default()
+        }),
+        log => Ok(Tail::parse(&log?, key, commits)),
+    }
+}
+
+/// The number of the last commit in a log, whatever its database is.
+pub(super) fn highest_in(path: &Path) -> io::Result<u64> {
+    let log = read_records(path)?;
+    Ok(key_in(&log).map_or(0, |key| Tail::parse(&log, &key, 0).highest))
+}
+
+/// Returns the space behind the records to the file system.
+pub(super) fn release_room(path: &Path) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    if file.metadata()?.len() > RECORDS_BYTES as u64 {
+        file.set_len(RECORDS_BYTES as u64)?;
+        // A journaling file system reuses the space only after this.
+        file.sync_all()?;
+    }
+    Ok(())
+}
+
+/// A page with a bad sector reads as zeros. It may have no record that counts, and says nothing
+/// about the database.
+fn read_records(path: &Path) -> io::Result<Vec<u8>> {
+    let mut file = File::open(path)?;
+    let length = file.metadata()?.len().min(RECORDS_BYTES as u64);
+    let mut log = vec![0; length as usize];
+    for (offset, page) in (0..).step_by(PAGE_BYTES).zip(log.chunks_mut(PAGE_BYTES)) {
+        file.seek(SeekFrom::Start(offset))?;
+        match file.read_exact(page) {
+            Err(error) if is_bad_sector(&error) => page.fill(0),
+            read => read?,
+        }
+    }
+    Ok(log)
+}
