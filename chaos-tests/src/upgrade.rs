@@ -316,6 +316,7 @@ impl<'a> Site<'a> {
         self.start_all(&self.plan.to);
         let mut state = State::start(&self.network, &self.nodes[0]);
         state.flow();
+        state.check("before the crash", &self.all());
         state.note_fault(Effect::Outage);
         self.nodes.iter_mut().for_each(Node::kill);
         for node in &mut self.nodes {
@@ -328,6 +329,7 @@ impl<'a> Site<'a> {
         self.start_all(&self.plan.to);
         state.move_to(&self.nodes[0]);
         state.flow();
+        state.check("before going back", &self.all());
         state.note_fault(Effect::Outage);
         self.nodes.iter().for_each(|it| it.signal("TERM"));
         for node in &mut self.nodes {
