@@ -183,6 +183,7 @@ fn has_bodies(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
         let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
         last.stamp >= last_stamp(theirs)
             && (is_full || last.origin == STAND_IN)
+            && !ends_older_backup(last, last_stamp(theirs))
             && pairs.all(|(own, wanted)| *own.message == *wanted)
     })
 }

@@ -283,13 +283,18 @@ fn a_deletion_in_a_backup_erases_nothing_and_shows_as_a_gap() {
 
 #[test]
 fn the_newest_of_three_backups_wins_although_the_oldest_has_its_value() {
-    let mut values = keeping(1);
-    for (second, body) in [(1, "on"), (3, "on"), (2, "off")] {
-        let mut backup = keeping(1);
-        history(&mut backup, second, &[body]);
-        restore(&mut values, &export(&backup), false);
+    for again in [false, true] {
+        let mut values = keeping(1);
+        if again {
+            history(&mut values, 50, &[""]);
+        }
+        for (second, body) in [(1, "on"), (3, "on"), (2, "off")] {
+            let mut backup = keeping(1);
+            history(&mut backup, second, &[body]);
+            restore(&mut values, &export(&backup), again);
+        }
+        assert_eq!(read(&mut values), ["on"]);
     }
-    assert_eq!(read(&mut values), ["on"]);
 }
 
 #[test]
