@@ -187,10 +187,9 @@ impl DataFile {
         drop((table, database));
 
         let loaded = Self::inspect(path, Limits::NONE)?;
-        let log = wal::path_beside(path);
-        let is_given_up = log.metadata().is_ok_and(|it| it.len() == 0);
+        let is_given_up = loaded.tail.is_given_up;
         if loaded.lacks_records() || !is_given_up && witnessed_for(path) > Some(loaded.commits()) {
-            return Err(FileError::LacksWal(log));
+            return Err(FileError::LacksWal(wal::path_beside(path)));
         }
         Ok(loaded.rows)
     }
@@ -354,7 +353,7 @@ fn builder() -> Builder {
 fn open_to_read(path: &Path) -> Result<Box<dyn ReadableDatabase>, redb::Error> {
     Ok(match builder().open_read_only(path) {
         // Only a writer can recover the file of a node that has crashed.
-        Err(redb::DatabaseError::RepairAborted) => Box::new(builder().open(path)?),
+        Err(redb::DatabaseError::RepairAborted) => Box::new(open_unchanged(path)?),
         opened => Box::new(opened?),
     })
 }

@@ -150,7 +150,8 @@ impl Folder {
             tracing::error!(
                 folder = %self.path.display(),
                 missing = commits - self.stamp.commits,
-                "the data file lacks its last commits: replicas take their place. Check the disk"
+                "the data file lacks its last commits: replicas take their place, if other nodes \
+                 have any. Check the disk"
             );
             // The log may be the only evidence, and can go before a batch has stored the loss.
             self.with_reserve(|it| Ok(it.witness(commits)?))?;

@@ -54,6 +54,8 @@ pub struct Tail {
     pub highest: u64,
     /// The database has a log, but that file is gone or another one.
     pub is_absent: bool,
+    /// The file is empty. That is how an operator gives up a lost log.
+    pub is_given_up: bool,
 }
 
 impl Record {
@@ -159,7 +161,7 @@ impl Tail {
                 tail.records.push(record);
             }
         }
-        // An empty file is how an operator gives up a lost log.
+        tail.is_given_up = log.is_empty();
         tail.is_absent = !log.is_empty() && tail.highest == 0 && key_in(log) != Some(*key);
         tail
     }

@@ -137,7 +137,11 @@ pub(super) fn read(path: &Path, key: &WalKey, commits: u64) -> io::Result<Tail> 
             is_absent: true,
             ..Tail::default()
         }),
-        log => Ok(Tail::parse(&log?, key, commits)),
+        Err(error) => Err(io::Error::new(
+            error.kind(),
+            format!("{}: {error}", path.display()),
+        )),
+        Ok(log) => Ok(Tail::parse(&log, key, commits)),
     }
 }
 

@@ -199,7 +199,8 @@ impl Folder {
         tracing::warn!(
             file = %file.display(),
             "a write-ahead log that is damaged, or belongs to another data file, was set aside. \
-             Remove it, unless you still want to restore that file"
+             If you still have that data file, put it beside the log as a .redb of the same name, \
+             and pass it to `zmesh restore`. Otherwise, remove the log"
         );
         wal::release_room(&file)
     }

@@ -31,8 +31,10 @@ pub(super) fn check_stamp(
     Ok(())
 }
 
-/// Returns how many commits a node has made at least. Fails if some are neither in its files nor in
-/// replicas. `witnessed` is the number in the lock file, without which the operator accepts a loss.
+/// Returns how many commits a node has made at least. Fails if its log is gone, or if some commits
+/// are neither in its files nor in replicas.
+///
+/// `witnessed` is the number in the lock file, without which the operator accepts a loss.
 pub(super) fn check_commits(
     path: &Path,
     loaded: &Loaded,
@@ -40,20 +42,28 @@ pub(super) fn check_commits(
     is_replicated: bool,
 ) -> Result<u64, FolderError> {
     let lock = path.join(LOCK);
-    let known = loaded.tail.highest.max(witnessed.unwrap_or(0));
+    // Someone has probably moved the folder without it. The replicas may have lost theirs, too.
     if loaded.tail.is_absent {
         let data = path.join(DATA);
-        return match is_replicated {
-            true => Ok(known.max(loaded.commits() + 1)),
-            false => Err(FolderError(format!(
-                "cannot read {}: {}, and remove {}. No other node has replicas",
-                data.display(),
-                FileError::LacksWal(wal::path_beside(&data)),
+        let error = FileError::LacksWal(wal::path_beside(&data));
+        let further = match is_replicated {
+            true => ". Replicas then take their place".into(),
+            false => format!(
+                ", and remove {}. No other node has replicas",
                 lock.display()
-            ))),
+            ),
         };
+        return Err(FolderError(format!(
+            "cannot read {}: {error}{further}",
+            data.display()
+        )));
     }
 
+    let in_log = match loaded.tail.is_given_up {
+        true => loaded.commits() + 1,
+        false => loaded.tail.highest,
+    };
+    let known = in_log.max(witnessed.unwrap_or(0));
     let missing = known.saturating_sub(loaded.commits());
     if missing > 0 && !is_replicated && witnessed.is_some() {
         return Err(FolderError(format!(

@@ -45,7 +45,10 @@ fn a_database_is_not_read_without_its_own_log() {
         files.remove(LOCK);
         files.remove(WAL);
         files.extend(other.map(|it| (WAL, it)));
-        assert!(refusal(&files).contains("put an empty file there"));
+        assert!(refusal(&files).contains("put an empty file there, and remove"));
+        let mut replicated = files.clone();
+        replicated.insert("replicated", Vec::new());
+        assert!(refusal(&replicated).contains("put an empty file there. Replicas"));
         let loaded = DataFile::load(&folder_with(&files).path().join(DATA));
         assert!(matches!(loaded, Err(FileError::LacksWal(_))));
 
@@ -58,12 +61,12 @@ fn a_database_is_not_read_without_its_own_log() {
 fn a_node_with_replicas_notes_the_loss_of_records_until_a_batch_has_stored_it() {
     let mut damaged = crashed();
     damaged.get_mut(WAL).unwrap()[PAGE_BYTES + 40] ^= 1;
-    let mut foreign = crashed();
-    foreign.insert(WAL, crashed()[WAL].clone());
+    let mut given_up = crashed();
+    given_up.insert(WAL, Vec::new());
     let mut expected = state(1);
     expected.note_loss(true);
 
-    for mut files in [damaged, foreign] {
+    for mut files in [damaged, given_up] {
         files.remove(LOCK);
         files.insert("replicated", Vec::new());
         let place = folder_with(&files);
@@ -72,10 +75,8 @@ fn a_node_with_replicas_notes_the_loss_of_records_until_a_batch_has_stored_it() 
             assert!(rows == expected);
             folder.close_wal().unwrap();
         }
-        assert_eq!(
-            fs::read(place.path().join("stale-1.wal")).unwrap().len(),
-            8 * PAGE_BYTES
-        );
+        let is_kept = place.path().join("stale-1.wal").exists();
+        assert_eq!(is_kept, !files[WAL].is_empty());
     }
 }
 
