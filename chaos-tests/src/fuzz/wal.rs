@@ -1,4 +1,4 @@
-//! The write-ahead log of a data folder. Only intact records in the order of their commits are read.
+//! The write-ahead log of a data folder. Only intact records are read, and in their order.
 
 use zmesh_core::disk::Rows;
 use zmesh_node::disk::DataFile;

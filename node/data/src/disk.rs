@@ -13,13 +13,14 @@ mod members;
 mod memory;
 mod overlay;
 mod paced;
-#[cfg(all(test, target_os = "linux"))]
-mod power_tests;
 mod progress;
 #[doc(hidden)]
 pub mod records;
 mod reserve;
 mod table;
+#[cfg(target_os = "linux")]
+#[cfg(test)]
+mod tests;
 mod upkeep;
 mod wal;
 mod writer;

@@ -82,8 +82,8 @@ impl Started {
         Ok(self.mesh(Layout::THREE_NODES, folder)?[0])
     }
 
-    /// Starts three NATS servers with JetStream that sync before each ack, unless NATS is missing or
-    /// older than 2.10. Returns the first one.
+    /// Starts three NATS servers with JetStream that sync before each ack, unless NATS is missing
+    /// or older than 2.10. Returns the first one.
     pub(super) fn synced_jetstream(&mut self, folder: &Path) -> Result<Option<SocketAddr>> {
         let settings = folder.join("synced.conf");
         std::fs::write(&settings, "jetstream { sync_interval: always }\n")?;

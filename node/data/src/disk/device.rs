@@ -9,7 +9,7 @@ use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 
 #[cfg(all(test, target_os = "linux"))]
-use super::power_tests::{Step, take_step};
+use super::tests::{Step, take_step};
 
 /// An existing file, open for reading and writing.
 #[derive(Debug)]

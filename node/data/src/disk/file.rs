@@ -398,7 +398,7 @@ fn checked_in(
 /// Makes the name of a file survive a power failure. Windows cannot open folders, and needs none.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     #[cfg(all(test, target_os = "linux"))]
-    super::power_tests::take_step(path, super::power_tests::Step::SyncFolder)?;
+    super::tests::take_step(path, super::tests::Step::SyncFolder)?;
     match std::path::absolute(path)?.parent() {
         Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),
         _ => Ok(()),

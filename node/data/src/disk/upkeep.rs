@@ -65,7 +65,7 @@ impl Upkeep {
             self.wal_at = Some(now + TEND_EVERY);
             if let Err(error) = tend_wal(folder) {
                 self.wal_at = Some(now + PAUSE);
-                tracing::warn!(%error, "cannot open or fold the write-ahead log: trying again later");
+                tracing::warn!(%error, "cannot update the write-ahead log: trying again later");
             }
         }
         if !should_shrink(folder.row_bytes(), folder.file_bytes(), || {

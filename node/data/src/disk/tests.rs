@@ -2,6 +2,7 @@
 //!
 //! A cut drops or tears what was not synced, which the end of a process does not.
 
+#[cfg(test)]
 mod damage;
 
 use std::cell::RefCell;
