@@ -44,7 +44,7 @@ pub struct Record {
     count: usize,
 }
 
-/// What a log has beyond its database.
+/// The records of a log that are not yet folded into its database.
 #[derive(Debug, Default)]
 pub struct Tail {
     /// The commits that follow the last one of the database, without a hole.
