@@ -93,24 +93,35 @@ impl Store {
     }
 
     /// Restores erased messages under new ids. They go before any newer messages of the topic, and
-    /// replace those that were brought back from an older backup.
+    /// after those that only an older backup has brought back.
     fn add_again(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
         let last = last_stamp(&theirs);
+        let keep = keep_of(&mut self.rules, &theirs.name);
+        let own = Vec::from_iter(self.readable(&theirs.name, now).entries().cloned());
+        let is_replaced = |it: &Entry| it.is_deletion() || ends_older_backup(it, last);
+        let (replaced, newer) =
+            own.split_at(own.iter().rposition(is_replaced).map_or(0, |at| at + 1));
+
+        let older = only_in_older_backup(replaced, &theirs);
+        let room = keep.saturating_sub(theirs.entries.len());
+        let older = &older[older.len().saturating_sub(room)..];
+        (theirs.entries).splice(..0, older.iter().map(StoredEntry::from));
+
         // Without a deletion before them, a merge could bring the messages back under their old
         // ids, too, and they would appear twice.
         let mut deletion = theirs.entries[0].clone();
         deletion.message = topic::deletion_of(&deletion.message).into();
         theirs.entries.insert(0, deletion);
 
-        let own = Vec::from_iter(self.readable(&theirs.name, now).entries().cloned());
-        let is_replaced = |it: &Entry| it.is_deletion() || ends_older_backup(it, last);
-        let (replaced, newer) =
-            own.split_at(own.iter().rposition(is_replaced).map_or(0, |at| at + 1));
         let Some(next) = newer.first() else {
             let first = self.next_stamp(PartitionId::of_topic(&theirs.name), now);
-            restamp(&mut theirs, first);
+            // Every second stamp stays free, so that it can mark a hole.
+            restamp(&mut theirs, first, 2);
             theirs.silent_ms = 0;
-            theirs.forgotten = Stamp::ZERO;
+            theirs.forgotten = match older.len() {
+                0 => Stamp::ZERO,
+                count => hole_after(theirs.entries[count].stamp),
+            };
             return self.merge_topic(theirs, now);
         };
         let forgotten = self.topic(&theirs.name).map(|it| it.forgotten);
@@ -118,7 +129,7 @@ impl Store {
             Some(it) => it.stamp > last,
             None => next.stamp > last && forgotten >= Some(last),
         };
-        if !is_erased || newer.len() >= keep_of(&mut self.rules, &theirs.name) {
+        if !is_erased || newer.len() >= keep {
             return false;
         }
 
@@ -132,7 +143,7 @@ impl Store {
             return false;
         }
 
-        restamp(&mut theirs, first);
+        restamp(&mut theirs, first, 1);
         theirs.forgotten = hole_after(last_stamp(&theirs));
         if let Some(deletion) = in_the_way {
             // Of two entries with one id, the lower stamp counts. So this moves the deletion.
@@ -192,10 +203,31 @@ fn last_stamp(topic: &TopicEntries) -> Stamp {
     topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp)
 }
 
-/// Gives a topic's entries new ids, and the stamps from `first` on.
-fn restamp(topic: &mut TopicEntries, first: Stamp) {
+/// The messages that `again` has restored from an older backup, and that `theirs` lacks. The
+/// entries `restored` end with a deletion, or with the last message of that backup.
+fn only_in_older_backup<'a>(restored: &'a [Entry], theirs: &TopicEntries) -> &'a [Entry] {
+    let start = restored.iter().rposition(Entry::is_deletion);
+    let older = &restored[start.map_or(0, |at| at + 1)..];
+    let Some(age) = older.last().map(age_of) else {
+        return older;
+    };
+
+    // Their ids are gone, so the two backups overlap where the time and the bodies agree.
+    let ends_overlap = |count: &usize| {
+        let saved = &theirs.entries[..*count];
+        let mut pairs = older.iter().rev().zip(saved.iter().rev());
+        saved[count - 1].stamp.get() >> UNIQUE_BITS == age
+            && pairs.all(|(own, saved)| *own.message == *saved.message)
+    };
+    let overlap = (1..=theirs.entries.len()).rfind(ends_overlap);
+    &older[..older.len().saturating_sub(overlap.unwrap_or(0))]
+}
+
+/// Gives a topic's entries new ids, and stamps from `first` on that are `step` apart.
+fn restamp(topic: &mut TopicEntries, first: Stamp, step: usize) {
     let saved = last_stamp(topic);
-    for (stamp, entry) in (first.get()..u64::MAX).zip(&mut topic.entries) {
+    let stamps = (first.get()..u64::MAX).step_by(step);
+    for (stamp, entry) in stamps.zip(&mut topic.entries) {
         (entry.origin, entry.number) = stand_in(stamp);
         entry.stamp = Stamp::new(stamp);
     }
@@ -213,9 +245,14 @@ fn last_id(stamp: Stamp, age: u64) -> Id {
     (origin, MessageSeq::new(age << UNIQUE_BITS | unique))
 }
 
+/// The age in an entry's id, if that is a [`last_id`].
+fn age_of(entry: &Entry) -> u64 {
+    entry.number.get() >> UNIQUE_BITS
+}
+
 /// Whether `again` has restored this entry as the last one of a history that ends before `last`.
 fn ends_older_backup(entry: &Entry, last: Stamp) -> bool {
-    let age = entry.number.get() >> UNIQUE_BITS;
+    let age = age_of(entry);
     // The other restored messages have such ids, which tell no age.
     let is_plain = entry.id() == stand_in(entry.stamp.get());
     !is_plain && entry.id() == last_id(entry.stamp, age) && age < last.get() >> UNIQUE_BITS

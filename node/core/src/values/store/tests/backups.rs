@@ -253,6 +253,43 @@ fn again_replaces_what_it_has_brought_back_from_an_older_backup() {
 }
 
 #[test]
+fn again_keeps_the_messages_that_only_an_older_backup_has() {
+    // The newer backup overlaps the older one, follows it, or only repeats its last body.
+    let cases: [(u64, &[&str], &[&str]); 3] = [
+        (2, &["b", "ok", "c"], &["a", "b", "ok", "c"]),
+        (9, &["c"], &["a", "b", "ok", "c"]),
+        (9, &["ok", "c"], &["a", "b", "ok", "ok", "c"]),
+    ];
+    for (second, bodies, all) in cases {
+        let mut newer = keeping(10);
+        history(&mut newer, second, bodies);
+        let backups = [backup_of(&["a", "b", "ok"]), export(&newer)];
+
+        // A new message may come before the first restore, between the two, or not at all.
+        for new_before in 0..=2 {
+            let mut values = keeping(10);
+            history(&mut values, 50, &[""]);
+            let mut copies = vec![export(&values)];
+            for (turn, backup) in backups.iter().enumerate() {
+                if turn == new_before {
+                    write(&mut values, (2, 1), TOPICS[0], "new", 90_000);
+                }
+                assert_eq!(restore(&mut values, backup, true), [1, 0, 0]);
+                copies.push(export(&values));
+            }
+            for backup in &backups {
+                assert_eq!(restore(&mut values, backup, true), [0, 1, 0]);
+            }
+
+            let mut expected = [&["gap", ""], all].concat();
+            expected.extend((new_before < 2).then_some("new"));
+            assert_eq!(follow(&mut values, TOPICS[0]), expected);
+            assert_eq!(follow(&mut merged(10, copies), TOPICS[0]), expected);
+        }
+    }
+}
+
+#[test]
 fn again_leaves_the_value_of_the_newer_backup_in_either_order() {
     let backups = [(1, "monday"), (2, "tuesday")].map(|(second, body)| {
         let mut values = keeping(1);
