@@ -96,3 +96,51 @@ fn two_nodes_that_crash_and_return_with_their_disks_cause_no_gap() {
     start(&mut mesh, &[1, 2]);
     assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
 }
+
+#[test]
+fn a_host_that_returns_empty_behind_a_cut_causes_one_gap_in_every_topic() {
+    for (nodes, disks) in [(2, 2), (3, 3), (2, 0)] {
+        let (mut mesh, mut cursors) = followed(nodes, disks);
+        (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(45));
+        mesh.0.enter_script();
+        mesh.run(15.0);
+        mesh.send_to_all("$zmesh.publish", "lost");
+        mesh.0.lose_host(FIRST);
+        mesh.0.disks.remove(&HostId(0));
+
+        // The new process has a ring of its own, so it owns partitions as soon as the cut ends.
+        start(&mut mesh, &[0]);
+        mesh.run(30.0);
+        assert_eq!(follow(&mut mesh, &mut cursors), ["gap"], "{nodes} {disks}");
+        assert_eq!(follow(&mut mesh, &mut cursors), ["ok"], "{nodes} {disks}");
+    }
+}
+
+#[test]
+fn a_second_power_failure_does_not_hide_a_lost_disk() {
+    let (mut mesh, mut cursors) = followed(3, 3);
+    mesh.kill_all_but_first();
+    mesh.send_to_all("$zmesh.publish", "lost");
+    crash(&mut mesh, 0, &[0]);
+    start(&mut mesh, &[0, 1, 2]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["timeout"]);
+
+    crash(&mut mesh, 0, &[]);
+    start(&mut mesh, &[0, 1, 2]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["gap"]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+}
+
+#[test]
+fn a_disk_does_not_hide_what_a_node_without_one_has_lost_in_a_power_failure() {
+    let (mut mesh, mut cursors) = followed(2, 1);
+    end(&mut mesh, &[FIRST], true);
+    let publisher = mesh.send_without_acks(ProcessId(2), "$zmesh.publish", "lost");
+    mesh.run(3.0);
+    assert_eq!(mesh.0.receive(publisher).len(), NAMES);
+    crash(&mut mesh, 0, &[]);
+
+    start(&mut mesh, &[0, 1]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["gap"]);
+    assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+}

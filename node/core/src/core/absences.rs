@@ -72,7 +72,10 @@ impl Core {
         let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
         let records = self.base.absences.take_records(mesh, peer, now)?;
         let attestation = Trailing(Vec::from_iter(self.base.absences.attestation_for(peer)));
-        Some(Carried::Mesh(Message::Partners(records, attestation)))
+        let follows_loss = self.base.absences.follows_loss(peer);
+        let follows_loss = Trailing(Vec::from_iter(follows_loss.then_some(true)));
+        let message = Message::Partners(records, attestation, follows_loss);
+        Some(Carried::Mesh(message))
     }
 
     pub(super) fn take_records(

@@ -147,7 +147,10 @@ impl Core {
                     self.review_absences();
                 }
             }
-            Carried::Mesh(Message::Partners(records, mut attestation)) => {
+            Carried::Mesh(Message::Partners(records, mut attestation, follows_loss)) => {
+                if !follows_loss.is_empty() {
+                    self.base.absences.note_emptied_predecessor();
+                }
                 self.take_records(peer, records, attestation.pop());
             }
             Carried::Mesh(Message::Rules(members, notes)) => {

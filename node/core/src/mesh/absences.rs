@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_gossip::{Member, Standby};
 
 pub use self::copies::Copies;
-use self::emptied::Cut;
+use self::emptied::{Cut, Succession};
 pub use self::evidence::Attestation;
 pub(crate) use self::evidence::Evidence;
 pub use self::history::{History, Stored};
@@ -106,6 +106,7 @@ pub struct Absences {
     unmerged: BTreeSet<String>,
     disks: BTreeSet<String>,
     emptied: BTreeSet<String>,
+    succession: Succession,
 }
 
 /// What this node knows about another process, to judge whether its data is missing. Only `record`
@@ -305,6 +306,11 @@ impl Absences {
         one.returned_at = is_back.then(|| one.returned_at.unwrap_or(now));
         let (fate, name) = (one.record.fate, || one.record.name().into());
         let is_lost = one.record.is_loss_open();
+        // Void the cursors at once, because a restart of the whole mesh would forget the loss. With
+        // replicas, the other disks may yet vouch for the data.
+        if is_lost && !mesh.needs_replica() {
+            mesh.note_loss(one.age(now), now);
+        }
         let is_absent = has_last_copies && !is_back && one.record.has_disk();
         if is_lost || is_absent && !fate.is_forgotten {
             self.disks.insert(name());

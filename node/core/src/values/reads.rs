@@ -119,17 +119,23 @@ impl LastValues {
             return false;
         }
         let mesh = &context.mesh;
-        if self.is_restoring || mesh.was_away() || mesh.strict_coverage() != Coverage::Complete {
+        if self.is_restoring || mesh.was_away() {
             return false;
         }
+        // A first epoch waits for missing data, which may bring one. A void epoch need not wait.
+        let is_complete = mesh.strict_coverage() == Coverage::Complete;
+        let start = copies.values().epoch(partition).start();
         let is_lacking = copies.ownership().lacking().contains(partition);
-        if copies.values().epoch(partition).start() <= lost && !is_lacking {
+        if start <= lost && (is_complete || start.is_some()) && !is_lacking {
             copies
                 .values_mut()
                 .renew_epoch(partition, lost.is_some(), context.now);
             copies.note_merged(partition, false);
             self.owner
                 .replicate_topics(context, copies, &mut self.replicas, partition, &[]);
+        }
+        if !is_complete {
+            return false;
         }
         let is_withheld = copies.ownership().withheld().contains(partition);
         if is_withheld {

@@ -49,8 +49,9 @@ pub enum Message {
     /// Statements of the sender and of absent processes on which nodes have copies of their data.
     /// Each comes with the milliseconds for which its process has been absent. The [`Attestation`]
     /// adds evidence for judging whether data may be missing; older releases neither send nor read
-    /// it.
-    Partners(Vec<(Record, u64)>, Trailing<Attestation>),
+    /// it. The last list has one item if the receiver's node has lost the data of its previous
+    /// process, which had fallen silent.
+    Partners(Vec<(Record, u64)>, Trailing<Attestation>, Trailing<bool>),
 }
 
 /// Extends a node's [`DiskStatus`], and is sent to peers just before it: the node's wall clock, the

@@ -95,7 +95,10 @@ impl Encode for mesh::Message {
             Self::DiskWithPauses { status, paused_ms } => (24u32, status, paused_ms).encode(to),
             Self::CatchUp { number, ring } => (25u32, number, ring).encode(to),
             Self::CaughtUp { number, agrees } => (26u32, number, agrees).encode(to),
-            Self::Partners(records, attestation) => (27u32, records, attestation).encode(to),
+            Self::Partners(records, attestation, follows_loss) => {
+                (27u32, records).encode(to)?;
+                attestation.encode_before(follows_loss, to)
+            }
         }
     }
 }
@@ -120,7 +123,7 @@ impl mesh::Message {
                 number: field(from)?,
                 agrees: field(from)?,
             },
-            27 => Self::Partners(field(from)?, field(from)?),
+            27 => Self::Partners(field(from)?, field(from)?, field(from)?),
             _ => return Ok(None),
         }))
     }

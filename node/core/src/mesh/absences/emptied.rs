@@ -3,9 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use zmesh_gossip::Standby;
+
 use super::{Absences, Process, Record, Stored};
 use crate::mesh::timers::ABSENCE_REPORTED_FOR;
-use crate::mesh::{Mesh, Standing, Time};
+use crate::mesh::{Instance, Mesh, Standing, Time};
 
 /// Tracks whether a silent process may have acked writes while it was cut off from this node, and
 /// whether those writes are lost. A failed host counts, too, because it looks like a cut.
@@ -20,7 +22,29 @@ pub(super) enum Cut {
     Lost(Time),
 }
 
+/// A process cannot have seen its predecessor fall silent, but may own partitions before any other
+/// node has given them new epochs. So the peers tell it of that loss.
+#[derive(Debug, Default)]
+pub(super) struct Succession {
+    /// The live processes that this node has found without the data of a silent predecessor.
+    peers: BTreeSet<Instance>,
+    /// A peer has found this process so.
+    follows_loss: bool,
+    /// When this process began. Its predecessor has acked nothing since.
+    started_at: Option<Time>,
+}
+
 impl Absences {
+    /// Whether `peer` lacks the data of its predecessor, which had fallen silent.
+    pub(crate) fn follows_loss(&self, peer: Instance) -> bool {
+        self.succession.peers.contains(&peer)
+    }
+
+    /// Notes that this process lacks the data of its predecessor, which had fallen silent.
+    pub(crate) fn note_emptied_predecessor(&mut self) {
+        self.succession.follows_loss = true;
+    }
+
     /// The members that have lost their data, of which there may have been no other copy.
     pub fn emptied(&self) -> &BTreeSet<String> {
         &self.emptied
@@ -44,18 +68,66 @@ impl Absences {
     /// their data.
     pub(super) fn follow_cuts(&mut self, mesh: &mut Mesh, now: Time) {
         let cuts = Vec::from_iter(self.processes.values().map(|it| self.cut_of(mesh, it, now)));
+        let mut newly_lost = Vec::new();
         for (process, cut) in self.processes.values_mut().zip(cuts) {
-            process.cut = cut;
             if let Cut::Lost(at) = cut {
                 mesh.note_loss(now - at, now);
+                if process.cut == Cut::Open {
+                    newly_lost.push(process.record.name().to_owned());
+                    process.share(&mut self.changes);
+                }
             }
+            process.cut = cut;
         }
+        self.follow_successions(mesh, &newly_lost, now);
+        self.follow_restart(mesh, now);
         for it in self
             .processes
             .values()
             .filter(|it| it.away.is_some() && self.is_lost_in_memory(&it.record))
         {
             mesh.note_loss(it.age(now), now);
+        }
+    }
+
+    fn follow_successions(&mut self, mesh: &mut Mesh, newly_lost: &[String], now: Time) {
+        let live = self.live().map(|it| &it.record);
+        let successors = live.filter(|it| newly_lost.contains(&it.statement.name));
+        let successors = Vec::from_iter(successors.map(|it| it.process));
+
+        let succession = &mut self.succession;
+        succession.peers.extend(successors);
+        (succession.peers).retain(|it| self.processes.contains_key(it));
+        let started_at = *succession.started_at.get_or_insert(now);
+        if succession.follows_loss {
+            mesh.note_loss(now - started_at, now);
+        }
+    }
+
+    /// After a restart of the whole mesh, nobody knows what its owners without disks have acked in
+    /// the end. Tells `mesh` of a loss if they are enough to have had all copies of something.
+    fn follow_restart(&self, mesh: &mut Mesh, now: Time) {
+        let is_owner = |name: &str| {
+            let peers = self.live().filter(|it| it.record.name() == name);
+            let own = (self.own.statement().name == name).then(|| mesh.own_standby());
+            let standbys = peers.map(|it| mesh.sites.standby(it.record.process));
+            (standbys.chain(own)).any(|it| it != Some(Standby::Weightless))
+        };
+        let is_lost = |process: &&Process| {
+            let one = &process.record;
+            let is_only_remembered = !process.is_listed && one.statement.version == 0;
+            is_only_remembered
+                && one.fate.has_joined
+                && !one.has_disk()
+                && one.fate.successor == Some(Stored::NoDisk)
+                && is_owner(one.name())
+        };
+        let lost = self.processes.values().filter(is_lost);
+        let names = BTreeSet::from_iter(lost.clone().map(|it| it.record.name()));
+        if names.len() > usize::from(mesh.needs_replica())
+            && let Some(age) = lost.map(|it| it.age(now)).min()
+        {
+            mesh.note_loss(age, now);
         }
     }
 
