@@ -5,6 +5,7 @@ mod database;
 mod preflight;
 mod refusals;
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -356,14 +357,12 @@ impl Folder {
         &self.path
     }
 
-    /// The number of databases that are set aside.
+    /// The number of files that are set aside. A database and its log count as one.
     pub(super) fn set_aside_files(&self) -> usize {
         let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
         let names = files.filter_map(|it| it.file_name().into_string().ok());
-        names
-            .filter(|it| it.starts_with(DAMAGED) || it.starts_with(STALE))
-            .filter(|it| !it.ends_with(".wal"))
-            .count()
+        let set_aside = names.filter(|it| it.starts_with(DAMAGED) || it.starts_with(STALE));
+        BTreeSet::from_iter(set_aside.map(|it| it.replace(".wal", ".redb"))).len()
     }
 }
 

@@ -34,14 +34,30 @@ pub enum Change<'a> {
     EraseRange(&'a [u8], &'a [u8]),
 }
 
+impl Change<'_> {
+    /// The work that it causes in a fold, in single rows. The keys of a run of finished tasks
+    /// differ only in their last number, and such a range takes a quarter of the time of its rows.
+    fn work(self) -> usize {
+        if let Self::EraseRange(from, to) = self
+            && let Some((queue, first)) = from.split_last_chunk()
+            && let Some((same, end)) = to.split_last_chunk()
+            && queue == same
+        {
+            let rows = u64::from_be_bytes(*end).saturating_sub(u64::from_be_bytes(*first));
+            return usize::try_from(rows / 4 + 1).unwrap_or(usize::MAX);
+        }
+        1
+    }
+}
+
 /// The changes of one commit.
 ///
-/// Invariant: `bytes` consists of exactly `count` changes.
+/// Invariant: `bytes` consists of whole changes, and `work` is the sum of theirs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     number: u64,
     bytes: Vec<u8>,
-    count: usize,
+    work: usize,
 }
 
 /// The records of a log that are not yet folded into its database.
@@ -62,7 +78,6 @@ impl Record {
     /// Encodes a batch, unless it is too large for the log.
     pub fn of(number: u64, rows: &Rows) -> Option<Self> {
         let mut bytes = Vec::new();
-        let mut count = 0;
         let written = rows.write(|write| {
             let (kind, key, second): (u8, &[u8], &[u8]) = match write {
                 Write::Put(key, value) => (PUT, key, value),
@@ -77,28 +92,27 @@ impl Record {
                 bytes.put_u32(part.len() as u32);
                 bytes.put_slice(part);
             }
-            count += 1;
             Ok(())
         });
-        written.ok().map(|()| Self {
-            number,
-            bytes,
-            count,
-        })
+        written.ok()?;
+        Self::with_bytes(number, bytes)
     }
 
     /// Takes encoded changes, unless they are malformed.
     pub fn decode(number: u64, bytes: &[u8]) -> Option<Self> {
-        let mut rest = bytes;
-        let mut count = 0;
+        Self::with_bytes(number, bytes.into())
+    }
+
+    fn with_bytes(number: u64, bytes: Vec<u8>) -> Option<Self> {
+        let mut rest = &bytes[..];
+        let mut work = 0;
         while !rest.is_empty() {
-            take_change(&mut rest)?;
-            count += 1;
+            work = take_change(&mut rest)?.work().saturating_add(work);
         }
         Some(Self {
             number,
-            bytes: bytes.into(),
-            count,
+            bytes,
+            work,
         })
     }
 
@@ -118,8 +132,9 @@ impl Record {
         &self.bytes
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.count
+    /// The work that it causes in a fold, in single rows.
+    pub(super) fn work(&self) -> usize {
+        self.work
     }
 
     /// The bytes that it takes in the log.

@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use rand::rngs::StdRng;
@@ -17,7 +18,9 @@ use tempfile::TempDir;
 use zmesh_core::disk::Rows;
 
 use super::folder::{Folder, FolderError};
-use super::records::PAGE_BYTES;
+use super::records::{PAGE_BYTES, Record};
+use super::upkeep::tend_wal;
+use super::wal::Wal;
 
 const DATA: &str = "zmesh.redb";
 const WAL: &str = "zmesh.wal";
@@ -326,6 +329,23 @@ fn a_small_commit_is_one_write_and_one_sync() {
 }
 
 #[test]
+fn a_long_run_of_finished_tasks_bypasses_the_log() {
+    let erasure = |tasks: u64| {
+        let [from, to] = [0, tasks].map(|it| [&b"queue"[..], &it.to_be_bytes()].concat());
+        let length = (from.len() as u32).to_be_bytes();
+        Record::decode(1, &[&[3][..], &length, &from, &length, &to].concat()).unwrap()
+    };
+    let place = folder_with(&Files::new());
+    let mut wal = Wal::create(&place.path().join(WAL)).unwrap();
+    assert!(!wal.has_room_for(&erasure(100_000)) && !wal.has_room_for(&erasure(u64::MAX)));
+
+    // Shorter runs add up.
+    assert!(wal.has_room_for(&erasure(20_000)));
+    wal.append(&erasure(20_000)).unwrap();
+    assert!(!wal.has_room_for(&erasure(20_000)));
+}
+
+#[test]
 fn a_disk_that_fills_suddenly_gets_the_room_of_the_log() {
     let place = folder_with(&Files::new());
     let (mut folder, _) = open(&place).unwrap();
@@ -344,4 +364,34 @@ fn a_disk_that_fills_suddenly_gets_the_room_of_the_log() {
     assert!(!folder.has_wal());
     drop(folder);
     assert!(open(&place).unwrap().1 == state(BATCHES));
+}
+
+#[test]
+fn the_log_begins_with_ample_space_and_ends_when_little_is_left() {
+    let place = folder_with(&Files::new());
+    let (mut folder, _) = open(&place).unwrap();
+    for (free_mib, has_wal) in [
+        (255, false),
+        (256, true),
+        (64, true),
+        (63, false),
+        (255, false),
+    ] {
+        tend_wal(&mut folder, free_mib << 20, Instant::now()).unwrap();
+        assert_eq!(place.path().join(WAL).exists(), has_wal, "{free_mib} MiB");
+    }
+}
+
+#[test]
+fn a_log_that_does_not_fill_is_folded_after_a_minute() {
+    let place = folder_with(&Files::new());
+    let (mut folder, _) = open(&place).unwrap();
+    commit(&mut folder, 1..=3);
+    let (first, _) = folder.unfolded_times().unwrap();
+
+    for (seconds, is_folded) in [(59, false), (60, true)] {
+        tend_wal(&mut folder, u64::MAX, first + Duration::from_secs(seconds)).unwrap();
+        assert_eq!(folder.unfolded_times().is_none(), is_folded);
+    }
+    assert!(folder.appends_to_wal());
 }

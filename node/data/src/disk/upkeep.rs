@@ -63,7 +63,8 @@ impl Upkeep {
         let now = Instant::now();
         if self.wal_at.is_some_and(|it| it <= now) {
             self.wal_at = Some(now + TEND_EVERY);
-            if let Err(error) = tend_wal(folder) {
+            let free = folder.free_bytes().unwrap_or(u64::MAX);
+            if let Err(error) = tend_wal(folder, free, now) {
                 self.wal_at = Some(now + PAUSE);
                 tracing::warn!(%error, "cannot update the write-ahead log: trying again later");
             }
@@ -96,8 +97,8 @@ impl Upkeep {
     }
 }
 
-fn tend_wal(folder: &mut Folder) -> Result<(), FileError> {
-    let free = folder.free_bytes().unwrap_or(u64::MAX);
+/// Opens, closes or folds the log, as is due with this much free space at this time.
+pub(super) fn tend_wal(folder: &mut Folder, free: u64, now: Instant) -> Result<(), FileError> {
     if !folder.has_wal() {
         if free >= WAL_FROM_BYTES && folder.is_migrated() {
             folder.open_wal()?;
@@ -106,7 +107,7 @@ fn tend_wal(folder: &mut Folder) -> Result<(), FileError> {
         folder.close_wal()?;
     } else if let Some((first, last)) = folder.unfolded_times() {
         let may_shrink = folder.file_bytes() > SLACK_BYTES;
-        if first.elapsed() >= FOLD_AFTER || may_shrink && last.elapsed() >= FOLD_AFTER_PAUSE {
+        if now >= first + FOLD_AFTER || may_shrink && now >= last + FOLD_AFTER_PAUSE {
             folder.fold()?;
         }
     }

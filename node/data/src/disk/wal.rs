@@ -16,7 +16,7 @@ use super::records::{PAGE_BYTES, Record, Tail, WalKey, first_page, key_in};
 /// several times, and stop at each of its writes.
 const RECORDS_BYTES: usize = PAGE_BYTES * if cfg!(test) { 8 } else { 512 };
 
-/// The most changes between two folds. This bounds the time and the space of a fold.
+/// The most changed rows between two folds. This bounds the time and the space of a fold.
 const MOST_CHANGES: usize = 6144;
 
 /// The space that the file holds behind its records, for a fold on a full disk. Each change may
@@ -36,7 +36,7 @@ pub(super) struct Wal {
     device: Device,
     anchor: Anchor,
     key: WalKey,
-    /// Where the next record goes, and how many changes lie before it.
+    /// Where the next record goes, and how many rows are changed before it.
     end: usize,
     changes: usize,
     last: Mark,
@@ -91,7 +91,7 @@ impl Wal {
     }
 
     pub(super) fn has_room_for(&self, record: &Record) -> bool {
-        self.end + record.size() <= RECORDS_BYTES && self.changes + record.count() <= MOST_CHANGES
+        self.end + record.size() <= RECORDS_BYTES && record.work() <= MOST_CHANGES - self.changes
     }
 
     /// Writes and syncs a record that it has room for.
@@ -103,7 +103,7 @@ impl Wal {
 
         self.last = Mark::of(self.end, &pages);
         self.end += pages.len();
-        self.changes += record.count();
+        self.changes += record.work();
         Ok(())
     }
 

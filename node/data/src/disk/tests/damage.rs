@@ -77,6 +77,10 @@ fn a_node_with_replicas_notes_the_loss_of_records_until_a_batch_has_stored_it() 
         }
         let is_kept = place.path().join("stale-1.wal").exists();
         assert_eq!(is_kept, !files[WAL].is_empty());
+        assert_eq!(
+            open(&place).unwrap().0.set_aside_files(),
+            usize::from(is_kept)
+        );
     }
 }
 
@@ -93,6 +97,7 @@ fn a_log_is_set_aside_with_its_database_and_restored_with_it() {
         let moved = place.path().join(name);
         fs::write(&moved, &database).unwrap();
         assert!(DataFile::load(&moved).unwrap() == rows_of(1..=4));
+        assert_eq!(open(&place).unwrap().0.set_aside_files(), 1);
     }
 }
 
