@@ -37,7 +37,7 @@ const KEEP_FOR: RangeInclusive<Duration> =
 
 /// Parses the rules of a flag, a variable or a list of strings in the file.
 pub(super) fn read(given: &Given) -> Result<Vec<TopicRule>, Refusal> {
-    let written: Result<Vec<Written>, Refusal> = match given {
+    let written: Result<Vec<StatedRule>, Refusal> = match given {
         Given::Text(text) => text.split(',').map(|text| read_one(text.trim())).collect(),
         Given::List(all) => all.iter().map(|text| read_one(text)).collect(),
         Given::Topics(rules) => return Ok(rules.clone()),
@@ -51,14 +51,14 @@ pub(super) fn read(given: &Given) -> Result<Vec<TopicRule>, Refusal> {
 }
 
 /// A rule, and whether its text has the key `feed`.
-struct Written {
+struct StatedRule {
     rule: TopicRule,
     names_feed: bool,
 }
 
 /// Topic rules inherit nothing. So a rule that only changes `keep` for a part of a feed would end
 /// that feed by accident. The error has the position of such a rule.
-fn check_feeds(written: Vec<Written>) -> Result<Vec<TopicRule>, (usize, Refusal)> {
+fn check_feeds(written: Vec<StatedRule>) -> Result<Vec<TopicRule>, (usize, Refusal)> {
     let rules = Vec::from_iter(written.iter().map(|it| it.rule.clone()));
     for (position, it) in written.iter().enumerate() {
         if let Some(feed) = feed_around(&it.rule, &rules).filter(|_| !it.names_feed) {
@@ -138,7 +138,7 @@ struct Values {
 
 impl Values {
     /// Combines them, and checks that they match.
-    fn rule(self, prefix: String) -> Result<Written, Refusal> {
+    fn rule(self, prefix: String) -> Result<StatedRule, Refusal> {
         let keep = self.keep.unwrap_or_default();
         if self.order.is_none() && self.keep.is_none() {
             return Err("[[topic]] has no order and no keep".into());
@@ -176,7 +176,7 @@ impl Values {
             is_removed: false,
         };
         let names_feed = self.is_feed.is_some();
-        Ok(Written { rule, names_feed })
+        Ok(StatedRule { rule, names_feed })
     }
 
     /// Parses the part of a flag after the prefix.
@@ -212,7 +212,7 @@ fn read_keep(given: &Given) -> Result<u32, Refusal> {
     Ok(keep as u32)
 }
 
-fn read_one(text: &str) -> Result<Written, Refusal> {
+fn read_one(text: &str) -> Result<StatedRule, Refusal> {
     // A prefix can contain `=`, too.
     let splits = text.rmatch_indices('=');
     let mut splits = splits.map(|(at, _)| (&text[..at], &text[at + 1..]));
