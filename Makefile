@@ -326,8 +326,8 @@ performance: ## Measure beside ZeroMQ and NATS, for docs/design/results-performa
 python-performance: build target/trials/installed ## Compare pyzmesh with nats-py; needs nats-server
 	$(TRIAL)/compare.py target/release/zmesh nats-server
 
-go-performance: build setup ## Compare the Go library with nats.go; needs nats-server and Debian's nats.go
-	packaging/go/bench/build
+go-performance: build ## Compare the Go library with nats.go; needs nats-server, a module proxy and a current Go
+	cd packaging/go/bench && GOWORK=off go build -buildvcs=false -o $(CURDIR)/target/go/bench .
 	TEST_ZMESH=$(GO_NODE) target/go/bench
 
 edge-performance: build setup ## Compare an uplink with a NATS leaf node; needs nats-server
