@@ -16,6 +16,7 @@ mod index;
 mod keys;
 mod merging;
 mod news;
+mod originals;
 mod prefetching;
 mod prefixes;
 mod readable;

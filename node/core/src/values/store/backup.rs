@@ -4,18 +4,16 @@
 use std::collections::BTreeSet;
 
 use super::forgetting::has_keep;
+use super::originals::{Originals, is_restored};
 use super::readable::hole_after;
 use super::{Store, keep_of};
 use crate::copies::STAND_IN;
 use crate::disk::Outcomes;
 use crate::mesh::Time;
 use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
-use crate::values::topic::{self, Entry, stand_in};
-use crate::wire::values::{Contents, Id, StoredEntry, TopicEntries};
-use crate::wire::{MessageSeq, PartitionId, Stamp};
-
-/// The low bits that make a [`last_id`] unique. The others tell the time to within 8 ms.
-const UNIQUE_BITS: u32 = 23;
+use crate::values::topic::{self, Entry};
+use crate::wire::values::{Contents, StoredEntry, TopicEntries};
+use crate::wire::{PartitionId, Stamp};
 
 impl Store {
     /// Restores a topic from a backup, and counts the result in `outcomes`. Messages that were
@@ -34,7 +32,10 @@ impl Store {
             outcomes.finished += 1;
             return false;
         }
+        let originals = Originals::of(&theirs.entries);
         backdate(&mut theirs, self.stamps.read(now));
+        let own = self.readable(&theirs.name, now).entries();
+        originals.recognize(&mut theirs.entries, own);
         if self.shows(&theirs, now) {
             outcomes.present += 1;
             return false;
@@ -48,7 +49,9 @@ impl Store {
 
         let mut is_changed = self.add_with_own_ids(theirs.clone(), now);
         if again && !self.shows(&theirs, now) {
-            is_changed |= self.add_again(theirs.clone(), now);
+            is_changed |= self.add_again(theirs.clone(), &originals, now);
+            let own = self.readable(&theirs.name, now).entries();
+            originals.recognize(&mut theirs.entries, own);
         }
 
         match self.shows(&theirs, now) {
@@ -67,6 +70,12 @@ impl Store {
     }
 
     fn add_with_own_ids(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
+        // A message that has come back under a later stamp would overtake its successors.
+        let mut highest = None;
+        theirs.entries.retain(|it| {
+            highest = highest.max(Some(it.stamp));
+            highest == Some(it.stamp)
+        });
         let first = theirs.entries[0].stamp;
         let last = last_stamp(&theirs);
         // The backup's history can have a hole of its own.
@@ -92,62 +101,63 @@ impl Store {
         self.merge_topic(theirs, now)
     }
 
-    /// Restores erased messages under new ids. They go before any newer messages of the topic, and
-    /// after those that only an older backup has brought back.
-    fn add_again(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
-        let last = last_stamp(&theirs);
+    /// Restores erased messages under new ids. Together with those of earlier restores, they go
+    /// before any newer messages of the topic, in their original order.
+    fn add_again(&mut self, mut theirs: TopicEntries, originals: &Originals, now: Time) -> bool {
         let keep = keep_of(&mut self.rules, &theirs.name);
-        let own = Vec::from_iter(self.readable(&theirs.name, now).entries().cloned());
-        let is_replaced = |it: &Entry| it.is_deletion() || ends_older_backup(it, last);
+        let forgotten = self.topic(&theirs.name).map(|it| it.forgotten);
+        let readable = self.readable(&theirs.name, now);
+        let own = Vec::from_iter(readable.entries());
+        let is_replaced = |it: &&Entry| it.is_deletion() || is_restored(it.id(), it.stamp);
         let (replaced, newer) =
             own.split_at(own.iter().rposition(is_replaced).map_or(0, |at| at + 1));
+        let (last_replaced, next) = (replaced.last(), newer.first().map(|it| it.stamp));
 
-        let older = only_in_older_backup(replaced, &theirs);
-        let room = keep.saturating_sub(theirs.entries.len());
-        let older = &older[older.len().saturating_sub(room)..];
-        (theirs.entries).splice(..0, older.iter().map(StoredEntry::from));
-
-        // Without a deletion before them, a merge could bring the messages back under their old
-        // ids, too, and they would appear twice.
-        let mut deletion = theirs.entries[0].clone();
-        deletion.message = topic::deletion_of(&deletion.message).into();
-        theirs.entries.insert(0, deletion);
-
-        let Some(next) = newer.first() else {
-            let first = self.next_stamp(PartitionId::of_topic(&theirs.name), now);
-            // Every second stamp stays free, so that it can mark a hole.
-            restamp(&mut theirs, first, 2);
-            theirs.silent_ms = 0;
-            theirs.forgotten = match older.len() {
-                0 => Stamp::ZERO,
-                count => hole_after(theirs.entries[count].stamp),
-            };
-            return self.merge_topic(theirs, now);
-        };
-        let forgotten = self.topic(&theirs.name).map(|it| it.forgotten);
-        let is_erased = match replaced.last() {
-            Some(it) => it.stamp > last,
-            None => next.stamp > last && forgotten >= Some(last),
-        };
-        if !is_erased || newer.len() >= keep {
+        let restored = replaced.iter().filter(|it| !it.is_deletion());
+        let restored = Vec::from_iter(restored.map(|it| StoredEntry::from(*it)));
+        (theirs.entries).retain(|it| next.is_none_or(|next| it.stamp < next));
+        let has_own_hole = theirs.entries.iter().any(|it| it.stamp < theirs.forgotten);
+        let mut united = originals.unite(&restored, &theirs.entries);
+        let overlaps = restored.is_empty() || united.len() < restored.len() + theirs.entries.len();
+        united.drain(..united.len().saturating_sub(keep - newer.len()));
+        if restored.ends_with(&united) {
             return false;
         }
 
+        // Without a deletion before them, a merge could bring the messages back under their old
+        // ids, too, and they would appear twice.
+        let mut deletion = united[0].clone();
+        deletion.message = topic::deletion_of(&deletion.message).into();
+        theirs.entries = [vec![deletion], united].concat();
+
+        let Some(next) = next else {
+            let has_hole = readable.has_hole || has_own_hole || !overlaps;
+            let first = self.next_stamp(PartitionId::of_topic(&theirs.name), now);
+            // Every second stamp stays free, so that it can mark a hole.
+            originals.restamp(&mut theirs.entries, first, 2);
+            theirs.silent_ms = 0;
+            theirs.forgotten = match &theirs.entries[..] {
+                [_, .., before, _] if has_hole => hole_after(before.stamp),
+                _ => Stamp::ZERO,
+            };
+            return self.merge_topic(theirs, now);
+        };
+
         // Another copy may still have the replaced messages, so the new deletion must follow them.
         // The earliest stamps leave room for the messages of a further backup.
-        let latest = next.stamp.saturating_sub(theirs.entries.len() as u64 + 1);
-        let erased = replaced.last().map(|it| it.stamp).max(forgotten);
+        let latest = next.saturating_sub(theirs.entries.len() as u64 + 1);
+        let erased = last_replaced.map(|it| it.stamp).max(forgotten);
         let first = erased.map_or(latest, |it| it.next().min(latest));
-        let in_the_way = replaced.last().filter(|it| it.stamp >= first);
+        let in_the_way = last_replaced.filter(|it| it.stamp >= first);
         if in_the_way.is_some_and(|it| !it.is_deletion()) {
             return false;
         }
 
-        restamp(&mut theirs, first, 1);
+        originals.restamp(&mut theirs.entries, first, 1);
         theirs.forgotten = hole_after(last_stamp(&theirs));
         if let Some(deletion) = in_the_way {
             // Of two entries with one id, the lower stamp counts. So this moves the deletion.
-            let mut moved = StoredEntry::from(deletion);
+            let mut moved = StoredEntry::from(*deletion);
             moved.stamp = first.saturating_sub(1);
             theirs.entries.insert(0, moved);
         }
@@ -184,8 +194,8 @@ fn has_ids(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
         && (theirs.entries.iter()).all(|it| is_stored(it) || is_too_old(it))
 }
 
-/// Whether `own` has the bodies of a backup's messages in a row, under the new ids of an earlier
-/// restore. In a full history, any newer messages with these bodies count.
+/// Whether `own` has the bodies of a backup's messages in a row, under the new ids that an older
+/// release has given them. In a full history, any newer messages with these bodies count.
 fn has_bodies(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
     let wanted = theirs.entries.iter().map(|it| &it.message[..]);
     let fewest = if is_full { 1 } else { theirs.entries.len() };
@@ -194,68 +204,13 @@ fn has_bodies(own: &[&Entry], theirs: &TopicEntries, is_full: bool) -> bool {
         let mut pairs = own[..end].iter().rev().zip(wanted.clone().rev());
         last.stamp >= last_stamp(theirs)
             && (is_full || last.origin == STAND_IN)
-            && !ends_older_backup(last, last_stamp(theirs))
+            && !is_restored(last.id(), last.stamp)
             && pairs.all(|(own, wanted)| *own.message == *wanted)
     })
 }
 
 fn last_stamp(topic: &TopicEntries) -> Stamp {
     topic.entries.last().map_or(Stamp::ZERO, |it| it.stamp)
-}
-
-/// The messages that `again` has restored from an older backup, and that `theirs` lacks. The
-/// entries `restored` end with a deletion, or with the last message of that backup.
-fn only_in_older_backup<'a>(restored: &'a [Entry], theirs: &TopicEntries) -> &'a [Entry] {
-    let start = restored.iter().rposition(Entry::is_deletion);
-    let older = &restored[start.map_or(0, |at| at + 1)..];
-    let Some(age) = older.last().map(age_of) else {
-        return older;
-    };
-
-    // Their ids are gone, so the two backups overlap where the time and the bodies agree.
-    let ends_overlap = |count: &usize| {
-        let saved = &theirs.entries[..*count];
-        let mut pairs = older.iter().rev().zip(saved.iter().rev());
-        saved[count - 1].stamp.get() >> UNIQUE_BITS == age
-            && pairs.all(|(own, saved)| *own.message == *saved.message)
-    };
-    let overlap = (1..=theirs.entries.len()).rfind(ends_overlap);
-    &older[..older.len().saturating_sub(overlap.unwrap_or(0))]
-}
-
-/// Gives a topic's entries new ids, and stamps from `first` on that are `step` apart.
-fn restamp(topic: &mut TopicEntries, first: Stamp, step: usize) {
-    let saved = last_stamp(topic);
-    let stamps = (first.get()..u64::MAX).step_by(step);
-    for (stamp, entry) in stamps.zip(&mut topic.entries) {
-        (entry.origin, entry.number) = stand_in(stamp);
-        entry.stamp = Stamp::new(stamp);
-    }
-    if let Some(last) = topic.entries.last_mut() {
-        (last.origin, last.number) = last_id(last.stamp, saved.get() >> UNIQUE_BITS);
-    }
-}
-
-/// The id of the last message that `again` restores under the new `stamp`. Its high bits are the
-/// `age`, which is those of its stamp in the backup. So a later restore can tell whose backup is
-/// newer.
-fn last_id(stamp: Stamp, age: u64) -> Id {
-    let (origin, number) = stand_in(stamp.get());
-    let unique = number.get() % (1 << UNIQUE_BITS);
-    (origin, MessageSeq::new(age << UNIQUE_BITS | unique))
-}
-
-/// The age in an entry's id, if that is a [`last_id`].
-fn age_of(entry: &Entry) -> u64 {
-    entry.number.get() >> UNIQUE_BITS
-}
-
-/// Whether `again` has restored this entry as the last one of a history that ends before `last`.
-fn ends_older_backup(entry: &Entry, last: Stamp) -> bool {
-    let age = age_of(entry);
-    // The other restored messages have such ids, which tell no age.
-    let is_plain = entry.id() == stand_in(entry.stamp.get());
-    !is_plain && entry.id() == last_id(entry.stamp, age) && age < last.get() >> UNIQUE_BITS
 }
 
 /// Lowers the stamps of a backup's topic if they are ahead of this mesh's clock, and so cannot be

@@ -281,7 +281,9 @@ fn again_keeps_the_messages_that_only_an_older_backup_has() {
                 assert_eq!(restore(&mut values, backup, true), [0, 1, 0]);
             }
 
-            let mut expected = [&["gap", ""], all].concat();
+            let has_hole = new_before < 2 || second > 3;
+            let mut expected = Vec::from_iter(has_hole.then_some("gap"));
+            expected.extend([&[""], all].concat());
             expected.extend((new_before < 2).then_some("new"));
             assert_eq!(follow(&mut values, TOPICS[0]), expected);
             assert_eq!(follow(&mut merged(10, copies), TOPICS[0]), expected);
@@ -353,4 +355,65 @@ fn followers_are_told_of_the_hole_between_an_older_backup_and_a_newer_one() {
         restore(&mut values, &backup, false);
     }
     assert_eq!(follow(&mut values, TOPICS[0]), ["gap", "a", "c"]);
+}
+
+/// Publishes, deletes, saves and restores at random. Each message is its own number.
+#[test]
+fn any_restores_keep_each_message_once_and_in_order() {
+    use rand::{RngExt, SeedableRng};
+
+    for seed in 0..500 {
+        let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+        let keep = [1, 4, 20, 100][random.random_range(0..4)];
+        let (mut values, mut steps) = (keeping(keep), Vec::new());
+        let (mut backups, mut copies) = (Vec::new(), Vec::new());
+        let numbers = |values: &mut Store| -> Vec<u64> {
+            Vec::from_iter(read(values).iter().map(|it| it.parse().expect("a number")))
+        };
+
+        for second in 100..130 {
+            let before = numbers(&mut values);
+            let step = random.random_range(0..10);
+            steps.push(step);
+            match step {
+                0..4 => history(&mut values, second * 10, &[&second.to_string()]),
+                4 => history(&mut values, second * 10, &[""]),
+                5 | 6 if !before.is_empty() => backups.push((export(&values), before)),
+                7.. if !backups.is_empty() => {
+                    let (backup, saved) = &backups[random.random_range(0..backups.len())];
+                    let topic = backup.topics[0].clone();
+                    values.set_wall(Time::from_secs(second * 10), NOW);
+                    values.add_topic(topic, true, &mut Default::default(), NOW);
+
+                    let all = std::collections::BTreeSet::from_iter(before.iter().chain(saved));
+                    let newest = all.iter().skip(all.len().saturating_sub(keep as usize));
+                    let expected = Vec::from_iter(newest.map(|it| **it));
+                    assert_eq!(numbers(&mut values), expected, "{seed} {keep}: {steps:?}");
+
+                    copies.push(export(&values));
+                    let mut merged = merged(keep, copies.clone());
+                    assert_eq!(numbers(&mut merged), expected, "{seed} {keep}: {steps:?}");
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+#[test]
+fn backups_from_before_and_after_again_fill_an_empty_mesh_without_duplicates() {
+    let older = backup_of(&["a", "b"]);
+    let mut values = keeping(10);
+    history(&mut values, 50, &[""]);
+    restore(&mut values, &older, true);
+    write(&mut values, (2, 1), TOPICS[0], "c", 86_450);
+    let backups = [older, export(&values)];
+
+    for order in [[0, 1], [1, 0]] {
+        let mut values = keeping(10);
+        for index in order {
+            restore(&mut values, &backups[index], false);
+        }
+        assert_eq!(read(&mut values), ["a", "b", "c"]);
+    }
 }
