@@ -49,6 +49,8 @@ pub(crate) struct Local {
     pub(crate) overflowed_edges: Vec<String>,
     /// The members that have returned with a new folder, and whose loss is unlikely.
     pub(crate) replaced: Vec<String>,
+    /// The members that have returned with outdated folders, if they are several.
+    pub(crate) outdated: Vec<String>,
     /// The members that have not returned since the whole mesh restarted, if no data is missing.
     pub(crate) unreturned: Vec<String>,
     /// No other node can have a replica.

@@ -73,7 +73,7 @@ fn a_restart_of_the_whole_mesh_causes_no_gap() {
 
 #[test]
 fn rolling_restarts_and_single_deaths_cause_no_gap() {
-    for (nodes, disks) in [(2, 0), (3, 0), (2, 2), (3, 3)] {
+    for (nodes, disks) in [(2, 0), (3, 0), (2, 2), (3, 3), (3, 1)] {
         let (mut mesh, mut cursors) = followed(nodes, disks);
         for turn in 0..2 * nodes {
             let oldest = mesh.0.ids()[0];
@@ -133,14 +133,54 @@ fn a_second_power_failure_does_not_hide_a_lost_disk() {
 
 #[test]
 fn a_disk_does_not_hide_what_a_node_without_one_has_lost_in_a_power_failure() {
-    let (mut mesh, mut cursors) = followed(2, 1);
-    end(&mut mesh, &[FIRST], true);
-    let publisher = mesh.send_without_acks(ProcessId(2), "$zmesh.publish", "lost");
-    mesh.run(3.0);
-    assert_eq!(mesh.0.receive(publisher).len(), NAMES);
-    crash(&mut mesh, 0, &[]);
+    for gets_disk in [false, true] {
+        let (mut mesh, mut cursors) = followed(2, 1);
+        end(&mut mesh, &[FIRST], true);
+        let publisher = mesh.send_without_acks(ProcessId(2), "$zmesh.publish", "lost");
+        mesh.run(3.0);
+        let answers = mesh.0.receive(publisher).into_iter();
+        assert_eq!(
+            answers.filter(|it| it[0] == "$zmesh.published").count(),
+            NAMES
+        );
+        crash(&mut mesh, 0, &[]);
 
-    start(&mut mesh, &[0, 1]);
+        mesh.0.plan.disks = DiskPlan::everywhere(1 + usize::from(gets_disk));
+        start(&mut mesh, &[0, 1]);
+        assert_eq!(follow(&mut mesh, &mut cursors), ["gap"], "{gets_disk}");
+        assert_eq!(follow(&mut mesh, &mut cursors), ["ok"], "{gets_disk}");
+    }
+}
+
+#[test]
+fn with_two_copies_a_power_failure_causes_a_gap_only_if_two_nodes_lack_disks() {
+    for (disks, answer) in [(2, "ok"), (1, "gap")] {
+        let mut mesh = Mesh::start_with(3, |plan| {
+            (plan.disks, plan.min_copies) = (DiskPlan::everywhere(disks), 2);
+        });
+        let mut cursors = Default::default();
+        mesh.send_to_all("$zmesh.publish", "value");
+        assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+
+        crash(&mut mesh, 0, &[]);
+        start(&mut mesh, &[0, 1, 2]);
+        assert_eq!(follow(&mut mesh, &mut cursors), [answer], "{disks}");
+    }
+}
+
+#[test]
+fn rolling_restarts_do_not_repeat_the_gap_of_an_old_loss() {
+    let (mut mesh, mut cursors) = followed(3, 3);
+    crash(&mut mesh, 1, &[1, 2]);
+    start(&mut mesh, &[1, 2]);
+    mesh.run(610.0);
     assert_eq!(follow(&mut mesh, &mut cursors), ["gap"]);
-    assert_eq!(follow(&mut mesh, &mut cursors), ["ok"]);
+
+    mesh.run(3700.0);
+    for host in 0..3 {
+        let oldest = mesh.0.ids()[0];
+        end(&mut mesh, &[oldest], false);
+        start(&mut mesh, &[host]);
+        assert_eq!(follow(&mut mesh, &mut cursors), ["ok"], "{host}");
+    }
 }

@@ -301,3 +301,29 @@ fn a_drained_node_does_not_rely_on_a_disk_from_before_its_drain() {
     start(&mut mesh, &[0]);
     assert_partial(&mut mesh);
 }
+
+#[test]
+fn two_outdated_folders_are_named_but_one_is_not() {
+    for (hosts, named) in [(&[][..], 0), (&[1], 0), (&[1, 2], 2)] {
+        let mut mesh = stored(3, 2);
+        crash(&mut mesh, 0, &[]);
+        let older = hosts
+            .iter()
+            .map(|it| mesh.0.disks.remove_entry(&HostId(*it)).unwrap());
+        let older = Vec::from_iter(older);
+        start(&mut mesh, &[0, 1, 2]);
+        let first = mesh.0.ids()[0];
+        let accept_loss = |mesh: &mut Mesh| {
+            (mesh.0).with_data(first, |data, now, _| data.core.accept_loss(now));
+        };
+        accept_loss(&mut mesh);
+
+        crash(&mut mesh, 1, &[]);
+        mesh.0.disks.extend(older);
+        start(&mut mesh, &[1, 2]);
+        assert_eq!(mesh.node(first).core.absences().outdated().len(), named);
+        accept_loss(&mut mesh);
+        mesh.run(1.0);
+        assert!(mesh.node(first).core.absences().outdated().is_empty());
+    }
+}

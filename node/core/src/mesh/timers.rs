@@ -62,3 +62,6 @@ pub(super) const DATA_LOST_AFTER: Time = Time::from_secs(600);
 /// or returned with a new data folder. An absent disk is also reported for as long as gossip lists
 /// its node as dead.
 pub(super) const ABSENCE_REPORTED_FOR: Time = Time::from_secs(3600);
+
+/// The limit for the length of an absence that a peer reports. It keeps sums from overflowing.
+pub(super) const LONGEST_ABSENCE: Time = Time::from_secs(100 * 365 * 24 * 3600);

@@ -185,7 +185,9 @@ fn absences(facts: Facts) -> Option<Finding> {
     let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];
     Some(
         match (awaited.is_empty(), lost.is_empty() && ended.is_empty()) {
-            _ if text.is_empty() => return replaced(&facts.local.replaced),
+            _ if text.is_empty() => {
+                return outdated(&facts.local.outdated).or_else(|| replaced(&facts.local.replaced));
+            }
             _ if awaits_seeds && standby::is_alone(facts.members, node) => return None,
             _ if awaits_seeds => kind
                 .found(ABSENT, format!("{text}, unless the mesh is new"))
@@ -196,6 +198,16 @@ fn absences(facts: Facts) -> Option<Finding> {
             _ => kind.found(ABSENT, text),
         },
     )
+}
+
+fn outdated(names: &[String]) -> Option<Finding> {
+    (!names.is_empty()).then(|| {
+        let text = format!("{} returned with outdated folders", some_of(names));
+        DATA_AT_RISK.found(ABSENT, text).advise(
+            "newer data may be lost: bring back their last folders or restore a backup, and run \
+             `zmesh accept-loss`",
+        )
+    })
 }
 
 fn replaced(names: &[String]) -> Option<Finding> {

@@ -119,7 +119,7 @@ impl Absences {
             is_only_remembered
                 && one.fate.has_joined
                 && !one.has_disk()
-                && one.fate.successor == Some(Stored::NoDisk)
+                && one.fate.successor.is_some_and(|it| it != Stored::Intact)
                 && is_owner(one.name())
         };
         let lost = self.processes.values().filter(is_lost);

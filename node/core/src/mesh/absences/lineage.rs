@@ -8,7 +8,7 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::{Absences, Stored};
-use crate::mesh::Instance;
+use crate::mesh::{Instance, Time};
 
 /// A data folder remembers this many of the processes that have used it. If a node restarts more
 /// often while a peer is down, the peer recognizes none of them, and considers the folder outdated.
@@ -47,7 +47,7 @@ impl Absences {
     /// Checks whether the data folder of `peer` or of this node is outdated. If so, replicas may be
     /// missing, so this node no longer vouches that any member's data is on other disks. Each node
     /// checks both folders, because it could act before it hears the other node's result.
-    pub(super) fn compare_folders(&mut self, peer: Instance) {
+    pub(super) fn compare_folders(&mut self, peer: Instance, now: Time) {
         let Some(process) = self.processes.get(&peer) else {
             return;
         };
@@ -56,11 +56,17 @@ impl Absences {
             return;
         };
         let (ours, theirs) = (&mut self.evidence.lineage, &attestation.lineage);
-        let is_outdated = statement.stored == Stored::Intact
-            && ours.outdates(&statement.name, theirs)
+        let is_theirs_outdated =
+            statement.stored == Stored::Intact && ours.outdates(&statement.name, theirs);
+        if is_theirs_outdated {
+            self.replaced.note_outdated(&statement.name, now);
+        }
+        let is_outdated = is_theirs_outdated
             || self.own.stored() == Stored::Intact
                 && theirs.outdates(&self.own.statement().name, ours);
-        if self.own.stored() != Stored::NoDisk {
+        // A process that still waits for its mesh has written nothing, not even its own id.
+        let has_begun = attestation.has_recalled || statement.stored == Stored::NoDisk;
+        if self.own.stored() != Stored::NoDisk && has_begun {
             ours.met.insert(statement.name.clone(), peer.0);
         }
         if is_outdated {

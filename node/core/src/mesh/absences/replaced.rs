@@ -1,6 +1,8 @@
 //! Warns of a member that returns with a new data folder, after the mesh has assumed that other
 //! disks have all its data. Reads do not wait for the member's former disk. But data may be lost:
 //! only that disk could tell whether the member acked anything while all other nodes were down.
+//! Also warns of several members with outdated folders, which may have had both copies of newer
+//! data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +19,8 @@ pub(super) struct Replaced {
     /// The warnings about processes that have started with a new data folder: the node's name, and
     /// when the warning expires. `None` once it has expired, or an operator has accepted the loss.
     named: BTreeMap<Instance, Option<(String, Time)>>,
+    /// The members whose folder has missed a run of their node, and when that stops counting.
+    outdated: BTreeMap<String, Time>,
 }
 
 impl Replaced {
@@ -24,8 +28,21 @@ impl Replaced {
         self.unseen.remove(name);
     }
 
+    pub(super) fn note_outdated(&mut self, name: &str, now: Time) {
+        self.outdated
+            .insert(name.into(), now + ABSENCE_REPORTED_FOR);
+    }
+
+    fn outdated(&self) -> Vec<String> {
+        let names = self.outdated.keys().filter(|_| self.outdated.len() > 1);
+        names.cloned().collect()
+    }
+
     pub(super) fn accept_loss(&mut self) -> impl Iterator<Item = String> {
-        self.named.values_mut().filter_map(|it| Some(it.take()?.0))
+        let outdated = self.outdated();
+        self.outdated.clear();
+        let named = self.named.values_mut().filter_map(|it| Some(it.take()?.0));
+        named.chain(outdated)
     }
 }
 
@@ -37,11 +54,18 @@ impl Absences {
         named.map(|it| it.0.clone()).collect()
     }
 
+    /// The members that have lately returned with outdated folders, if they are several.
+    pub fn outdated(&self) -> Vec<String> {
+        self.replaced.outdated()
+    }
+
     pub(super) fn review_replaced(&mut self, now: Time) {
         let Replaced {
             mut unseen,
             mut named,
+            mut outdated,
         } = std::mem::take(&mut self.replaced);
+        outdated.retain(|_, until| now < *until);
         let covered = self
             .away()
             .filter(|it| it.fate.is_covered() && !it.fate.is_witnessed);
@@ -71,7 +95,11 @@ impl Absences {
             warning.take_if(|it| it.1 <= now || is_cleared(&it.0));
             warning.is_some() || self.processes.contains_key(process)
         });
-        self.replaced = Replaced { unseen, named };
+        self.replaced = Replaced {
+            unseen,
+            named,
+            outdated,
+        };
     }
 }
 

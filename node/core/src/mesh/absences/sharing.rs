@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use super::retiring::remembered_process;
 use super::{Absences, Attestation, History, MAX_REMEMBERED, Process, Record, Stored};
 use crate::mesh::barrier::Gap;
-use crate::mesh::timers::ABSENCE_REPORTED_FOR;
+use crate::mesh::timers::LONGEST_ABSENCE;
 use crate::mesh::{Instance, Mesh, Time};
 
 impl Absences {
@@ -54,10 +54,8 @@ impl Absences {
         now: Time,
     ) {
         for (record, ms) in records.into_iter().filter(|it| it.0.process != mesh.me) {
-            let (id, age) = (
-                record.process,
-                Time::from_millis(ms).min(ABSENCE_REPORTED_FOR),
-            );
+            // The age dates a loss. A lower one would void the cursors that followed that loss.
+            let (id, age) = (record.process, Time::from_millis(ms).min(LONGEST_ABSENCE));
             let is_full = self.processes.len() > mesh.standings.len() + 2 * MAX_REMEMBERED;
             if is_full && !self.processes.contains_key(&id) {
                 continue;
@@ -87,7 +85,7 @@ impl Absences {
         if let Some(sender) = self.processes.get_mut(&from) {
             sender.attestation = attestation;
         }
-        self.compare_folders(from);
+        self.compare_folders(from, now);
         self.review_retired(mesh, from);
         // A restarted sender may report this node as absent, because its disk lists members only by
         // name. Dismiss that report if it can only mean this running process: this process has met
