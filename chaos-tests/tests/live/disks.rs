@@ -285,6 +285,19 @@ fn a_limit_for_the_size_of_files_counts_as_a_full_disk() {
     mesh.nodes[0].logged("free some space");
 }
 
+#[test]
+fn a_node_with_a_log_recovers_from_the_limit_for_the_size_of_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", folder.path().to_str().unwrap()];
+    let limit = ["prlimit", "--fsize=80000000"];
+    let mesh = Mesh::start_each(1, |_, options| options.flags(&flags).wrapped(&limit));
+    let node = &mesh.nodes[0];
+    wait::until_true("a log", || folder.path().join("zmesh.wal").exists());
+    assert!((200..800).contains(&push_large(node, 800)));
+    printed(node, &["queue", "purge", "jobs"]);
+    printed(node, &["push", "jobs", "small", "--ack"]);
+}
+
 /// Pushes tasks of 100 kB, until the disk is full or this many are acked.
 fn push_large(node: &Node, most: u64) -> u64 {
     let client = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::file::{DataFile, FileError};
 use super::folder::Folder;
+use super::wal::can_fold_into;
 
 /// A step of the migration needs less free space than this, unless it meets a larger row.
 const MIGRATION_BYTES: u64 = 4 << 20;
@@ -100,11 +101,14 @@ impl Upkeep {
 /// Opens, closes or folds the log, as is due with this much free space at this time.
 pub(super) fn tend_wal(folder: &mut Folder, free: u64, now: Instant) -> Result<(), FileError> {
     if !folder.has_wal() {
-        if free >= WAL_FROM_BYTES && folder.is_migrated() {
+        if free >= WAL_FROM_BYTES && folder.is_migrated() && can_fold_into(folder.file_bytes()) {
             folder.open_wal()?;
         }
     } else if free < WAL_UNTIL_BYTES || !folder.appends_to_wal() {
         folder.close_wal()?;
+        if free < WAL_UNTIL_BYTES {
+            tracing::info!("little disk space is left, so writes bypass the write-ahead log");
+        }
     } else if let Some((first, last)) = folder.unfolded_times() {
         let may_shrink = folder.file_bytes() > SLACK_BYTES;
         if now >= first + FOLD_AFTER || may_shrink && now >= last + FOLD_AFTER_PAUSE {

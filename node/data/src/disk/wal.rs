@@ -16,7 +16,8 @@ use super::records::{PAGE_BYTES, Record, Tail, WalKey, first_page, key_in};
 /// several times, and stop at each of its writes.
 const RECORDS_BYTES: usize = PAGE_BYTES * if cfg!(test) { 8 } else { 512 };
 
-/// The most changed rows between two folds. This bounds the time and the space of a fold.
+/// The most changed rows between two folds. This bounds the space of a fold, and its time unless
+/// it erases long histories.
 const MOST_CHANGES: usize = 6144;
 
 /// The space that the file holds behind its records, for a fold on a full disk. Each change may
@@ -123,6 +124,16 @@ impl Wal {
         }
         Ok(())
     }
+}
+
+/// Whether a fold into a database of this size stays below `ulimit -f`. No room in the log helps
+/// against that limit. The database grows by doubling.
+pub(super) fn can_fold_into(file_bytes: u64) -> bool {
+    #[cfg(unix)]
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Fsize).current;
+    #[cfg(not(unix))]
+    let limit: Option<u64> = None;
+    limit.is_none_or(|it| 2 * (file_bytes + ROOM_BYTES as u64) <= it)
 }
 
 /// The log that belongs to a database, such as `zmesh.wal` for `zmesh.redb`.

@@ -65,6 +65,9 @@ impl Folder {
 
     /// Returns whether the log has taken the commit.
     fn append(&mut self, number: u64, rows: &Rows) -> Result<bool, FileError> {
+        if !wal::can_fold_into(self.file_bytes) {
+            self.unfolded.stop_appending();
+        }
         let Some(wal) = &mut self.unfolded.wal else {
             return Ok(false);
         };
