@@ -68,6 +68,7 @@ def nats(lab: Lab, name: str, leaves: dict) -> dict[str, str]:
     )
     server = lab.start("nats", [sys.argv[1], "-c", name])
     until(lambda: "Server is ready" in server.errors())
+    print(f"{name}: NATS", *re.findall(r"Version: +(\S+)", server.errors()))
     return dict(re.findall(r"Listening for (\w+) connections on (\S+)", server.errors()))
 
 

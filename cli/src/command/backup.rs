@@ -47,7 +47,8 @@ Examples:
 
 A restore removes nothing, and may be repeated. Restored tasks are marked as redelivered. A queue
 that was paused is paused again if it gets tasks, unless it was resumed lately. The file can also be
-the zmesh.redb of a stopped node, or one that a node has set aside as stale.
+the zmesh.redb of a stopped node, or one that a node has set aside as stale. After a crash, its
+zmesh.wal must lie beside it.
 
 Exit code 1 means that the mesh has refused some tasks or values.";
 

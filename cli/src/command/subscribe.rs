@@ -68,8 +68,8 @@ pub(crate) struct SubArgs {
     /// Write the frames after the topic unchanged, with nothing between or after them
     #[arg(long, conflicts_with = "json")]
     raw: bool,
-    /// Exit after the last values of the topics, which every subscriber receives first; with code 1
-    /// if there are none
+    /// Exit after the last values of the topics, or the stored messages of a feed; with code 1 if
+    /// there are none
     #[arg(long, conflicts_with = "group")]
     last: bool,
     /// Join this group: each message goes to only one of its consumers. The group collects messages

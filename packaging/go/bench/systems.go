@@ -102,6 +102,7 @@ func startNats(running *servers) system {
 		return retry(func() (*nats.Conn, error) { return nats.Connect("127.0.0.1:" + port) })
 	}
 	sender := connect(ports[0])
+	fmt.Printf("NATS %s, nats.go %s\n", sender.ConnectedServerVersion(), nats.Version)
 	n := natsSystem{sender, connect(ports[1]), must(sender.JetStream(nats.MaxWait(time.Second)))}
 	n.createQueue("ready")
 	return n

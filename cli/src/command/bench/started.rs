@@ -221,7 +221,7 @@ impl Started {
 fn if_installed<T>(started: Result<T>) -> Result<Option<T>> {
     if started.as_ref().is_err_and(is_missing) {
         stderr::print(
-            "NATS is left out: nats-server is not installed (Debian: apt install nats-server)",
+            "NATS is left out: nats-server is not installed (get a current one from nats.io)",
         );
         return Ok(None);
     }
