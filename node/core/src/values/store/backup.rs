@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::forgetting::has_keep;
-use super::originals::{Originals, is_restored};
+use super::originals::{is_restored, recognize, restamp, unite};
 use super::readable::hole_after;
 use super::{Store, keep_of};
 use crate::copies::STAND_IN;
@@ -32,10 +32,9 @@ impl Store {
             outcomes.finished += 1;
             return false;
         }
-        let originals = Originals::of(&theirs.entries);
         backdate(&mut theirs, self.stamps.read(now));
         let own = self.readable(&theirs.name, now).entries();
-        originals.recognize(&mut theirs.entries, own);
+        recognize(&mut theirs.entries, own);
         if self.shows(&theirs, now) {
             outcomes.present += 1;
             return false;
@@ -49,9 +48,9 @@ impl Store {
 
         let mut is_changed = self.add_with_own_ids(theirs.clone(), now);
         if again && !self.shows(&theirs, now) {
-            is_changed |= self.add_again(theirs.clone(), &originals, now);
+            is_changed |= self.add_again(theirs.clone(), now);
             let own = self.readable(&theirs.name, now).entries();
-            originals.recognize(&mut theirs.entries, own);
+            recognize(&mut theirs.entries, own);
         }
 
         match self.shows(&theirs, now) {
@@ -103,7 +102,7 @@ impl Store {
 
     /// Restores erased messages under new ids. Together with those of earlier restores, they go
     /// before any newer messages of the topic, in their original order.
-    fn add_again(&mut self, mut theirs: TopicEntries, originals: &Originals, now: Time) -> bool {
+    fn add_again(&mut self, mut theirs: TopicEntries, now: Time) -> bool {
         let keep = keep_of(&mut self.rules, &theirs.name);
         let forgotten = self.topic(&theirs.name).map(|it| it.forgotten);
         let readable = self.readable(&theirs.name, now);
@@ -117,7 +116,7 @@ impl Store {
         let restored = Vec::from_iter(restored.map(|it| StoredEntry::from(*it)));
         (theirs.entries).retain(|it| next.is_none_or(|next| it.stamp < next));
         let has_own_hole = theirs.entries.iter().any(|it| it.stamp < theirs.forgotten);
-        let mut united = originals.unite(&restored, &theirs.entries);
+        let mut united = unite(&restored, &theirs.entries);
         let overlaps = restored.is_empty() || united.len() < restored.len() + theirs.entries.len();
         united.drain(..united.len().saturating_sub(keep - newer.len()));
         if restored.ends_with(&united) {
@@ -134,7 +133,7 @@ impl Store {
             let has_hole = readable.has_hole || has_own_hole || !overlaps;
             let first = self.next_stamp(PartitionId::of_topic(&theirs.name), now);
             // Every second stamp stays free, so that it can mark a hole.
-            originals.restamp(&mut theirs.entries, first, 2);
+            restamp(&mut theirs.entries, first, 2);
             theirs.silent_ms = 0;
             theirs.forgotten = match &theirs.entries[..] {
                 [_, .., before, _] if has_hole => hole_after(before.stamp),
@@ -153,7 +152,7 @@ impl Store {
             return false;
         }
 
-        originals.restamp(&mut theirs.entries, first, 1);
+        restamp(&mut theirs.entries, first, 1);
         theirs.forgotten = hole_after(last_stamp(&theirs));
         if let Some(deletion) = in_the_way {
             // Of two entries with one id, the lower stamp counts. So this moves the deletion.

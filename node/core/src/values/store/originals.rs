@@ -13,77 +13,70 @@ use crate::wire::{MessageSeq, Stamp};
 /// The low bits of a restored message's number, which make it unique. The others are the time.
 const UNIQUE_BITS: u32 = 23;
 
-/// The original times of a backup's messages. Their stamps may be lowered afterwards.
-pub(super) struct Originals(BTreeMap<Id, u64>);
-
-impl Originals {
-    pub(super) fn of(saved: &[StoredEntry]) -> Self {
-        let times = saved
-            .iter()
-            .map(|it| (id_of(it), time_in(id_of(it), it.stamp)));
-        Self(times.collect())
-    }
-
-    fn time_of(&self, id: Id, stamp: Stamp) -> u64 {
-        (self.0.get(&id).copied()).unwrap_or_else(|| time_in(id, stamp))
-    }
-
-    /// Replaces each saved message that is stored under another id by the stored one.
-    pub(super) fn recognize<'a>(
-        &self,
-        saved: &mut [StoredEntry],
-        stored: impl Iterator<Item = &'a Entry>,
-    ) {
-        let saved_ids = BTreeSet::from_iter(saved.iter().map(id_of));
-        let mut stored_ids = BTreeSet::new();
-        let mut others: BTreeMap<(u64, &[u8]), VecDeque<&Entry>> = BTreeMap::new();
-        for entry in stored {
-            stored_ids.insert(entry.id());
-            if !saved_ids.contains(&entry.id()) {
-                let key = (time_in(entry.id(), entry.stamp), &*entry.message);
-                others.entry(key).or_default().push_back(entry);
-            }
-        }
-
-        let mut found = Vec::new();
-        for (at, entry) in saved.iter().enumerate() {
-            let key = (self.time_of(id_of(entry), entry.stamp), &entry.message[..]);
-            let is_twin = |it: &&Entry| [it.origin, entry.origin].contains(&STAND_IN);
-            if !stored_ids.contains(&id_of(entry))
-                && let Some(twins) = others.get_mut(&key)
-                && twins.front().is_some_and(is_twin)
-            {
-                found.extend(twins.pop_front().map(|it| (at, StoredEntry::from(it))));
-            }
-        }
-        for (at, twin) in found {
-            saved[at] = twin;
+/// Replaces each saved message that is stored under another id by the stored one.
+pub(super) fn recognize<'a>(saved: &mut [StoredEntry], stored: impl Iterator<Item = &'a Entry>) {
+    let saved_ids = BTreeSet::from_iter(saved.iter().map(id_of));
+    let mut stored_ids = BTreeSet::new();
+    let mut others: BTreeMap<(u64, &[u8]), VecDeque<&Entry>> = BTreeMap::new();
+    for entry in stored {
+        stored_ids.insert(entry.id());
+        if !saved_ids.contains(&entry.id()) {
+            let key = (time_in(entry.id(), entry.stamp), &*entry.message);
+            others.entry(key).or_default().push_back(entry);
         }
     }
 
-    /// The messages of both lists, each once, in their original order.
-    pub(super) fn unite(&self, stored: &[StoredEntry], saved: &[StoredEntry]) -> Vec<StoredEntry> {
-        let ids = BTreeSet::from_iter(stored.iter().map(id_of));
-        let is_stored = |it: &StoredEntry| ids.contains(&id_of(it));
-        // Among equal times, the first common message decides.
-        let (before, rest) = saved.split_at(saved.iter().position(is_stored).unwrap_or(0));
-        let after = rest.iter().filter(|it| !is_stored(it));
-        let mut all = Vec::from_iter(before.iter().chain(stored).chain(after).cloned());
-        all.sort_by_key(|it| self.time_of(id_of(it), it.stamp));
-        all
-    }
-
-    /// Gives entries new ids, and stamps from `first` on that are `step` apart.
-    pub(super) fn restamp(&self, entries: &mut [StoredEntry], first: Stamp, step: usize) {
-        let stamps = (first.get()..u64::MAX).step_by(step).map(Stamp::new);
-        for (stamp, entry) in stamps.zip(entries) {
-            (entry.origin, entry.number) = match topic::is_deletion(&entry.message) {
-                true => stand_in(stamp.get()),
-                false => restored_id(stamp, self.time_of(id_of(entry), entry.stamp)),
-            };
-            entry.stamp = stamp;
+    let mut found = Vec::new();
+    for (at, entry) in saved.iter().enumerate() {
+        let is_twin = |it: &&Entry| [it.origin, entry.origin].contains(&STAND_IN);
+        if !stored_ids.contains(&id_of(entry))
+            && let Some(twins) = others.get_mut(&(time_of(entry), &entry.message[..]))
+            && twins.front().is_some_and(is_twin)
+        {
+            found.extend(twins.pop_front().map(|it| (at, StoredEntry::from(it))));
         }
     }
+    for (at, twin) in found {
+        saved[at] = twin;
+    }
+
+    // The stored message can have the earlier stamp. Its predecessors must stay before it.
+    let mut next = Stamp::MAX;
+    for entry in saved.iter_mut().rev() {
+        if entry.stamp > next && !stored_ids.contains(&id_of(entry)) {
+            let original = Stamp::new(time_of(entry) << UNIQUE_BITS);
+            set_stamp(entry, original.min(next.saturating_sub(1)));
+        }
+        next = entry.stamp;
+    }
+}
+
+/// The messages of both lists, each once, in their original order.
+pub(super) fn unite(stored: &[StoredEntry], saved: &[StoredEntry]) -> Vec<StoredEntry> {
+    let ids = BTreeSet::from_iter(stored.iter().map(id_of));
+    let is_stored = |it: &StoredEntry| ids.contains(&id_of(it));
+    // Among equal times, the first common message decides.
+    let (before, rest) = saved.split_at(saved.iter().position(is_stored).unwrap_or(0));
+    let after = rest.iter().filter(|it| !is_stored(it));
+    let mut all = Vec::from_iter(before.iter().chain(stored).chain(after).cloned());
+    all.sort_by_key(time_of);
+    all
+}
+
+/// Gives entries new ids, and stamps from `first` on that are `step` apart.
+pub(super) fn restamp(entries: &mut [StoredEntry], first: Stamp, step: usize) {
+    let stamps = (first.get()..u64::MAX).step_by(step).map(Stamp::new);
+    for (stamp, entry) in stamps.zip(entries) {
+        set_stamp(entry, stamp);
+    }
+}
+
+fn set_stamp(entry: &mut StoredEntry, stamp: Stamp) {
+    (entry.origin, entry.number) = match topic::is_deletion(&entry.message) {
+        true => stand_in(stamp.get()),
+        false => restored_id(stamp, time_of(entry)),
+    };
+    entry.stamp = stamp;
 }
 
 /// Whether a restore has given a message this id and this stamp.
@@ -103,6 +96,10 @@ fn time_in(id: Id, stamp: Stamp) -> u64 {
         true => id.1.get() >> UNIQUE_BITS,
         false => stamp.get() >> UNIQUE_BITS,
     }
+}
+
+fn time_of(entry: &StoredEntry) -> u64 {
+    time_in(id_of(entry), entry.stamp)
 }
 
 fn id_of(entry: &StoredEntry) -> Id {

@@ -81,8 +81,12 @@ fn history(values: &mut Store, second: u64, bodies: &[&str]) {
 
 /// Restores the topic of a backup. Returns whether it counts as added, present or finished.
 fn restore(values: &mut Store, backup: &Contents, again: bool) -> [u64; 3] {
+    restore_at(values, backup, again, DAY)
+}
+
+fn restore_at(values: &mut Store, backup: &Contents, again: bool, wall: Time) -> [u64; 3] {
     let mut outcomes = crate::disk::Outcomes::default();
-    values.set_wall(DAY, NOW);
+    values.set_wall(wall, NOW);
     values.add_topic(backup.topics[0].clone(), again, &mut outcomes, NOW);
     [outcomes.added, outcomes.present, outcomes.finished]
 }
@@ -368,7 +372,11 @@ fn any_restores_keep_each_message_once_and_in_order() {
         let (mut values, mut steps) = (keeping(keep), Vec::new());
         let (mut backups, mut copies) = (Vec::new(), Vec::new());
         let numbers = |values: &mut Store| -> Vec<u64> {
-            Vec::from_iter(read(values).iter().map(|it| it.parse().expect("a number")))
+            Vec::from_iter(
+                read(values)
+                    .iter()
+                    .map(|it| it.parse().expect("each message is a number")),
+            )
         };
 
         for second in 100..130 {
@@ -381,9 +389,7 @@ fn any_restores_keep_each_message_once_and_in_order() {
                 5 | 6 if !before.is_empty() => backups.push((export(&values), before)),
                 7.. if !backups.is_empty() => {
                     let (backup, saved) = &backups[random.random_range(0..backups.len())];
-                    let topic = backup.topics[0].clone();
-                    values.set_wall(Time::from_secs(second * 10), NOW);
-                    values.add_topic(topic, true, &mut Default::default(), NOW);
+                    restore_at(&mut values, backup, true, Time::from_secs(second * 10));
 
                     let all = std::collections::BTreeSet::from_iter(before.iter().chain(saved));
                     let newest = all.iter().skip(all.len().saturating_sub(keep as usize));
@@ -405,8 +411,8 @@ fn backups_from_before_and_after_again_fill_an_empty_mesh_without_duplicates() {
     let older = backup_of(&["a", "b"]);
     let mut values = keeping(10);
     history(&mut values, 50, &[""]);
-    restore(&mut values, &older, true);
-    write(&mut values, (2, 1), TOPICS[0], "c", 86_450);
+    restore_at(&mut values, &older, true, DAY / 2);
+    write(&mut values, (2, 1), TOPICS[0], "c", 50_000);
     let backups = [older, export(&values)];
 
     for order in [[0, 1], [1, 0]] {
@@ -416,4 +422,38 @@ fn backups_from_before_and_after_again_fill_an_empty_mesh_without_duplicates() {
         }
         assert_eq!(read(&mut values), ["a", "b", "c"]);
     }
+}
+
+#[test]
+fn a_restored_message_stays_before_a_successor_that_has_its_own_stamp() {
+    let mut newer = keeping(10);
+    history(&mut newer, 20, &["b"]);
+    let backups = [backup_of(&["a"]), export(&newer)];
+    let mut both = keeping(10);
+    history(&mut both, 50, &[""]);
+    for backup in &backups {
+        restore_at(&mut both, backup, true, DAY / 2);
+    }
+
+    let mut values = keeping(10);
+    for backup in [&backups[1], &export(&both)] {
+        assert_eq!(restore(&mut values, backup, false), [1, 0, 0]);
+    }
+    assert_eq!(restore(&mut values, &backups[0], false), [0, 1, 0]);
+    assert_eq!(read(&mut values), ["a", "b"]);
+}
+
+#[test]
+fn a_message_from_a_fast_clock_stays_before_later_ones_in_a_further_restore() {
+    let mut fast = keeping(10);
+    write(&mut fast, (2, 1), TOPICS[0], "a", 1_000_000);
+    let mut values = keeping(10);
+    history(&mut values, 80_000, &[""]);
+    restore(&mut values, &export(&fast), true);
+    history(&mut values, 86_410, &["x"]);
+    let backup = export(&values);
+
+    history(&mut values, 86_420, &[""]);
+    restore_at(&mut values, &backup, true, 2 * DAY);
+    assert_eq!(read(&mut values), ["a", "x"]);
 }
