@@ -327,3 +327,18 @@ fn two_outdated_folders_are_named_but_one_is_not() {
         assert!(mesh.node(first).core.absences().outdated().is_empty());
     }
 }
+
+#[test]
+fn a_node_that_has_missed_many_restarts_names_no_outdated_folder() {
+    let mut mesh = stored(3, 2);
+    mesh.0.kill(FIRST);
+    for host in [1, 2].repeat(9) {
+        mesh.run(5.0);
+        mesh.0.kill(mesh.0.process_at(HostId(host)).unwrap());
+        start(&mut mesh, &[host]);
+    }
+
+    start(&mut mesh, &[0]);
+    let returned = mesh.0.process_at(HostId(0)).unwrap();
+    assert_eq!(mesh.node(returned).core.absences().outdated(), [""; 0]);
+}

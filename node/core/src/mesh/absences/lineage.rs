@@ -58,7 +58,11 @@ impl Absences {
         let (ours, theirs) = (&mut self.evidence.lineage, &attestation.lineage);
         let is_theirs_outdated =
             statement.stored == Stored::Intact && ours.outdates(&statement.name, theirs);
-        if is_theirs_outdated {
+        // A folder also forgets the runs that came long before, while this node was down.
+        let has_seen_run = |it: &u64| self.informants.contains(&Instance(*it));
+        let is_sure = theirs.own.len() < MAX_PROCESSES
+            || ours.met.get(&statement.name).is_some_and(has_seen_run);
+        if is_theirs_outdated && is_sure {
             self.replaced.note_outdated(&statement.name, now);
         }
         let is_outdated = is_theirs_outdated

@@ -29,8 +29,8 @@ impl Replaced {
     }
 
     pub(super) fn note_outdated(&mut self, name: &str, now: Time) {
-        self.outdated
-            .insert(name.into(), now + ABSENCE_REPORTED_FOR);
+        self.outdated.insert(name.into(), now);
+        (self.outdated.values_mut()).for_each(|until| *until = now + ABSENCE_REPORTED_FOR);
     }
 
     fn outdated(&self) -> Vec<String> {
