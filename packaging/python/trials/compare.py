@@ -169,7 +169,6 @@ async def main(zmesh: str, nats_server: str) -> None:
         node = "tcp://127.0.0.1:" + port(ours, r"^ready .* client=\S+:(\d+)")
         nats_port = port(theirs, r"client connections on \S+:(\d+)")
         other = await nats.connect(f"127.0.0.1:{nats_port}")
-        subprocess.run([nats_server, "--version"], check=True)
         with (
             running(sys.executable, "-c", SENDER, node, nats_port) as sender,
             running(sys.executable, "-c", SERVER, node, nats_port),
@@ -180,4 +179,5 @@ async def main(zmesh: str, nats_server: str) -> None:
 
 
 if __name__ == "__main__":
+    subprocess.run([sys.argv[2], "--version"], check=True)
     asyncio.run(main(*sys.argv[1:]))
