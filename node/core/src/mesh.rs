@@ -419,16 +419,16 @@ impl Mesh {
         self.incomplete_since
     }
 
-    /// How long ago the last process disappeared that may have had the last copy of some data, and
-    /// that the mesh no longer waits for.
-    pub(crate) fn age_of_loss(&self, now: Time) -> Option<Time> {
-        self.loss.map(|(at, age)| age + now.saturating_sub(at))
+    /// When this node noted the latest loss of data, and for how long its process was away then.
+    pub(crate) fn loss(&self) -> Option<(Time, Time)> {
+        self.loss
     }
 
     /// Notes that the mesh continues without the data of a process that has been away for `age`.
     fn note_loss(&mut self, age: Time, now: Time) {
         // A joining node has not heard yet which data of absent processes has other copies.
-        if self.age_of_loss(now).is_none_or(|it| age < it) && self.is_in_ring() {
+        let is_later = |(at, earlier)| age < earlier + now.saturating_sub(at);
+        if self.loss.is_none_or(is_later) && self.is_in_ring() {
             (self.loss, self.is_changed) = (Some((now, age)), true);
         }
     }

@@ -39,6 +39,7 @@ mod fetches;
 pub(crate) mod get;
 mod history;
 mod log;
+mod loss;
 mod offers;
 mod owner;
 mod ownership;

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use zmesh_zmtp::frames::{MORE, frames, put_header};
 
 use super::LastValues;
+use super::loss::Loss;
 use super::owner::hurry_replica;
 use super::store::{TopicHash, Unread};
 use super::topic::Entry;
@@ -32,6 +33,7 @@ const MOST_WAITING: usize = 200_000;
 pub(super) struct Reads {
     waiting: BTreeMap<PartitionId, BTreeMap<TopicHash, SmallVec<[Waiting; 1]>>>,
     count: usize,
+    loss: Option<Loss>,
 }
 
 #[derive(Debug)]
@@ -87,10 +89,11 @@ impl LastValues {
     }
 
     /// When the last node disappeared whose data counts as lost.
-    fn last_loss(&self) -> Option<Stamp> {
-        let (now, clock) = (self.context.now, self.copies.values().clock());
-        let age = self.context.mesh.age_of_loss(now);
-        age.map(|it| clock.read(now).before(it))
+    fn last_loss(&mut self) -> Option<Stamp> {
+        let noted = self.context.mesh.loss()?;
+        let loss = Loss::date(self.reads.loss, noted, self.copies.values().clock());
+        self.reads.loss = Some(loss);
+        Some(loss.stamp)
     }
 
     fn retry_reads(&mut self, partition: PartitionId) {

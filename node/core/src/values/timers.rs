@@ -200,3 +200,6 @@ pub(super) const AGE_ERROR: Time = Time::from_secs(5);
 /// mesh's clock by more than this. The margin is needed because stamps and ages come from different
 /// clocks.
 pub(super) const BACKUP_CLOCK_TOLERANCE: Time = Time::from_secs(60);
+
+/// A smaller step of the stamp clock only makes up for drift, or for the delay of a reading.
+pub(super) const DRIFT_CORRECTION: Time = Time::from_secs(1);

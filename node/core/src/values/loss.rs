@@ -1,0 +1,59 @@
+//! Dates the latest loss of data by the clock that stamps values. Earlier epochs are void.
+
+use super::clock::StampClock;
+use super::timers::DRIFT_CORRECTION;
+use crate::mesh::Time;
+use crate::wire::Stamp;
+
+/// A loss with its stamp.
+///
+/// The stamp stays while the clock creeps forward, because the epochs that began right after the
+/// loss would otherwise become void. It follows a jump, which shows that the clock was wrong.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Loss {
+    /// When the mesh noted the loss, and how old it was then.
+    noted: (Time, Time),
+    /// The clock's offset at the last check.
+    offset: Stamp,
+    pub(super) stamp: Stamp,
+}
+
+impl Loss {
+    pub(super) fn date(known: Option<Self>, noted: (Time, Time), clock: &StampClock) -> Self {
+        let offset = clock.start();
+        let is_steady =
+            |it: &Self| (it.offset..it.offset.after(DRIFT_CORRECTION)).contains(&offset);
+        let stamp = match known.filter(|it| it.noted == noted && is_steady(it)) {
+            Some(it) => it.stamp,
+            None => clock.read(noted.0).before(noted.1),
+        };
+        Self {
+            noted,
+            offset,
+            stamp,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_jump_of_the_clock_or_a_new_loss_moves_the_stamp() {
+        let at = |ms| Stamp::ZERO.after(Time::from_millis(ms));
+        let noted = (Time::from_secs(10), Time::from_secs(3));
+        let mut clock = StampClock::default();
+        let mut loss = None;
+        for offset in (0..5000).step_by(100) {
+            clock.observe(at(offset), Time::ZERO);
+            loss = Some(Loss::date(loss, noted, &clock));
+            assert_eq!(loss.map(|it| it.stamp), Some(at(7000)));
+        }
+
+        let later = (Time::from_secs(20), Time::ZERO);
+        assert_eq!(Loss::date(loss, later, &clock).stamp, at(24_900));
+        clock.observe(at(60_000), Time::ZERO);
+        assert_eq!(Loss::date(loss, noted, &clock).stamp, at(67_000));
+    }
+}
