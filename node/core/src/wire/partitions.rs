@@ -1,12 +1,13 @@
 //! A set of partitions.
 
 use std::fmt;
+use std::ops::Range;
 
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zmesh_partition::PARTITIONS;
 
 use crate::wire::PartitionId;
@@ -18,16 +19,19 @@ const WORDS: usize = PARTITIONS as usize / 64;
 const LIST: u64 = 1 << 63;
 
 /// A set of partitions, as one bit for each.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(transparent)]
+///
+/// A whole bitmap has 2 KiB, and a get of one topic makes a dozen sets with one partition. So words
+/// without a set bit can be left out at both ends.
+#[derive(Clone, Default)]
 pub struct PartitionSet {
-    /// One bit for each partition. Trailing words without a set bit can be present or left out.
+    /// How many words are left out before `words`.
+    start: usize,
     words: Vec<u64>,
 }
 
 impl PartitionSet {
     fn of_words(words: Vec<u64>) -> Self {
-        Self { words }
+        Self { start: 0, words }
     }
 
     /// All partitions.
@@ -35,12 +39,45 @@ impl PartitionSet {
         Self::of_words(vec![u64::MAX; WORDS])
     }
 
+    /// The length of the bitmap in words.
+    fn end(&self) -> usize {
+        self.start + self.words.len()
+    }
+
+    /// The words from the first one on, as they are encoded.
+    fn bitmap(&self) -> Vec<u64> {
+        let skipped = std::iter::repeat_n(0, self.start);
+        skipped.chain(self.words.iter().copied()).collect()
+    }
+
+    /// The words from an index on, which must be at least `start`.
+    fn words_from(&self, index: usize) -> &[u64] {
+        self.words.get(index - self.start..).unwrap_or_default()
+    }
+
+    /// The words with these indexes. Those that were left out are added.
+    fn words_mut(&mut self, indexes: Range<usize>) -> &mut [u64] {
+        if self.words.is_empty() {
+            self.start = self.start.max(indexes.start);
+        }
+        if indexes.is_empty() && indexes.end <= self.start {
+            return &mut [];
+        }
+        if indexes.start < self.start {
+            let added = std::iter::repeat_n(0, self.start - indexes.start);
+            self.words.splice(..0, added);
+            self.start = indexes.start;
+        }
+        if indexes.end > self.end() {
+            self.words.resize(indexes.end - self.start, 0);
+        }
+        &mut self.words[indexes.start - self.start..indexes.end - self.start]
+    }
+
     /// The set's bitmap as little-endian bytes, in which form it is sent to a client.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        self.words
-            .iter()
-            .flat_map(|word| word.to_le_bytes())
-            .collect()
+        let words = self.bitmap().into_iter();
+        words.flat_map(u64::to_le_bytes).collect()
     }
 
     /// Reads the result of [`PartitionSet::to_bytes`].
@@ -57,8 +94,7 @@ impl PartitionSet {
         if at >= WORDS {
             return false;
         }
-        self.words.resize(self.words.len().max(at + 1), 0);
-        let word = &mut self.words[at];
+        let word = &mut self.words_mut(at..at + 1)[0];
         let bit = 1 << (partition.index() % 64);
         let is_new = *word & bit == 0;
         *word |= bit;
@@ -69,14 +105,15 @@ impl PartitionSet {
     pub(crate) fn remove(&mut self, partition: PartitionId) -> bool {
         let had = self.contains(partition);
         if had {
-            self.words[partition.index() / 64] &= !(1 << (partition.index() % 64));
+            self.words[partition.index() / 64 - self.start] &= !(1 << (partition.index() % 64));
         }
         had
     }
 
     pub(crate) fn contains(&self, partition: PartitionId) -> bool {
-        let word = self.words.get(partition.index() / 64).copied();
-        word.unwrap_or_default() & (1 << (partition.index() % 64)) != 0
+        let at = (partition.index() / 64).checked_sub(self.start);
+        let word = at.and_then(|at| self.words.get(at));
+        word.is_some_and(|word| word & (1 << (partition.index() % 64)) != 0)
     }
 
     /// Whether the set has no partition.
@@ -94,22 +131,23 @@ impl PartitionSet {
 
     /// The partitions that are in both sets.
     pub(crate) fn and(&self, other: &Self) -> Self {
-        let words = self.words.iter().zip(&other.words);
-        Self::of_words(words.map(|(one, other)| one & other).collect())
+        let start = self.start.max(other.start);
+        let words = self.words_from(start).iter().zip(other.words_from(start));
+        Self {
+            start: start.min(self.end()).min(other.end()),
+            words: words.map(|(one, other)| one & other).collect(),
+        }
     }
 
     /// Whether another set has all partitions of this one.
     pub(crate) fn is_subset(&self, other: &Self) -> bool {
-        let mut rest = self.clone();
-        rest.subtract(other);
-        rest.is_empty()
+        self.without(other).is_empty()
     }
 
     /// Adds all partitions of another set.
     pub(crate) fn unite(&mut self, other: &Self) {
-        let length = self.words.len().max(other.words.len().min(WORDS));
-        self.words.resize(length, 0);
-        for (word, other) in self.words.iter_mut().zip(&other.words) {
+        let words = self.words_mut(other.start..other.end().min(WORDS));
+        for (word, other) in words.iter_mut().zip(&other.words) {
             *word |= other;
         }
     }
@@ -123,14 +161,16 @@ impl PartitionSet {
 
     /// Removes all partitions of another set.
     pub fn subtract(&mut self, other: &Self) {
-        for (word, other) in self.words.iter_mut().zip(&other.words) {
+        let start = self.start.max(other.start);
+        let words = self.words.iter_mut().skip(start - self.start);
+        for (word, other) in words.zip(other.words_from(start)) {
             *word &= !other;
         }
     }
 
     /// The partitions in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = PartitionId> {
-        let words = self.words.iter().take(WORDS).enumerate();
+        let words = (self.start..WORDS).zip(&self.words);
         words.flat_map(|(index, word)| {
             let mut rest = *word;
             let next = move || {
@@ -155,14 +195,26 @@ impl Eq for PartitionSet {}
 
 impl fmt::Debug for PartitionSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PartitionSet").field(&self.words).finish()
+        f.debug_tuple("PartitionSet").field(&self.bitmap()).finish()
+    }
+}
+
+impl Serialize for PartitionSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.bitmap().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for PartitionSet {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Vec::deserialize(deserializer).map(Self::of_words)
     }
 }
 
 impl Encode for PartitionSet {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        if self.len() * size_of::<PartitionId>() >= size_of_val(&self.words[..]) {
-            return self.words.encode(encoder);
+        if self.len() * size_of::<PartitionId>() >= self.end() * size_of::<u64>() {
+            return self.bitmap().encode(encoder);
         }
         (LIST | self.iter().count() as u64).encode(encoder)?;
         self.iter().try_for_each(|it| it.encode(encoder))
@@ -204,7 +256,66 @@ impl FromIterator<PartitionId> for PartitionSet {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
     use super::*;
+
+    /// Partitions near one another, in any order.
+    fn cluster() -> impl Strategy<Value = Vec<PartitionId>> {
+        let first = prop_oneof![0..400_u16, PARTITIONS - 700..PARTITIONS - 300];
+        let offsets = prop::collection::vec(0..300_u16, 0..40);
+        (first, offsets).prop_map(|(first, offsets)| {
+            Vec::from_iter(offsets.iter().map(|it| PartitionId::new(first + it)))
+        })
+    }
+
+    fn encoded(set: &PartitionSet) -> [Vec<u8>; 3] {
+        let on_links = bincode::encode_to_vec(set, bincode::config::standard()).unwrap();
+        [
+            on_links,
+            postcard::to_extend(set, Vec::new()).unwrap(),
+            set.to_bytes(),
+        ]
+    }
+
+    fn results(one: &PartitionSet, other: &PartitionSet) -> [PartitionSet; 4] {
+        let mut union = one.clone();
+        union.unite(other);
+        let mut refilled = one.and(other);
+        refilled.unite(one);
+        [one.and(other), one.without(other), union, refilled]
+    }
+
+    proptest! {
+        #[test]
+        fn left_out_words_change_neither_results_nor_bytes(one in cluster(), other in cluster()) {
+            let [a, b] = [&one, &other].map(|it| BTreeSet::from_iter(it.clone()));
+            let expected = [&a & &b, &a - &b, &a | &b, a.clone()];
+            let short = [one, other].map(PartitionSet::from_iter);
+            let whole = short.each_ref().map(|it| PartitionSet::of_words(it.bitmap()));
+            let [short, whole] = [short, whole].map(|[one, other]| results(&one, &other));
+
+            for ((mut short, whole), expected) in short.into_iter().zip(whole).zip(expected) {
+                prop_assert_eq!(&BTreeSet::from_iter(short.iter()), &expected);
+                prop_assert_eq!(short.len(), expected.len());
+                prop_assert_eq!(encoded(&short), encoded(&whole));
+                for partition in &a | &b {
+                    prop_assert_eq!(short.remove(partition), expected.contains(&partition));
+                }
+                prop_assert!(short.is_empty());
+            }
+        }
+    }
+
+    #[test]
+    fn a_single_partition_takes_one_word() {
+        let last = PartitionSet::from_iter([PartitionId::new(PARTITIONS - 1)]);
+        let mut owned = PartitionSet::all().and(&last);
+        owned.unite(&PartitionSet::default());
+        assert_eq!([last.words.len(), owned.words.len()], [1, 1]);
+    }
 
     #[test]
     fn a_set_contains_what_was_added_and_not_removed() {

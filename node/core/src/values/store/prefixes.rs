@@ -68,15 +68,15 @@ impl Store {
             .by_ref()
             .take(MOST_LISTED.min(among.len() * NAMES_PER_TOPIC))
         {
-            found.insert(*partition);
+            if among.contains(*partition) {
+                found.insert(*partition);
+            }
             listed += 1;
         }
-        let found = if names.next().is_some() {
-            among
-        } else {
-            &found
-        };
-        (found.and(among), 1 + listed / NAMES_PER_TOPIC)
+        if names.next().is_some() {
+            found = among.clone();
+        }
+        (found, 1 + listed / NAMES_PER_TOPIC)
     }
 }
 
