@@ -112,10 +112,13 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
     ];
     Page::PERFORMANCE.write(&out, &parts.concat())?;
     let charted = CHARTED.map(|at| (LOADS[at].0, thousands(&reports[at])));
-    Ok(fs::write(
-        out.join("performance.svg"),
-        chart::svg(&charted),
-    )?)
+    let chart = chart::svg(&charted, nats_version(&reports[0]).unwrap_or("–"));
+    Ok(fs::write(out.join("performance.svg"), chart)?)
+}
+
+fn nats_version(report: &Value) -> Option<&str> {
+    let mut systems = report["systems"].as_array()?.iter();
+    systems.find_map(|it| it["server"].as_str()?.strip_prefix("nats-server "))
 }
 
 /// All meshes have one key, because a process has one password for HTTP.

@@ -1,11 +1,7 @@
 //! Draws rates as bars, for the README.
 
-/// The name and the colour of each system, in the order of its figures.
-const SYSTEMS: [(&str, &str); 3] = [
-    ("ZeroMQ sockets, connected directly", "#b4b9c0"),
-    ("zmesh, three nodes", "#1f6feb"),
-    ("NATS, three servers", "#6e7781"),
-];
+/// The colour of each system, in the order of its figures.
+const COLOURS: [&str; 3] = ["#b4b9c0", "#1f6feb", "#6e7781"];
 
 /// Positions and sizes in pixels.
 const WIDTH: usize = 760;
@@ -16,7 +12,7 @@ const GROUP: usize = 3 * BAR + 14;
 const LONGEST: f64 = 530.0;
 
 /// An SVG file with a group of bars for each load: its name, and thousands of messages a second.
-pub(super) fn svg(loads: &[(&str, Vec<f64>)]) -> String {
+pub(super) fn svg(loads: &[(&str, Vec<f64>)], nats_version: &str) -> String {
     let height = TOP + loads.len() * GROUP;
     let rates = loads.iter().flat_map(|it| &it.1);
     let scale = LONGEST / rates.copied().fold(1.0, f64::max);
@@ -28,14 +24,19 @@ pub(super) fn svg(loads: &[(&str, Vec<f64>)]) -> String {
         bar((0, 0), (WIDTH, height), "#fff"),
         text((12, 22), "Thousand messages a second, on two cores"),
     ];
-    for (at, (name, colour)) in SYSTEMS.iter().enumerate() {
+    let names = [
+        "ZeroMQ sockets, connected directly",
+        "zmesh, three nodes",
+        &format!("NATS {nats_version}, three servers"),
+    ];
+    for (at, (name, colour)) in names.iter().zip(COLOURS).enumerate() {
         let x = [12, 280, 460][at];
         parts.extend([bar((x, 37), (12, 12), colour), text((x + 18, 48), name)]);
     }
     for (row, (name, rates)) in loads.iter().enumerate() {
         let top = TOP + row * GROUP;
         parts.push(text((12, top + BAR + 12), name));
-        for (at, (rate, (_, colour))) in rates.iter().zip(SYSTEMS).enumerate() {
+        for (at, (rate, colour)) in rates.iter().zip(COLOURS).enumerate() {
             let (y, length) = (top + at * BAR, (rate * scale) as usize);
             parts.push(bar((LEFT, y), (length, BAR - 2), colour));
             parts.push(text((LEFT + length + 6, y + 12), &format!("{rate:.0}")));
@@ -58,9 +59,14 @@ mod tests {
 
     #[test]
     fn all_bars_have_one_scale() {
-        let svg = svg(&[("a", vec![200.0, 100.0]), ("b", vec![20.0])]);
+        let svg = svg(&[("a", vec![200.0, 100.0]), ("b", vec![20.0])], "2.15.1");
         for width in [530, 265, 53] {
             assert!(svg.contains(&format!("width='{width}'")), "{svg}");
         }
+    }
+
+    #[test]
+    fn the_legend_names_the_version_of_nats() {
+        assert!(svg(&[], "2.15.1").contains(">NATS 2.15.1, three servers<"));
     }
 }
