@@ -32,6 +32,7 @@ mod emulated;
 mod endpoints;
 mod examples;
 mod foreign_pages;
+mod full_disks;
 mod full_node;
 mod groups;
 mod guide;
