@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"zmesh"
 	"zmesh/zmeshtest"
@@ -83,7 +84,7 @@ func (z zmeshSystem) push(queue string) func() {
 
 type natsSystem struct {
 	sender, receiver *nats.Conn
-	streams          nats.JetStreamContext
+	streams          jetstream.JetStream
 }
 
 func startNats(running *servers) system {
@@ -103,7 +104,8 @@ func startNats(running *servers) system {
 	}
 	sender := connect(ports[0])
 	fmt.Printf("NATS %s, nats.go %s\n", sender.ConnectedServerVersion(), nats.Version)
-	n := natsSystem{sender, connect(ports[1]), must(sender.JetStream(nats.MaxWait(time.Second)))}
+	streams := must(jetstream.New(sender, jetstream.WithDefaultTimeout(time.Second)))
+	n := natsSystem{sender, connect(ports[1]), streams}
 	n.createQueue("ready")
 	return n
 }
@@ -124,11 +126,14 @@ func (n natsSystem) serve(service string) {
 func (n natsSystem) call(service string) { must(n.sender.Request(service, payload, time.Minute)) }
 
 func (n natsSystem) createQueue(queue string) {
-	config := nats.StreamConfig{
-		Name: queue, Retention: nats.WorkQueuePolicy, Storage: nats.MemoryStorage, Replicas: 2,
+	config := jetstream.StreamConfig{
+		Name:      queue,
+		Retention: jetstream.WorkQueuePolicy,
+		Storage:   jetstream.MemoryStorage,
+		Replicas:  2,
 	}
-	retry(func() (*nats.StreamInfo, error) { return n.streams.AddStream(&config) })
-	retry(func() (*nats.PubAck, error) { return n.streams.Publish(queue, payload) })
+	retry(func() (jetstream.Stream, error) { return n.streams.CreateStream(ctx, config) })
+	retry(func() (*jetstream.PubAck, error) { return n.streams.Publish(ctx, queue, payload) })
 }
 
 func (n natsSystem) push(queue string) func() {
