@@ -284,6 +284,10 @@ impl DataFile {
         matches!(self.checked, Checked::Below(_))
     }
 
+    pub(super) fn is_migrated(&self) -> bool {
+        matches!(self.checked, Checked::All | Checked::AllWithWal(_))
+    }
+
     /// Gives some more rows their checksums.
     pub(super) fn migrate_some(&mut self) -> Result<(), FileError> {
         if let Checked::Below(key) = &self.checked {

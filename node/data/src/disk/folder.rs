@@ -305,7 +305,7 @@ impl Folder {
 
     /// Whether the database is open, and all its rows have checksums.
     pub(super) fn is_migrated(&self) -> bool {
-        self.file.is_some() && !self.is_migrating()
+        self.file.as_ref().is_some_and(DataFile::is_migrated)
     }
 
     pub(super) fn row_bytes(&self) -> u64 {

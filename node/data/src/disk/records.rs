@@ -1,5 +1,7 @@
 //! The bytes of the write-ahead log: see docs/design/storage-format.md.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut};
 use zmesh_core::disk::{Rows, Write};
 
@@ -65,9 +67,11 @@ pub struct Record {
 pub struct Tail {
     /// The commits that follow the last one of the database, without a hole.
     pub records: Vec<Record>,
-    /// The highest number of any intact record. If it is not in `records`, one before it is
-    /// damaged: a record is written only after the previous one is synced.
+    /// The highest number of any record that is intact, or may be on a missing page. If it is not
+    /// in `records`, some are lost: a record is written only after the previous one is synced.
     pub highest: u64,
+    /// Where the record after `records` would be.
+    pub(super) next: Range<usize>,
     /// The database has a log, but that file is gone or another one.
     pub is_absent: bool,
     /// The file is empty. That is how an operator gives up a lost log.
@@ -176,6 +180,10 @@ impl Tail {
                 tail.records.push(record);
             }
         }
+
+        let previous = tail.records.last().map_or(commits, Record::number);
+        let size = stated_size(log.get(next_at..).unwrap_or_default(), previous);
+        tail.next = next_at..next_at + size.unwrap_or(PAGE_BYTES);
         tail.is_given_up = log.is_empty();
         tail.is_absent = !log.is_empty() && tail.highest == 0 && key_in(log) != Some(*key);
         tail
@@ -202,6 +210,14 @@ fn intact_record<'a>(bytes: &'a [u8], key: &WalKey) -> Option<(u64, &'a [u8])> {
     let changes = take_part(&mut rest).filter(|it| it.len() <= MOST_BYTES)?;
     let hashed = &hashed[..hashed.len() - rest.len()];
     (hash_of(key, hashed) == *hash).then_some((number, changes))
+}
+
+/// The size that the record at the start of `bytes` states, if it is the one after `previous`.
+fn stated_size(bytes: &[u8], previous: u64) -> Option<usize> {
+    let mut head = bytes.get(HASH_BYTES..)?;
+    let is_next = head.try_get_u64().ok() == previous.checked_add(1);
+    let length = head.try_get_u32().ok()? as usize;
+    is_next.then_some(HEAD_BYTES + length.min(MOST_BYTES))
 }
 
 fn hash_of(key: &WalKey, bytes: &[u8]) -> [u8; HASH_BYTES] {

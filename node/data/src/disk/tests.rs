@@ -17,7 +17,10 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use zmesh_core::disk::Rows;
 
+use super::checksums::Checked;
+use super::file::{DataFile, Stamp};
 use super::folder::{Folder, FolderError};
+use super::progress::Progress;
 use super::records::{PAGE_BYTES, Record};
 use super::upkeep::tend_wal;
 use super::wal::Wal;
@@ -65,6 +68,8 @@ struct Disk {
     fault: Option<(usize, io::ErrorKind)>,
     /// Another program has filled the disk. Only the room in the log is left.
     is_full: bool,
+    /// Each write and sync fails.
+    is_broken: bool,
     cuts: Vec<Cut>,
 }
 
@@ -87,6 +92,9 @@ impl Disk {
         }
         if self.is_full && path.ends_with(DATA) && holds_room(&self.folder) {
             return Err(io::ErrorKind::StorageFull.into());
+        }
+        if self.is_broken {
+            return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
         self.steps.push(step);
         match self.fault {
@@ -367,6 +375,46 @@ fn a_disk_that_fills_suddenly_gets_the_room_of_the_log() {
 }
 
 #[test]
+fn a_start_on_a_full_disk_gets_the_room_of_the_log() {
+    let place = folder_with(&crashed());
+    let log = fs::File::options().write(true).open(place.path().join(WAL));
+    log.unwrap().set_len(2 << 20).unwrap();
+    DISK.set(Some(Disk {
+        folder: place.path().into(),
+        is_full: true,
+        ..Disk::default()
+    }));
+
+    assert!(open(&place).unwrap().1 == state(4));
+    assert!(!holds_room(place.path()));
+}
+
+#[test]
+fn the_log_begins_only_after_the_migration() {
+    let place = folder_with(&Files::new());
+    let stamp = Stamp {
+        cluster: "cluster".into(),
+        name: "node".into(),
+        commits: 1,
+    };
+    let path = place.path().join(DATA);
+    let format_1 = DataFile::create_with(&path, Checked::None, &Progress::default()).unwrap();
+    format_1.commit(&batch(1), Some(&stamp)).unwrap();
+    drop(format_1);
+
+    let (mut folder, _) = open(&place).unwrap();
+    let begins_log = |folder: &mut Folder| {
+        tend_wal(folder, u64::MAX, Instant::now()).unwrap();
+        folder.has_wal()
+    };
+    assert!(!begins_log(&mut folder));
+    folder.commit(&batch(2)).unwrap();
+    assert!(!begins_log(&mut folder));
+    folder.with_file(DataFile::migrate_some).unwrap();
+    assert!(begins_log(&mut folder));
+}
+
+#[test]
 fn the_log_begins_with_ample_space_and_ends_when_little_is_left() {
     let place = folder_with(&Files::new());
     let (mut folder, _) = open(&place).unwrap();
@@ -383,15 +431,21 @@ fn the_log_begins_with_ample_space_and_ends_when_little_is_left() {
 }
 
 #[test]
-fn a_log_that_does_not_fill_is_folded_after_a_minute() {
-    let place = folder_with(&Files::new());
-    let (mut folder, _) = open(&place).unwrap();
-    commit(&mut folder, 1..=3);
-    let (first, _) = folder.unfolded_times().unwrap();
+fn a_log_that_does_not_fill_is_folded_after_a_minute_or_to_let_a_large_file_shrink() {
+    for (megabytes, due) in [(0, 60), (5, 10)] {
+        let place = folder_with(&Files::new());
+        let (mut folder, _) = open(&place).unwrap();
+        let mut large = Rows::default();
+        (0..megabytes).for_each(|it| put_task(&mut large, 100 + it, &vec![1; 1_000_000]));
+        folder.commit(&large).unwrap();
+        commit(&mut folder, 1..=2);
+        let (written, _) = folder.unfolded_times().unwrap();
 
-    for (seconds, is_folded) in [(59, false), (60, true)] {
-        tend_wal(&mut folder, u64::MAX, first + Duration::from_secs(seconds)).unwrap();
-        assert_eq!(folder.unfolded_times().is_none(), is_folded);
+        for (seconds, is_folded) in [(due - 1, false), (due, true)] {
+            let now = written + Duration::from_secs(seconds);
+            tend_wal(&mut folder, u64::MAX, now).unwrap();
+            assert_eq!(folder.unfolded_times().is_none(), is_folded);
+        }
+        assert!(folder.appends_to_wal());
     }
-    assert!(folder.appends_to_wal());
 }

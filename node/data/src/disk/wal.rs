@@ -143,7 +143,7 @@ pub(super) fn path_beside(database: &Path) -> PathBuf {
 
 /// Reads the log of a database that has this key and this many commits.
 pub(super) fn read(path: &Path, key: &WalKey, commits: u64) -> io::Result<Tail> {
-    match read_records(path) {
+    match Content::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Tail {
             is_absent: true,
             ..Tail::default()
@@ -152,14 +152,18 @@ pub(super) fn read(path: &Path, key: &WalKey, commits: u64) -> io::Result<Tail> 
             error.kind(),
             format!("{}: {error}", path.display()),
         )),
-        Ok(log) => Ok(Tail::parse(&log, key, commits)),
+        Ok(content) => Ok(content.tail(key, commits)),
     }
 }
 
-/// The number of the last commit in a log, whatever its database is.
-pub(super) fn highest_in(path: &Path) -> io::Result<u64> {
-    let log = read_records(path)?;
-    Ok(key_in(&log).map_or(0, |key| Tail::parse(&log, &key, 0).highest))
+/// Whether a log may have more than this many commits, whatever its database is.
+pub(super) fn may_exceed(path: &Path, commits: u64) -> io::Result<bool> {
+    let log = Content::read(path)?.bytes;
+    Ok(match key_in(&log) {
+        Some(key) => Tail::parse(&log, &key, 0).highest > commits,
+        // Its database still has the key.
+        None => log.iter().skip(PAGE_BYTES).any(|it| *it != 0),
+    })
 }
 
 /// Returns the space behind the records to the file system.
@@ -173,18 +177,98 @@ pub(super) fn release_room(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A page with a bad sector reads as zeros. It may have no record that counts, and says nothing
-/// about the database.
-fn read_records(path: &Path) -> io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
-    let length = file.metadata()?.len().min(RECORDS_BYTES as u64);
-    let mut log = vec![0; length as usize];
-    for (offset, page) in (0..).step_by(PAGE_BYTES).zip(log.chunks_mut(PAGE_BYTES)) {
-        file.seek(SeekFrom::Start(offset))?;
-        match file.read_exact(page) {
-            Err(error) if is_bad_sector(&error) => page.fill(0),
-            read => read?,
+/// The first page and the records of a log.
+struct Content {
+    bytes: Vec<u8>,
+    /// The offsets of the pages that are cut off, or that have a bad sector and read as zeros.
+    missing: Vec<usize>,
+}
+
+impl Content {
+    fn read(path: &Path) -> io::Result<Self> {
+        let mut file = File::open(path)?;
+        let length = file.metadata()?.len().min(RECORDS_BYTES as u64);
+        Self::read_from(&mut file, length as usize)
+    }
+
+    fn read_from(file: &mut (impl Read + Seek), length: usize) -> io::Result<Self> {
+        let mut bytes = vec![0; length];
+        let cut_off = length - length % PAGE_BYTES..RECORDS_BYTES;
+        let mut missing = Vec::from_iter(cut_off.step_by(PAGE_BYTES));
+
+        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks_mut(PAGE_BYTES)) {
+            file.seek(SeekFrom::Start(offset as u64))?;
+            match file.read_exact(page) {
+                Err(error) if is_bad_sector(&error) => {
+                    page.fill(0);
+                    missing.push(offset);
+                }
+                read => read?,
+            }
+        }
+        Ok(Self { bytes, missing })
+    }
+
+    /// A missing page counts as a lost record only where the next one would be. Other pages have
+    /// none that counts.
+    fn tail(&self, key: &WalKey, commits: u64) -> Tail {
+        let mut tail = Tail::parse(&self.bytes, key, commits);
+        if !tail.is_given_up && self.missing.iter().any(|it| tail.next.contains(it)) {
+            tail.highest = tail.highest.max(commits + tail.records.len() as u64 + 1);
+        }
+        tail
+    }
+}
+
+#[cfg(unix)]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A file whose page with this number cannot be read.
+    struct BadPage(io::Cursor<Vec<u8>>, usize);
+
+    impl Read for BadPage {
+        fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+            if self.0.position() as usize / PAGE_BYTES == self.1 {
+                return Err(rustix::io::Errno::IO.into());
+            }
+            self.0.read(out)
         }
     }
-    Ok(log)
+
+    impl Seek for BadPage {
+        fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+            self.0.seek(to)
+        }
+    }
+
+    #[test]
+    fn a_bad_sector_counts_where_a_record_may_be() {
+        let key = [7; 32];
+        let mut log = first_page(&key);
+        for (number, length) in [(1, 10u32), (2, 5000)] {
+            let erasure = [
+                &[2][..],
+                &length.to_be_bytes(),
+                &vec![1; length as usize],
+                &[0; 4],
+            ];
+            log.extend(
+                Record::decode(number, &erasure.concat())
+                    .unwrap()
+                    .to_pages(&key),
+            );
+        }
+        log.resize(RECORDS_BYTES, 0);
+
+        let found = [0, 1, 2, 3, 4, 5].map(|page| {
+            let mut file = BadPage(io::Cursor::new(log.clone()), page);
+            let tail = Content::read_from(&mut file, log.len())
+                .unwrap()
+                .tail(&key, 0);
+            (tail.records.len(), tail.highest)
+        });
+        assert_eq!(found, [(2, 2), (0, 2), (1, 2), (1, 2), (2, 3), (2, 2)]);
+    }
 }

@@ -39,7 +39,7 @@ const COMPARED_FOR: Duration = Duration::from_secs(60);
 const COMPARED_BYTES: f64 = (1 << 20) as f64;
 
 /// How long a stopping node waits until the database is closed. An open one is recovered later. It
-/// waits less if a batch is still being written, because the disk has probably failed.
+/// waits less if a batch is not written by then, because the disk has probably failed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const FAILED_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -175,12 +175,20 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         self.jobs = None;
-        let timeout = match lock(&self.status).writing_since {
-            Some(_) => FAILED_CLOSE_TIMEOUT,
-            None => CLOSE_TIMEOUT,
-        };
-        let _ = self.ended.recv_timeout(timeout);
+        let ends_within = |time| self.ended.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
+        if !wait_for_close(ends_within, || lock(&self.status).writing_since.is_some()) {
+            tracing::warn!(
+                "the disk is too slow to close the data file: the next start recovers it, and \
+                 needs this version or a later one"
+            );
+        }
     }
+}
+
+/// Returns whether the disk thread has ended.
+fn wait_for_close(ends_within: impl Fn(Duration) -> bool, is_writing: impl Fn() -> bool) -> bool {
+    ends_within(FAILED_CLOSE_TIMEOUT)
+        || !is_writing() && ends_within(CLOSE_TIMEOUT - FAILED_CLOSE_TIMEOUT)
 }
 
 /// The lock is never held while the disk is used.
@@ -387,5 +395,26 @@ impl DiskThread {
         let report = &mut lock(&self.status).report;
         (report.free_bytes, report.set_aside_files) = (free, files);
         report.file_bytes = self.folder.file_bytes();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn the_last_fold_gets_its_time_unless_a_batch_is_stuck() {
+        let is_closed = |written_after: u64, ended_after: u64| {
+            let waited = Cell::new(Duration::ZERO);
+            let ends_within = |time| {
+                waited.set(waited.get() + time);
+                waited.get().as_secs() >= ended_after
+            };
+            wait_for_close(ends_within, || waited.get().as_secs() < written_after)
+        };
+        assert!(is_closed(0, 10) && is_closed(1, 10));
+        assert!(!is_closed(0, 11) && !is_closed(2, 3));
     }
 }

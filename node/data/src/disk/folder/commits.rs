@@ -75,6 +75,8 @@ impl Folder {
             return Ok(false);
         };
         if let Err(error) = wal.append(&record) {
+            // A failed write or sync leaves the earlier records as they are.
+            self.unfolded.is_lost = wal.verify().is_err();
             self.give_up_wal(&error);
             return Ok(false);
         }
@@ -167,7 +169,12 @@ impl Folder {
     /// Saves the records in the database if another program has changed the log.
     pub(super) fn verify_wal(&mut self) -> Result<(), FileError> {
         if let Some(Err(error)) = self.unfolded.wal.as_ref().map(Wal::verify) {
+            self.unfolded.is_lost = true;
             self.give_up_wal(&error);
+        }
+        // Records also wait for a fold in a log that takes no more.
+        if !self.unfolded.records.is_empty() && matches!(fs::exists(self.wal_path()), Ok(false)) {
+            self.unfolded.is_lost = true;
         }
         match self.unfolded.is_lost {
             true => self.close_wal(),
@@ -177,7 +184,6 @@ impl Folder {
 
     fn give_up_wal(&mut self, error: &FileError) {
         self.unfolded.stop_appending();
-        self.unfolded.is_lost = !error.is_full();
         tracing::warn!(
             file = %self.wal_path().display(),
             %error,
@@ -189,9 +195,9 @@ impl Folder {
     /// was moved away, and needs it for a restore.
     pub(super) fn set_foreign_wal_aside(&mut self) -> io::Result<()> {
         let path = self.wal_path();
-        match wal::highest_in(&path) {
+        match wal::may_exceed(&path, self.stamp.commits) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Ok(highest) if highest <= self.stamp.commits => fs::remove_file(&path),
+            Ok(false) => fs::remove_file(&path),
             _ => self.set_wal_aside(),
         }
     }

@@ -3,8 +3,7 @@
 use zmesh_core::disk::FORMAT;
 
 use super::*;
-use crate::disk::checksums::Checked;
-use crate::disk::file::{DataFile, FileError};
+use crate::disk::file::FileError;
 use crate::disk::memory::Limits;
 
 /// Why a node without replicas refuses these files. The check before a start must agree.
@@ -36,6 +35,55 @@ fn a_damaged_record_does_not_pass_for_a_torn_one() {
         files.remove(LOCK);
         assert_eq!(batches_in(&files), 4 - missing);
     }
+}
+
+#[test]
+fn a_copy_of_the_log_that_is_cut_short_is_not_restored() {
+    for (length, is_whole) in [(2.0, false), (3.0, false), (3.01, false), (5.0, true)] {
+        let mut files = crashed();
+        files.remove(LOCK);
+        let log = files.get_mut(WAL).unwrap();
+        log.truncate((length * PAGE_BYTES as f64) as usize);
+        match DataFile::load(&folder_with(&files).path().join(DATA)) {
+            Ok(rows) => assert!(is_whole && rows == rows_of(1..=4), "{length}"),
+            Err(error) => assert!(!is_whole && matches!(error, FileError::LacksWal(_))),
+        }
+    }
+}
+
+#[test]
+fn a_log_without_its_database_and_its_first_page_is_set_aside() {
+    let mut files = crashed();
+    let database = files.remove(DATA).unwrap();
+    files.get_mut(WAL).unwrap()[..PAGE_BYTES].fill(0);
+    let place = folder_with(&files);
+    open(&place).unwrap();
+
+    let moved = place.path().join("stale-1.redb");
+    fs::write(&moved, database).unwrap();
+    assert!(DataFile::load(&moved).unwrap() == rows_of(1..=4));
+}
+
+#[test]
+fn a_disk_that_refuses_writes_has_lost_nothing_until_its_log_is_removed() {
+    let place = folder_with(&Files::new());
+    let (mut folder, _) = open(&place).unwrap();
+    commit(&mut folder, 1..=3);
+    DISK.set(Some(Disk {
+        is_broken: true,
+        ..Disk::default()
+    }));
+    assert!(folder.commit(&batch(4)).is_err());
+    let _ = folder.verify();
+    assert!(!folder.is_lost());
+
+    fs::remove_file(place.path().join(WAL)).unwrap();
+    assert!(folder.verify().is_err() && folder.is_lost());
+
+    DISK.take();
+    folder.verify().unwrap();
+    assert!(!folder.is_lost());
+    assert_eq!(batches_in(&files_in(place.path())), 3);
 }
 
 #[test]
