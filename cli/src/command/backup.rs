@@ -261,7 +261,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     let (node, path) = (args.ask.target.node(), &args.file);
     ensure!(
         path.is_file(),
-        "{} is no file: name a backup",
+        "{} is no file: name a backup, or the zmesh.redb in a data folder",
         path.display()
     );
     let rows = DataFile::load(path);

@@ -59,7 +59,8 @@ pub enum FileError {
     /// Its last commits are in a write-ahead log, which is gone or damaged.
     #[error(
         "its last commits are in {0}, which is gone, damaged or another one: put the zmesh.wal of \
-         the same folder there. To go without these commits, put an empty file there"
+         the same folder there. To go without these commits, put an empty file there, and remove \
+         the file `lock` beside it"
     )]
     LacksWal(PathBuf),
     /// redb has refused for a reason that is no sign of damage.
@@ -187,8 +188,7 @@ impl DataFile {
         drop((table, database));
 
         let loaded = Self::inspect(path, Limits::NONE)?;
-        let is_given_up = loaded.tail.is_given_up;
-        if loaded.lacks_records() || !is_given_up && witnessed_for(path) > Some(loaded.commits()) {
+        if loaded.lacks_records() || witnessed_for(path) > Some(loaded.commits()) {
             return Err(FileError::LacksWal(wal::path_beside(path)));
         }
         Ok(loaded.rows)
@@ -274,10 +274,6 @@ impl DataFile {
             self.checked = Checked::Below(vec![1]);
         }
         self
-    }
-
-    pub(super) fn names_wal(&self) -> bool {
-        matches!(self.checked, Checked::AllWithWal(_))
     }
 
     pub(super) fn is_migrating(&self) -> bool {

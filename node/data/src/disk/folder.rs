@@ -131,8 +131,9 @@ impl Folder {
             Err(error) => Err(error),
         };
         let anchor = opened.and_then(|()| {
-            if !folder.has_wal() {
-                folder.set_foreign_wal_aside()?;
+            // Its commits were made in this folder, and may have been acked.
+            if !folder.has_wal() && folder.set_foreign_wal_aside()? {
+                commits = commits.max(folder.stamp.commits + 1);
             }
             Ok(Anchor::open(&data)?)
         });
@@ -150,16 +151,15 @@ impl Folder {
         if commits > self.stamp.commits {
             tracing::error!(
                 folder = %self.path.display(),
-                missing = commits - self.stamp.commits,
-                "the data file lacks its last commits: replicas take their place, if other nodes \
-                 have any. Check the disk"
+                "the data file lacks its last commits, or the file `lock` that counts them is \
+                 gone: replicas take their place, if other nodes have any. Check the disk"
             );
             // The log may be the only evidence, and can go before a batch has stored the loss.
             self.with_reserve(|it| Ok(it.witness(commits)?))?;
             self.lock.sync_all()?;
         }
         self.folded_commits = loaded.stamp.as_ref().map_or(0, |it| it.commits);
-        if file.names_wal() {
+        if loaded.names_wal {
             let is_kept = loaded.lacks_records();
             self.unfolded = Unfolded::left_over(loaded.tail.records, is_kept);
         }

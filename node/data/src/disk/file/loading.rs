@@ -19,6 +19,7 @@ pub(in crate::disk) struct Loaded {
     pub(in crate::disk) bytes: u64,
     /// That of the database alone. A backup has none.
     pub(in crate::disk) stamp: Option<Stamp>,
+    pub(in crate::disk) names_wal: bool,
     pub(in crate::disk) tail: Tail,
 }
 
@@ -44,6 +45,7 @@ pub(super) fn load_with_wal(
     // The version is in the first row. Other tables may differ in later formats.
     let checked = checked_in(&table_of(database)?)?;
     let stamp = stamp_of(database)?;
+    let names_wal = matches!(checked, Checked::AllWithWal(_));
     let tail = match (checked, &stamp) {
         (Checked::AllWithWal(key), Some(it)) => {
             wal::read(&wal::path_beside(path), &key, it.commits)?
@@ -64,6 +66,7 @@ pub(super) fn load_with_wal(
         rows,
         bytes,
         stamp,
+        names_wal,
         tail,
     })
 }

@@ -192,13 +192,13 @@ impl Folder {
     }
 
     /// Clears away a log that the database does not name. If it has later commits, its own database
-    /// was moved away, and needs it for a restore.
-    pub(super) fn set_foreign_wal_aside(&mut self) -> io::Result<()> {
+    /// was moved away, and needs it for a restore. Returns whether that is so.
+    pub(super) fn set_foreign_wal_aside(&mut self) -> io::Result<bool> {
         let path = self.wal_path();
         match wal::may_exceed(&path, self.stamp.commits) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Ok(false) => fs::remove_file(&path),
-            _ => self.set_wal_aside(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Ok(false) => fs::remove_file(&path).map(|()| false),
+            _ => self.set_wal_aside().map(|()| true),
         }
     }
 

@@ -31,8 +31,8 @@ pub(super) fn check_stamp(
     Ok(())
 }
 
-/// Returns how many commits a node has made at least. Fails if its log is gone, or if some commits
-/// are neither in its files nor in replicas.
+/// Returns how many commits a node must be assumed to have made. Fails if its log is gone, or if
+/// some commits are neither in its files nor in replicas.
 ///
 /// `witnessed` is the number in the lock file, without which the operator accepts a loss.
 pub(super) fn check_commits(
@@ -47,23 +47,20 @@ pub(super) fn check_commits(
         let data = path.join(DATA);
         let error = FileError::LacksWal(wal::path_beside(&data));
         let further = match is_replicated {
-            true => ". Replicas then take their place".into(),
-            false => format!(
-                ", and remove {}. No other node has replicas",
-                lock.display()
-            ),
+            true => "Replicas take their place only if all other nodes have kept their logs",
+            false => "No other node has replicas",
         };
         return Err(FolderError(format!(
-            "cannot read {}: {error}{further}",
+            "cannot read {}: {error}. {further}",
             data.display()
         )));
     }
 
-    let in_log = match loaded.tail.is_given_up {
-        true => loaded.commits() + 1,
-        false => loaded.tail.highest,
-    };
-    let known = in_log.max(witnessed.unwrap_or(0));
+    let mut known = loaded.tail.highest.max(witnessed.unwrap_or(0));
+    // Without the lock file, nothing shows that the log has its last records.
+    if loaded.tail.is_given_up || loaded.names_wal && witnessed.is_none() {
+        known = known.max(loaded.commits() + 1);
+    }
     let missing = known.saturating_sub(loaded.commits());
     if missing > 0 && !is_replicated && witnessed.is_some() {
         return Err(FolderError(format!(
@@ -97,8 +94,8 @@ pub(super) fn unusable(path: &Path, error: &FileError) -> FolderError {
     let remedy = match error {
         FileError::InUse => "; give each node its own --data-dir",
         FileError::Io(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
-            "; --data-dir must be writable. Under systemd, create the folder, and add it to \
-             ReadWritePaths= with `systemctl edit zmesh`"
+            "; --data-dir must be writable, so check the disk and its mount. Under systemd, create \
+             the folder, and add it to ReadWritePaths= with `systemctl edit zmesh`"
         }
         FileError::Io(_) => {
             "; --data-dir must be a folder with free space that this user may write, with all \

@@ -52,6 +52,38 @@ fn a_copy_of_the_log_that_is_cut_short_is_not_restored() {
 }
 
 #[test]
+fn an_empty_log_is_restored_only_without_the_lock_file() {
+    let mut files = crashed();
+    files.insert(WAL, Vec::new());
+    let load = |files: &Files| DataFile::load(&folder_with(files).path().join(DATA));
+    assert!(matches!(load(&files), Err(FileError::LacksWal(_))));
+
+    files.remove(LOCK);
+    assert!(load(&files).unwrap() == rows_of(1..=1));
+}
+
+#[test]
+fn a_log_without_the_lock_file_may_lack_records() {
+    let mut files = crashed();
+    files.remove(LOCK);
+    files.get_mut(WAL).unwrap()[3 * PAGE_BYTES..].fill(0);
+    let mut expected = state(3);
+    expected.note_loss(false);
+    assert!(open(&folder_with(&files)).unwrap().1 == expected);
+}
+
+#[test]
+fn a_log_beside_an_older_copy_of_its_folder_shows_a_loss() {
+    let place = folder_with(&Files::new());
+    open(&place).unwrap().0.commit(&batch(1)).unwrap();
+    let mut files = crashed();
+    files.extend(files_in(place.path()));
+    let mut expected = state(1);
+    expected.note_loss(false);
+    assert!(open(&folder_with(&files)).unwrap().1 == expected);
+}
+
+#[test]
 fn a_log_without_its_database_and_its_first_page_is_set_aside() {
     let mut files = crashed();
     let database = files.remove(DATA).unwrap();
@@ -93,10 +125,10 @@ fn a_database_is_not_read_without_its_own_log() {
         files.remove(LOCK);
         files.remove(WAL);
         files.extend(other.map(|it| (WAL, it)));
-        assert!(refusal(&files).contains("put an empty file there, and remove"));
+        assert!(refusal(&files).contains("put an empty file there, and remove the file `lock`"));
         let mut replicated = files.clone();
         replicated.insert("replicated", Vec::new());
-        assert!(refusal(&replicated).contains("put an empty file there. Replicas"));
+        assert!(refusal(&replicated).contains("only if all other nodes have kept their logs"));
         let loaded = DataFile::load(&folder_with(&files).path().join(DATA));
         assert!(matches!(loaded, Err(FileError::LacksWal(_))));
 
