@@ -140,10 +140,10 @@ impl Edges {
         }
     }
 
-    pub(crate) fn stay_at_hub_node(&mut self, base: &mut Base) {
-        self.with_role(base, |role, context| {
-            if let Role::Edge(edge) = role {
-                edge.stay(context);
+    pub(crate) fn limit_moves(&mut self, base: &mut Base, until: Time) {
+        self.with_role(base, |role, _| {
+            if let Role::Hub(hub) = role {
+                hub.limit_moves(until);
             }
         });
     }
@@ -351,7 +351,7 @@ impl Edges {
 
     pub(crate) fn is_drained(&self, base: &Base) -> bool {
         self.0.as_ref().is_none_or(|it| match &it.role {
-            Role::Hub(hub) => hub.have_edges_moved(base.context.now),
+            Role::Hub(hub) => hub.have_edges_moved(base),
             Role::Edge(edge) => edge.is_drained(base),
         })
     }

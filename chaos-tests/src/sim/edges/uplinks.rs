@@ -265,9 +265,7 @@ impl Dialer {
         if data.core.seeks_uplink() && rounds < MOVE_ROUNDS {
             self.next_at = now + MOVE_PAUSE;
             return State::Waiting;
-        } else if data.core.seeks_uplink() {
-            data.core.stay_at_hub_node(now);
-        } else if rounds > 0 {
+        } else if rounds > 0 && !data.core.seeks_uplink() {
             data.core.endpoints(now).note_failure(CONTESTED);
         }
         if was_online {

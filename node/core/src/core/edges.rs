@@ -59,13 +59,6 @@ impl Core {
             .is_some_and(|it| it.proxies().works(client))
     }
 
-    /// Tells the hub's draining node not to wait for this edge to move its uplink, because no other
-    /// node of the hub has accepted one.
-    pub fn stay_at_hub_node(&mut self, now: Time) {
-        self.enter(now);
-        self.edges.stay_at_hub_node(&mut self.base);
-    }
-
     /// Makes an edge fetch the last values under `prefix` from its hub, and cache them for a while.
     /// Returns whether they are here already, so that [`Core::read_values`] finds them. Always
     /// `true` at a hub.

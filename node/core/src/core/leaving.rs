@@ -67,6 +67,12 @@ impl Core {
         self.edges.jobs_of_hub()
     }
 
+    /// Sets the time after which the coming drain waits for no edge to move.
+    pub(crate) fn limit_edge_moves(&mut self, until: Time, now: Time) {
+        self.enter(now);
+        self.edges.limit_moves(&mut self.base, until);
+    }
+
     /// How many edges are connected, and have not moved to another node.
     pub(crate) fn unmoved_edges(&self) -> usize {
         self.edges.unmoved()

@@ -76,6 +76,8 @@ pub(crate) struct Hub {
     waits: waits::Waits,
     carriers: Carriers,
     leaving: Option<Leaving>,
+    /// When this node's drain stops waiting for edges.
+    patience_ends: Option<Time>,
     published: Published,
     subscribers: Subscribers,
 }

@@ -124,6 +124,11 @@ impl Stream {
         self.sent + self.unsent.len() as u64
     }
 
+    /// How long the latest ack has taken.
+    pub(super) fn round_trip(&self) -> Time {
+        self.delay
+    }
+
     pub(super) fn acked(&self) -> u64 {
         self.acked
     }

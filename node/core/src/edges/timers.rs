@@ -36,9 +36,14 @@ pub(super) const BACKLOG_PING_AFTER: Time = Time::from_secs(1);
 /// leaves a joining node enough time to announce its settings.
 pub(super) const SETTINGS_MISMATCH_TIMEOUT: Time = Time::from_secs(5);
 
-/// A draining node of a hub waits at most this long for its edges to move to another node. Then the
-/// drain continues, because an edge whose uplink has failed would never move.
-pub(super) const EDGE_MOVE_TIMEOUT: Time = Time::from_secs(5);
+/// A draining node of a hub waits this long for an edge to move to another node, plus
+/// [`EDGE_MOVE_ROUND_TRIPS`]. Then the drain continues, because an edge whose uplink has failed
+/// would never move. With HAProxy's defaults, a health check reveals the drain within 6 s.
+pub(super) const EDGE_MOVE_TIMEOUT: Time = Time::from_secs(8);
+
+/// The round trips of its uplink that an edge gets for its move. It needs about ten over WSS, and
+/// more with a proxy, or if its first pings measure the hub's clock too roughly.
+pub(super) const EDGE_MOVE_ROUND_TRIPS: u32 = 16;
 
 /// How often a draining node of a hub polls the uplink sessions that are moving to another node.
 /// They wait for acks from the hub's other nodes, and those acks do not wake them.

@@ -124,10 +124,12 @@ impl Senders {
 
 impl Drain {
     pub(super) fn begin(core: &mut Core, timeout: Time, now: Time) -> Self {
+        let steps = Steps::begin(now).within(timeout);
+        core.limit_edge_moves(steps.patience_ends(), now);
         core.handle(Input::Leaving, now);
         core.mark_sent(now);
         Self {
-            steps: Steps::begin(now).within(timeout),
+            steps,
             requests_until: now,
             pause: None,
             senders: Senders::default(),

@@ -131,8 +131,8 @@ enum Step {
 pub struct Steps {
     step: Step,
     since: Time,
-    /// When the drain stops waiting for running tasks, for clients that read slowly, and for other
-    /// draining nodes.
+    /// When the drain stops waiting for running tasks, for clients that read slowly, for edges, and
+    /// for other draining nodes.
     patience_ends: Time,
     /// When the drain disconnects the clients, even if this node has not handed off all its data.
     service_ends: Time,
@@ -161,6 +161,10 @@ impl Steps {
             service_ends: end - reserve / 3,
             ..self
         }
+    }
+
+    pub(super) fn patience_ends(&self) -> Time {
+        self.patience_ends
     }
 
     /// Advances the drain through the steps whose conditions `facts` meets, and returns the first

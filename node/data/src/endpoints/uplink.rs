@@ -41,8 +41,8 @@ const STARTING_EVERY: Duration = Duration::from_millis(20);
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LAST_PAUSE: Duration = Duration::from_secs(10);
 
-/// The rounds in which an edge looks for the successor of a node that leaves, before it lets that
-/// node go. A load balancer may not know of the drain yet.
+/// The quick rounds in which an edge looks for the successor of a node that leaves. The search then
+/// goes on at the usual pace, because a load balancer may not know of the drain yet.
 const MOVE_ROUNDS: u32 = 4;
 const MOVE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -197,8 +197,7 @@ impl Dialer {
         if is_moving && self.failures < MOVE_ROUNDS {
             return MOVE_PAUSE;
         } else if is_moving && self.failures == MOVE_ROUNDS {
-            tracing::warn!(error, "no other node of the hub accepts the uplink");
-            driver.input(Core::stay_at_hub_node);
+            tracing::warn!(error, "no other node of the hub accepts the uplink yet");
         } else if !is_moving {
             let is_news =
                 self.logged.len() < MAX_LOGGED_ERRORS && self.logged.insert(error.clone());

@@ -64,12 +64,6 @@ impl Edge {
         self.uplink.terms().is_some() && self.moving.next.is_none() && self.unused.is_none()
     }
 
-    pub(in crate::edges) fn stay(&self, context: &mut Context<'_>) {
-        if let Some(connection) = self.uplink.connection().filter(|_| self.seeks_uplink()) {
-            context.write(connection, &Packet::Moved(false));
-        }
-    }
-
     pub(super) fn add_uplink(&mut self, context: &mut Context<'_>, client: ClientId) {
         let uplink = match self.uplink.is_leaving() {
             true => self.moving.next.insert(Uplink::default()),

@@ -33,6 +33,8 @@ pub(super) struct Connection {
     /// of assuming that they were deleted. Zero for a known edge.
     pub(super) unknown_until: Time,
     pub(super) departure: Departure,
+    /// Until when this draining node waits for the edge to move. Zero until the edge is told.
+    pub(super) move_ends: Time,
     pub(super) heard_at: Time,
     pub(super) pings: Pings,
     /// When the edge may open its next uplink session for topics.
@@ -50,6 +52,7 @@ impl Connection {
             custody: None,
             unknown_until: Time::ZERO,
             departure: Departure::Untold,
+            move_ends: Time::ZERO,
             heard_at: now,
             pings: Pings::default(),
             next_topics: Time::ZERO,

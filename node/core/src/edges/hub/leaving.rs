@@ -2,8 +2,9 @@
 
 use super::session::Session;
 use super::{Connection, Hub};
+use crate::base::Base;
 use crate::edges::context::Context;
-use crate::edges::timers::{EDGE_MOVE_CHECK_EVERY, EDGE_MOVE_TIMEOUT};
+use crate::edges::timers::{EDGE_MOVE_CHECK_EVERY, EDGE_MOVE_ROUND_TRIPS, EDGE_MOVE_TIMEOUT};
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::Packet;
 
@@ -16,14 +17,15 @@ pub(super) enum Departure {
     /// The edge has connected to another node of the hub. From now on, that node tells the mesh
     /// whether the edge is online.
     Moved,
-    /// The edge has found no other node of the hub to connect to.
+    /// The edge has given up its search for another node. Only edges up to 0.2.2 do that.
     Stays,
 }
 
-/// Until when a draining node of the hub waits for its edges to move to other nodes, and when it
-/// next checks their progress.
+/// The wait of a draining node of the hub for its edges to move to other nodes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaving {
+    since: Time,
+    /// When the wait for the slowest edge ends.
     until: Time,
     pub(super) check_at: Time,
 }
@@ -39,11 +41,24 @@ impl Hub {
             connection.departure = Departure::Told;
             context.write(*client, &Packet::Leaving);
             context.base.patterns.router.expect_moves();
-            self.leaving.get_or_insert(Leaving {
-                until: context.now + EDGE_MOVE_TIMEOUT,
+
+            let leaving = self.leaving.get_or_insert(Leaving {
+                since: context.now,
+                until: context.now,
                 check_at: context.now,
             });
+            let sessions = connection.sessions.iter();
+            let sessions = sessions.filter_map(|it| self.sessions.get(it));
+            let round_trip = sessions.map(Session::round_trip).max().unwrap_or_default();
+            let end = leaving.since + EDGE_MOVE_TIMEOUT + round_trip * EDGE_MOVE_ROUND_TRIPS;
+            connection.move_ends = self.patience_ends.map_or(end, |it| it.min(end));
+            leaving.until = leaving.until.max(connection.move_ends);
         }
+    }
+
+    /// Sets the time after which the coming drain waits for no edge, however slow its line is.
+    pub(in crate::edges) fn limit_moves(&mut self, until: Time) {
+        self.patience_ends = Some(until);
     }
 
     pub(super) fn check_moves(&mut self, now: Time) {
@@ -60,14 +75,12 @@ impl Hub {
     }
 
     /// Whether this draining node may stop waiting for its edges. It waits until they send their
-    /// new work to other hub nodes, or until a time limit. It does not wait for edges without
-    /// another node.
-    pub(in crate::edges) fn have_edges_moved(&self, now: Time) -> bool {
-        let mut awaited = self
-            .connections
-            .values()
-            .filter(|it| matches!(it.departure, Departure::Told | Departure::Moved));
-        self.leaving.is_none_or(|it| it.until <= now)
+    /// new work to other hub nodes, or until a time limit. It does not wait if the whole hub
+    /// stops.
+    pub(in crate::edges) fn have_edges_moved(&self, base: &Base) -> bool {
+        let mut awaited = (self.connections.values())
+            .filter(|it| it.departure != Departure::Stays && base.context.now < it.move_ends);
+        !base.mesh().has_successor()
             || awaited.all(|it| self.sessions_of(it).all(Session::needs_no_more))
     }
 

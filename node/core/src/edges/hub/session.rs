@@ -121,6 +121,10 @@ impl Session {
         self.connection.err()
     }
 
+    pub(super) fn round_trip(&self) -> Time {
+        self.stream.round_trip()
+    }
+
     pub(super) fn memory(&self) -> usize {
         match &self.part {
             Part::Values(values) => self.stream.memory() + values.known().memory(),

@@ -17,6 +17,11 @@ impl World {
         (0..2).for_each(|_| self.step(STEP));
     }
 
+    fn leave_ring(&mut self, node: u64) {
+        self.mesh(node).leaving.insert(node);
+        self.mesh(node).update_views();
+    }
+
     fn connect_next(&mut self) {
         assert!(self.core(A).seeks_uplink());
         let line = self.lines.remove(&site_of(A)).unwrap();
@@ -210,4 +215,42 @@ fn a_drain_counts_an_edge_as_abandoned_until_it_has_moved() {
     world.connect_next();
     world.pass(2);
     assert_eq!(life.abandoned(world.core(HUB)).edges, 0);
+}
+
+/// How many seconds a draining node waits for an edge that does not move.
+fn wait_for_edge(one_way: Time, drain_timeout: u64) -> u64 {
+    let (mut world, mut life) = (World::apart(&[2, 1]), Life::new(false));
+    world.connect(A, HUB);
+    (0..40).for_each(|_| world.step(one_way));
+    assert!(world.core(A).is_last_uplink_up());
+
+    let (began, timeout) = (world.mesh(HUB).now, Time::from_secs(drain_timeout));
+    (world.mesh(HUB)).at(HUB, |core, now| life.leave(core, timeout, now));
+    world.leave_ring(HUB);
+    while !world.core(HUB).is_drained() {
+        world.step(one_way);
+    }
+    (world.mesh(HUB).now - began).as_secs()
+}
+
+#[test]
+fn a_drain_waits_longer_for_an_edge_on_a_slow_line_but_keeps_its_reserve() {
+    let satellite = Time::from_millis(500);
+    assert_eq!(wait_for_edge(STEP, 60), 12);
+    assert_eq!(wait_for_edge(satellite, 60), 24);
+    assert_eq!(wait_for_edge(satellite, 20), 15);
+}
+
+#[test]
+fn no_node_waits_for_its_edges_when_the_whole_hub_stops() {
+    let mut world = World::new(&[2, 1]);
+    world.announce_leaving();
+    world.leave_ring(HUB);
+    world.pass(2);
+    assert!(!world.core(HUB).is_drained());
+
+    world.mesh(HUB).input(HUB + 1, Input::Leaving);
+    world.leave_ring(HUB + 1);
+    world.pass(2);
+    assert!(world.core(HUB).is_drained());
 }
