@@ -135,6 +135,17 @@ pub struct Start {
     pub shift: usize,
 }
 
+impl Start {
+    /// The candidates of a round without the target, which is the first or the last one.
+    fn others_in<T>(self, all: &mut [T]) -> &mut [T] {
+        let split = match self.is_last {
+            true => all.split_last_mut(),
+            false => all.split_first_mut(),
+        };
+        split.map(|it| it.1).unwrap_or_default()
+    }
+}
+
 /// How an attempt has ended.
 #[derive(Debug)]
 pub enum Outcome<T> {
@@ -161,6 +172,8 @@ enum Progress<T> {
 pub struct Round<T> {
     start: Start,
     has_choice: bool,
+    /// See [`Self::spread`].
+    offset: usize,
     steps: VecDeque<Step>,
     running: JoinSet<(Target, Progress<T>)>,
 }
@@ -186,9 +199,19 @@ impl<T: Send + 'static> Round<T> {
         Self {
             start,
             has_choice: count > 1,
+            offset: 0,
             steps: indices.map(step).collect(),
             running: JoinSet::new(),
         }
+    }
+
+    /// Rotates the order of all addresses and hosts by `offset`, except the one at the start. With
+    /// random offsets, the callers that have lost a node spread over all other nodes.
+    pub fn spread(mut self, offset: usize) -> Self {
+        let steps = self.steps.make_contiguous();
+        rotate(self.start.others_in(steps), offset);
+        self.offset = offset;
+        self
     }
 
     /// The next attempt that ends. `open` makes one, and learns whether there are other nodes.
@@ -241,6 +264,10 @@ impl<T: Send + 'static> Round<T> {
         let known = sockets.iter().position(|it| Some(*it) == target.socket);
         let first = (known.map_or(0, |it| it + usize::from(is_last)) + shift) % sockets.len();
         sockets.rotate_left(first);
+        match known {
+            Some(_) => rotate(self.start.others_in(&mut sockets), self.offset),
+            None => rotate(&mut sockets, self.offset),
+        }
         let has_choice = self.has_choice || sockets.len() > 1;
         for socket in sockets.into_iter().rev().map(Some) {
             self.steps
@@ -249,9 +276,56 @@ impl<T: Send + 'static> Round<T> {
     }
 }
 
+fn rotate<T>(items: &mut [T], offset: usize) {
+    items.rotate_left(offset.checked_rem(items.len()).unwrap_or(0));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The ports in the order of a round that starts at port 1.
+    async fn order(names: &[&[u16]], is_last: bool, offset: usize) -> Vec<u16> {
+        let socket = |port: &u16| SocketAddr::from(([127, 0, 0, 1], *port));
+        let addresses = Vec::from_iter(names.iter().map(|ports| {
+            if let [port] = ports {
+                return Address::new(socket(port).to_string());
+            }
+            let address = Address::new("name".into());
+            address.found.send_replace(Found {
+                sockets: ports.iter().map(socket).collect(),
+                error: None,
+                is_pending: true,
+            });
+            address
+        }));
+        let start = Start {
+            target: Target {
+                index: 0,
+                socket: Some(socket(&1)),
+            },
+            is_last,
+            shift: 0,
+        };
+
+        let mut round = Round::new(&addresses, 0..names.len(), start).spread(offset);
+        let mut ports = Vec::new();
+        while let Some((target, _)) = round.next(|_, _| async {}).await {
+            ports.push(target.socket.unwrap().port());
+        }
+        ports
+    }
+
+    #[tokio::test]
+    async fn the_callers_of_one_node_spread_over_all_others() {
+        for names in [&[&[1][..], &[2], &[3]][..], &[&[1, 2, 3]]] {
+            assert_eq!(order(names, true, 0).await, [2, 3, 1]);
+            assert_eq!(order(names, true, 5).await, [3, 2, 1]);
+            assert_eq!(order(names, false, 4).await, [1, 2, 3]);
+            assert_eq!(order(names, false, 1).await, [1, 3, 2]);
+        }
+        assert_eq!(order(&[&[1]], true, 7).await, [1]);
+    }
 
     #[tokio::test]
     async fn neither_a_look_up_nor_a_host_that_hangs_keeps_a_round_from_the_next_host() {

@@ -126,18 +126,17 @@ struct Dialer {
 
 impl Dialer {
     fn new(driver: Rc<Driver>) -> Self {
-        let [index, shift] = rand::random::<[u16; 2]>().map(usize::from);
         let first_hops = first_hops(&driver.uplink.borrow().settings);
         Self {
             driver,
             first_hops,
             start: Start {
                 target: Target {
-                    index,
+                    index: random_offset(),
                     socket: None,
                 },
                 is_last: false,
-                shift,
+                shift: 0,
             },
             former: None,
             failures: 0,
@@ -231,7 +230,8 @@ impl Dialer {
             let (began, opening) = (Instant::now(), open(target, Arc::clone(&routes)));
             async move { opening.await.map(|it| (it, began.elapsed())) }
         };
-        let mut round = Round::new(&self.first_hops, 0..self.first_hops.len(), self.start);
+        let round = Round::new(&self.first_hops, 0..self.first_hops.len(), self.start);
+        let mut round = round.spread(random_offset());
         let mut errors = BTreeMap::new();
         while let Some((target, outcome)) = round.next(attempt).await {
             let error = match outcome {
@@ -260,6 +260,10 @@ impl Dialer {
         }
         Err(summarize(&routes.settings.addresses, errors))
     }
+}
+
+fn random_offset() -> usize {
+    rand::random::<u16>().into()
 }
 
 /// Joins the errors of addresses, given by their index. Neighbours with equal errors share one
