@@ -109,7 +109,7 @@ def test_a_refused_login_is_repeated_only_after_a_reload(site: Site) -> None:
         logins.append(connection)
         answer("407 No")(connection)
 
-    # On a busy machine, a few attempts can begin before the first answer.
+    # On a very busy machine, further logins stop waiting for the first answer.
     errors = {f"h:{port}": "5 minutes or a reload" for port in range(1, 9)}
     with serving(refuse) as proxy:
         flags = [f"--uplink-proxy=http://shop@{proxy}", "--uplink-proxy-password-file=password"]

@@ -2,6 +2,7 @@
 
 mod failure;
 mod http;
+mod login;
 mod open;
 mod probes;
 mod proxy;
@@ -22,6 +23,7 @@ use zmesh_core::core::{Core, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
 use self::failure::Cause;
+use self::login::Logins;
 use self::open::{Opened, open};
 use self::probes::Probes;
 use self::route::{Routes, first_hops};
@@ -85,7 +87,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
             false => ELECTION_EVERY,
         };
         if timeout(pause, reloaded.notified()).await.is_ok() {
-            dialer.refused_login = None;
+            dialer.logins.end_pause();
         }
     }
     driver.input(|core, now| core.endpoints(now).resign(CONTESTED));
@@ -119,8 +121,7 @@ struct Dialer {
     online_at: Option<Instant>,
     /// The errors of this outage that the log has.
     logged: BTreeSet<String>,
-    /// The error and the time of the last login that the proxy has refused.
-    refused_login: Option<(String, Instant)>,
+    logins: Logins,
     probes: Rc<RefCell<Probes>>,
 }
 
@@ -142,7 +143,7 @@ impl Dialer {
             failures: 0,
             online_at: None,
             logged: BTreeSet::new(),
-            refused_login: None,
+            logins: Logins::default(),
             probes: Rc::default(),
         }
     }
@@ -219,11 +220,7 @@ impl Dialer {
     /// The first node that accepts the edge, or the error of each address.
     async fn search(&mut self) -> Result<(Target, Opened), String> {
         // Rounds still fail at their usual pace, so that another node of the edge can take over.
-        if let Some((error, at)) = &self.refused_login
-            && at.elapsed() < proxy::LOGIN_PAUSE
-        {
-            return Err(error.clone());
-        }
+        self.logins.may_try(Instant::now())?;
         let settings = self.driver.uplink.borrow().settings.clone();
         let routes = Arc::new(Routes::new(settings, self.driver.limits.handshake_timeout));
         let attempt = |target, _| {
@@ -237,6 +234,8 @@ impl Dialer {
             let error = match outcome {
                 Outcome::Tried(Ok((opened, took))) => {
                     drop(round);
+                    let password = routes.settings.proxy_password.clone();
+                    self.logins.note_accepted(password);
                     let patience = LAST_CHANCE + 2 * took;
                     if let Some((former, _)) = self.former.filter(|it| it.0 != target)
                         && let Ok(Ok((again, _))) = timeout(patience, attempt(former, true)).await
@@ -247,8 +246,9 @@ impl Dialer {
                 }
                 Outcome::Tried(Err(failure)) if failure.cause == Cause::WrongLogin => {
                     let addresses = routes.settings.addresses.join(", ");
-                    let error = format!("{addresses}: {}. {}", failure.text, proxy::PAUSE_NOTICE);
-                    self.refused_login = Some((error.clone(), Instant::now()));
+                    let error = format!("{addresses}: {}", failure.text);
+                    let password = routes.settings.proxy_password.as_ref();
+                    let error = self.logins.note_refused(password, &error, Instant::now());
                     // The proxy may refuse this user for only one host.
                     (self.start.target, self.start.is_last) = (target, true);
                     return Err(error);

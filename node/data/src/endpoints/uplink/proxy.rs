@@ -11,13 +11,6 @@ use super::failure::{Cause, Failure};
 use super::http::{Answer, AskError, ask};
 use crate::settings::{Password, ProxyUrl};
 
-/// The time without attempts after a refused login, because many refusals lock an account.
-pub(super) const LOGIN_PAUSE: Duration = Duration::from_secs(5 * 60);
-
-/// Tells operators of [`LOGIN_PAUSE`].
-pub(super) const PAUSE_NOTICE: &str =
-    "To avoid locking the account, the edge tries again only after 5 minutes or a reload";
-
 /// After this, the stream leads to `hub`, which is `HOST:PORT`. The proxy resolves that name.
 pub(super) async fn connect(
     stream: &mut TcpStream,

@@ -9,6 +9,7 @@ use tokio::task::spawn_blocking;
 use zmesh_handshake::dial::{Address, Target};
 
 use super::failure::Failure;
+use super::login::Turns;
 use super::open::CONNECT_TIMEOUT;
 use super::{proxy, wss};
 use crate::settings::{Certificates, HubUrl, Trust, Uplink};
@@ -20,6 +21,7 @@ pub(super) struct Routes {
     pub(super) settings: Uplink,
     pub(super) handshake_timeout: Duration,
     trust: OnceCell<Trust>,
+    turns: Turns,
 }
 
 /// For each address of the hub, the host that the edge itself looks up and connects to.
@@ -42,6 +44,7 @@ impl Routes {
             settings,
             handshake_timeout,
             trust: OnceCell::new(),
+            turns: Turns::default(),
         }
     }
 
@@ -64,7 +67,11 @@ impl Routes {
         if let Some(url) = &self.settings.proxy {
             let hub = host_and_port(&self.settings.addresses[target.index]);
             let password = self.settings.proxy_password.as_ref();
-            proxy::connect(&mut stream, url, password, &hub, self.step_timeout()).await?;
+            let request = proxy::connect(&mut stream, url, password, &hub, self.step_timeout());
+            match password {
+                Some(_) => self.turns.take(request).await?,
+                None => request.await?,
+            }
         }
         Ok(stream)
     }
