@@ -136,6 +136,15 @@ def test_each_failure_of_a_certificate_names_its_remedy(site: Site) -> None:
     }
     check_errors(site, errors, "--uplink-ca=windows.crt", *KEYS)
 
+    for command in [
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=ca "
+        "-keyout ca.pem -out ca.crt",
+        "openssl x509 -in hub.crt -CA ca.crt -CAkey ca.pem -sha512 -out signed.crt",
+    ]:
+        site.start("openssl", command.split()).succeed()
+    errors = {Nginx(site, dead, ("hub.crt", "signed.crt")).urls()[0]: "an unsupported signature"}
+    check_errors(site, errors, "--uplink-ca=ca.crt", *KEYS)
+
 
 def test_each_failure_at_an_ingress_names_its_remedy(site: Site) -> None:
     (hub,), keyless = site.hub(1), Node(site, "keyless")
@@ -158,6 +167,8 @@ def test_each_failure_at_an_ingress_names_its_remedy(site: Site) -> None:
             f"127.0.0.1:{plain.port}": "the wss:// URL of its ingress",
         }
         check_errors(site, errors, CA, *KEYS)
+    proxy = Tinyproxy(site, [plain.port])
+    check_errors(site, {plain.urls()[0]: "If the proxy inspects TLS"}, CA, *proxy.flags, *KEYS)
     check_errors(site, {urls[0]: "unknown issuer: set uplink-ca"}, *KEYS)
 
 

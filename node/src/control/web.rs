@@ -178,7 +178,8 @@ fn check_parameters(uri: &Uri, known: &[&str]) -> Result<(), Failure> {
 
 /// The same, but the parameters in `lists` may be repeated.
 fn check_repeated_parameters(uri: &Uri, known: &[&str], lists: &[&str]) -> Result<(), Failure> {
-    let is_known = |name: &str| name == "token" || known.contains(&name);
+    // Libraries add `_` with a changing value, to get past caches.
+    let is_known = |name: &str| ["token", "_"].contains(&name) || known.contains(&name);
     let is_repeated = |name: &str| !lists.contains(&name) && parameters(uri, name).count() > 1;
     let is_wrong = |name: &&str| !is_known(name) || is_repeated(name);
     if let Some(name) = query(uri).map(|it| it.0).find(is_wrong) {

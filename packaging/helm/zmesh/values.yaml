@@ -28,6 +28,8 @@ uplinkIngress:
   # Name of a Secret with the certificate of the host. The default is the controller's certificate.
   tlsSecret: ""
   annotations: {}
+  # For the Services behind the Ingress, where some controllers read their timeouts.
+  serviceAnnotations: {}
 
 # A volume for each node, so that tasks and last values survive the loss of all pods. For a running
 # release, see "Add volumes" in docs/kubernetes.md.

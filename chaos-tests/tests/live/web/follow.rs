@@ -61,7 +61,7 @@ fn a_polyfill_resumes_with_a_parameter_and_no_proxy_may_compress() {
     post(node, "publish?topic=a", "1");
 
     let id = &first.last_event_id;
-    let line = format!("GET follow?topic=a&after=now&lastEventId={id}");
+    let line = format!("GET follow?topic=a&after=now&lastEventId={id}&_=1");
     let mut resumed = call(node, &line).send();
     assert_eq!(events(&mut resumed), ["ready", "1"]);
     assert!(resumed.headers.contains("content-encoding: identity"));

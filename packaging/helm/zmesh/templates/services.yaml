@@ -47,6 +47,10 @@ metadata:
   name: {{ $pod }}
   labels:
     {{- include "zmesh.labels" $ | nindent 4 }}
+  {{- with ($.Values.uplinkIngress | default dict).serviceAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   publishNotReadyAddresses: true
   selector:

@@ -35,7 +35,7 @@ pub(super) enum AskError {
     Closed(#[from] io::Error),
 }
 
-/// Sends a request, and reads nothing beyond the header of its answer.
+/// Sends a request, and reads nothing beyond the header of its final answer.
 pub(super) async fn ask(
     stream: &mut dyn Io,
     request: &str,
@@ -45,13 +45,16 @@ pub(super) async fn ask(
         stream.write_all(request.as_bytes()).await?;
         stream.flush().await?;
         let mut header = Vec::new();
-        while header.len() < MAX_HEADER_BYTES {
+        for _ in 0..MAX_HEADER_BYTES {
             header.push(stream.read_u8().await?);
             // Most other protocols show in the first byte, and may never end a line.
             if (header.len() == 1 || header.ends_with(b"\n"))
                 && let Some(answer) = Answer::parse(&header)?
             {
-                return Ok(answer);
+                if !answer.is_interim() {
+                    return Ok(answer);
+                }
+                header.clear();
             }
         }
         Err(AskError::TooLarge)
@@ -82,9 +85,38 @@ impl Answer {
         }))
     }
 
+    /// Whether another answer follows, as after `100 Continue`.
+    fn is_interim(&self) -> bool {
+        self.status.is_informational() && self.status != StatusCode::SWITCHING_PROTOCOLS
+    }
+
     /// The values of the fields with this lower-case name.
     pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
         let fields = self.fields.iter().filter(move |it| it.0 == name);
         fields.map(|it| it.1.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONTINUE: &str = "HTTP/1.1 100 Continue\r\n\r\n";
+
+    async fn status_of(answers: &str) -> Result<u16, AskError> {
+        let (mut edge, mut server) = tokio::io::duplex(1 << 20);
+        server.write_all(answers.as_bytes()).await.unwrap();
+        let answer = ask(&mut edge, "GET", Duration::from_secs(60)).await?;
+        Ok(answer.status.as_u16())
+    }
+
+    #[tokio::test]
+    async fn interim_answers_are_skipped_within_the_limit_of_a_header() {
+        for status in [101, 200, 407] {
+            let answers = format!("{CONTINUE}{CONTINUE}HTTP/1.1 {status} Final\r\n\r\n");
+            assert_eq!(status_of(&answers).await.unwrap(), status);
+        }
+        let endless = status_of(&CONTINUE.repeat(1000)).await;
+        assert!(matches!(endless, Err(AskError::TooLarge)));
     }
 }

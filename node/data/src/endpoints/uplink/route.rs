@@ -55,8 +55,8 @@ impl Routes {
         let Ok(url) = self.settings.addresses[target.index].parse() else {
             return Ok((stream.into(), peer));
         };
-        let (trust, has_ca) = (self.trust().await, self.settings.ca.is_some());
-        let bridge = wss::connect(stream, &url, trust, has_ca, self.step_timeout()).await?;
+        let trust = self.trust().await;
+        let bridge = wss::connect(stream, &url, trust, &self.settings, self.step_timeout()).await?;
         Ok((Transport::WebSocket(bridge), peer))
     }
 

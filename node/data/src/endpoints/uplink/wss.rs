@@ -14,7 +14,7 @@ use tungstenite::protocol::Role;
 use super::USER_AGENT;
 use super::failure::{Cause, Failure};
 use super::http::{Answer, ask};
-use crate::settings::{HubUrl, Trust};
+use crate::settings::{HubUrl, Trust, Uplink};
 use crate::zmtp::websocket::bridge::{Bridge, REFUSAL_HEADER, SUBPROTOCOL};
 
 const NO_TLS: &str = "check that the URL has the HTTPS port of an ingress, or of a node with \
@@ -23,18 +23,21 @@ const NO_TLS: &str = "check that the URL has the HTTPS port of an ingress, or of
 const PASS_HEADERS: &str = "check the URL's path, and let the ingress and any proxy pass the \
                             headers Upgrade, Connection and Sec-WebSocket-*";
 
-/// `patience` applies to each of the two steps. `has_ca` says whether `uplink-ca` is set.
+const INSPECTING_PROXY: &str = "If the proxy inspects TLS, this answer can be its own: check its \
+                                log, and let it pass WebSockets";
+
+/// `patience` applies to each of the two steps.
 pub(super) async fn connect(
     stream: TcpStream,
     url: &HubUrl,
     trust: &Trust,
-    has_ca: bool,
+    settings: &Uplink,
     patience: Duration,
 ) -> Result<Bridge, Failure> {
     let secured = trust.connector().connect(url.server.name.clone(), stream);
     let secured = timeout(patience, secured).await;
     let secured = secured.unwrap_or_else(|late| Err(late.into()));
-    let mut stream = secured.map_err(|error| explain_tls(&error, has_ca))?;
+    let mut stream = secured.map_err(|error| explain_tls(&error, settings.ca.is_some()))?;
     let (key, path, host) = (generate_key(), &url.path, url.host());
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {host}\r\n{USER_AGENT}\r\n\
@@ -51,14 +54,15 @@ pub(super) async fn connect(
         && has("sec-websocket-protocol", SUBPROTOCOL);
     match is_upgraded {
         true => Ok(Bridge::spawn(Box::new(stream), Role::Client)),
-        false => Err(explain(&answer).into()),
+        false => Err(explain(&answer, settings.proxy.is_some()).into()),
     }
 }
 
 fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
     use CertificateError::{
         BadSignature, Expired, ExpiredContext, NotValidForNameContext, NotValidYetContext,
-        UnknownIssuer,
+        UnknownIssuer, UnsupportedSignatureAlgorithmContext,
+        UnsupportedSignatureAlgorithmForPublicKeyContext,
     };
     let invalid = match error.get_ref().and_then(|it| it.downcast_ref()) {
         Some(Error::InvalidCertificate(invalid)) => invalid,
@@ -88,6 +92,11 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
         NotValidForNameContext { .. } => {
             "is for another name: the URL's host must be in its subjectAltName"
         }
+        UnsupportedSignatureAlgorithmContext { .. }
+        | UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "has an unsupported signature, such as one with SHA-1, P-521, or ECDSA and SHA-512: \
+             sign it and its chain with RSA, P-256 or P-384, and with SHA-256 or SHA-384"
+        }
         CertificateError::Other(other) if other.to_string().contains("UnsupportedCertVersion") => {
             "is older than X.509 version 3: issue it again with the URL's host as subjectAltName"
         }
@@ -96,7 +105,7 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
     Cause::Certificate.with(format!("the server's certificate {problem}"))
 }
 
-fn explain(answer: &Answer) -> String {
+fn explain(answer: &Answer, has_proxy: bool) -> String {
     let status = answer.status;
     if let Some(refusal) = answer.values(REFUSAL_HEADER).next() {
         return format!("the hub answers {status}: {refusal}");
@@ -104,7 +113,7 @@ fn explain(answer: &Answer) -> String {
     let mut logins = answer.values("www-authenticate");
     let (problem, remedy) = match status.as_u16() {
         401 if logins.any(|it| it.contains("realm=\"zmesh\"")) => {
-            ("the hub is too old for WSS", "upgrade it to 0.2.2 or later")
+            return format!("the hub is too old for WSS ({status}): upgrade it to 0.2.2 or later");
         }
         400 => (
             "the ingress refuses the request, or the hub is too old for WSS",
@@ -129,5 +138,8 @@ fn explain(answer: &Answer) -> String {
         ),
         _ => ("the ingress does not upgrade to an uplink", PASS_HEADERS),
     };
-    format!("{problem} ({status}): {remedy}")
+    match has_proxy {
+        true => format!("{problem} ({status}): {remedy}. {INSPECTING_PROXY}"),
+        false => format!("{problem} ({status}): {remedy}"),
+    }
 }

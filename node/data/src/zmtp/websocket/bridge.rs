@@ -3,7 +3,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tungstenite::protocol::Role;
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
 
-use super::{Incoming, MAX_HEADER_BYTES, Piece, apply_mask};
+use super::{End, Incoming, MAX_HEADER_BYTES, Piece, apply_mask};
 use crate::zmtp::Io;
 
 /// The subprotocol of such a WebSocket.
@@ -66,8 +66,9 @@ impl Bridge {
             let (read, write) = tokio::io::split(io);
             let (pings, pinged) = watch::channel(Bytes::new());
             let incoming = Incoming::with_role(read, MESSAGE_BYTES, role);
-            let receiving = receive(incoming, pieces, pings);
-            let sending = send(write, unsent, pinged, role);
+            let end = OnceLock::new();
+            let receiving = receive(incoming, pieces, pings, &end);
+            let sending = send(write, unsent, pinged, role, &end);
             let abandoned = async {
                 let _ = dropped.await;
                 tokio::time::sleep(CLOSE_TIMEOUT).await;
@@ -213,12 +214,14 @@ async fn receive(
     mut incoming: Incoming<ReadHalf<Box<dyn Io>>>,
     pieces: mpsc::Sender<Bytes>,
     pings: watch::Sender<Bytes>,
+    end: &OnceLock<End>,
 ) {
-    while let Ok(piece) = incoming.next().await {
-        match piece {
-            Piece::Data { bytes, .. } => drop(pieces.send(bytes).await),
-            Piece::Ping(data) => drop(pings.send_replace(data)),
-            Piece::Pong(_) => {}
+    while end.get().is_none() {
+        match incoming.next().await {
+            Ok(Piece::Data { bytes, .. }) => drop(pieces.send(bytes).await),
+            Ok(Piece::Ping(data)) => drop(pings.send_replace(data)),
+            Ok(Piece::Pong(_)) => {}
+            Err(reason) => _ = end.set(reason),
         }
     }
 }
@@ -229,6 +232,7 @@ async fn send(
     mut frames: mpsc::Receiver<Vec<u8>>,
     mut pings: watch::Receiver<Bytes>,
     role: Role,
+    end: &OnceLock<End>,
 ) -> io::Result<()> {
     let control = |kind, data: &[u8]| frame(OpCode::Control(kind), data, role);
     loop {
@@ -240,7 +244,13 @@ async fn send(
         socket.write_all(&next).await?;
         socket.flush().await?;
     }
-    let code = u16::from(CloseCode::Normal).to_be_bytes();
+
+    let code = match end.get() {
+        None | Some(End::Closed) => CloseCode::Normal,
+        Some(End::Invalid) => CloseCode::Protocol,
+        Some(End::TooLarge) => CloseCode::Size,
+    };
+    let code = u16::from(code).to_be_bytes();
     socket.write_all(&control(Control::Close, &code)).await?;
     socket.flush().await
 }
@@ -301,6 +311,21 @@ mod tests {
             bridge.read_to_end(&mut rest).await.unwrap();
             assert_eq!(rest, b"bc");
             assert!(peer.await.unwrap() == sent);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_close_frame_names_a_violation_of_the_protocol() {
+        let too_large = frame(OpCode::Data(Data::Binary), &[0; 1 << 17], Role::Client);
+        let text = frame(OpCode::Data(Data::Text), b"text", Role::Client);
+        let close = frame(OpCode::Control(Control::Close), &[], Role::Client);
+        for (sent, code) in [(text, 1002_u16), (too_large, 1009), (close, 1000)] {
+            let (own, mut peer) = tokio::io::duplex(1 << 20);
+            let mut bridge = Bridge::spawn(Box::new(own), Role::Server);
+            peer.write_all(&sent).await.unwrap();
+            bridge.read_to_end(&mut Vec::new()).await.unwrap();
+            bridge.end();
+            assert_eq!(peer.read_u32().await.unwrap() as u16, code);
         }
     }
 }
