@@ -382,7 +382,12 @@ impl Services {
     pub(crate) fn handle_client_rule(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
         if let Some(state) = self.context.clients.get_mut(&client) {
             let scope = rule.as_ref().and_then(|it| Scope::of(it, Right::Serve));
-            (state.rule, state.scope) = (rule, scope.map(Arc::new));
+            (state.rule, state.scope) = (rule.clone(), scope.map(Arc::new));
+        }
+        if let Some(rule) = rule {
+            for read in self.reads.take_forbidden(client, &rule) {
+                (self.context).deny(client, &read.reply, Right::Subscribe, &read.topic);
+            }
         }
     }
 

@@ -27,7 +27,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK};
-use crate::settings::ClientRule;
+use crate::settings::{ClientRule, Right};
 use crate::wire::services::Code;
 use crate::wire::values::{self, CursorText, Found, Start};
 
@@ -389,6 +389,17 @@ impl Reads {
         for open in self.open.remove_where(|_| true) {
             open.read.fail(context, open.client, Code::Busy, STOPPING);
         }
+    }
+
+    /// Removes and returns the open reads of a client that its new `rule` forbids.
+    pub(super) fn take_forbidden(&mut self, client: ClientId, rule: &ClientRule) -> Vec<Read> {
+        if self.open.count_of(client) == 0 {
+            return Vec::new();
+        }
+        let is_forbidden =
+            |it: &Open| it.client == client && !rule.allows(Right::Subscribe, &it.read.topic);
+        let forbidden = self.open.remove_where(is_forbidden);
+        forbidden.into_iter().map(|it| it.read).collect()
     }
 
     /// Drops the reads of a client that has disconnected.

@@ -5,13 +5,13 @@ mod pushers;
 
 use std::sync::Arc;
 
-use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::core::{ClientKind, Core, Input, Rules};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
-use zmesh_core::settings::{ClientRule, Right};
+use zmesh_core::settings::{ClientRule, Right, TopicRule};
 
 use crate::mesh::Mesh;
-use crate::support::wide_limits;
+use crate::support::{plain_rules, wide_limits};
 
 const NODE: u64 = 1;
 /// The ring changed long before this time, so no queue waits for its former owner.
@@ -238,4 +238,39 @@ fn a_push_socket_cannot_push_to_other_queues() {
     assert_eq!(node.received(OTHER).len(), 1);
     node.open(ClientKind::Puller("bills".into()));
     assert_eq!(node.received(OTHER), Vec::<Parts>::new());
+}
+
+#[test]
+fn a_waiting_read_ends_with_its_permission() {
+    let mut node = Node::new();
+    let rules = Rules {
+        topics: &[TopicRule {
+            keep: 5,
+            ..TopicRule::new("")
+        }],
+        ..plain_rules(&wide_limits())
+    };
+    node.0.input(NODE, Input::Rules(rules));
+    node.0.pass(Time::from_secs(5));
+    node.open_limited(ClientKind::Dealer, ClientRule::default());
+    node.open(ClientKind::Dealer);
+    for topic in [b"a", b"b"] {
+        node.send(LIMITED, &[b"$zmesh.read", topic, topic, b"now"]);
+        node.0.carry_all();
+        let cursor = node.received(LIMITED).remove(0).remove(3);
+        node.send(LIMITED, &[b"$zmesh.read", topic, topic, &cursor]);
+    }
+
+    node.allow(ClientRule {
+        subscribe: list(&["a"]),
+        ..ClientRule::default()
+    });
+    assert_eq!(node.denied(), [Right::Subscribe]);
+    for topic in [b"a", b"b"] {
+        node.send(OTHER, &[b"$zmesh.publish", topic, topic, b"new"]);
+    }
+    node.0.carry_all();
+    let answers = node.received(LIMITED);
+    let pages = answers.iter().filter(|it| it.last().unwrap() == b"new");
+    assert_eq!(Vec::from_iter(pages.map(|it| &it[1])), [b"a"]);
 }
