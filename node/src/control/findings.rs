@@ -69,7 +69,7 @@ pub(super) struct Sources {
 
 impl Sources {
     pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
-        let (now, edges) = (driver.now(), driver.edges_report(0));
+        let (now, edges) = (driver.now(), driver.edges_report(usize::MAX));
         let (denials, losses) = (driver.lasting_denials(), driver.losses());
         let wildcard = driver.wildcard();
         let requests = driver.waiting_requests();

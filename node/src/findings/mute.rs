@@ -56,8 +56,10 @@ impl<'a> Mute<'a> {
         if NEVER_MUTED.iter().any(|it| it.name == name) {
             return Err(MuteError::Essential(kind.name));
         }
-        // Settings, rules and the reasons of drops are subjects, too.
-        let has_subjects = kind.about != About::Mesh || ["settings", "drops"].contains(&kind.check);
+        // Settings, rules, the reasons of drops and absent edges are subjects, too.
+        let has_subjects = kind.about != About::Mesh
+            || ["settings", "drops"].contains(&kind.check)
+            || kind.name == EDGE_AWAY.name;
         match subject {
             Some(_) if !has_subjects => Err(MuteError::NoSubjects(kind.name)),
             Some(it) if it.is_empty() || it.ends_with('*') || it.len() > MAX_SUBJECT_BYTES => {

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use super::catalogue::{CHECKS, KINDS};
 use super::*;
-use crate::report::current::{Connection, Endpoint, Member, Mesh, MeshNode, Node, Overview, Queue};
+use crate::report::current::{
+    Connection, Edge, Endpoint, Member, Mesh, MeshNode, Node, Overview, Queue,
+};
 
 fn snapshot(names: &[&str]) -> Mesh {
     let member = |name: &&str| Member {
@@ -353,4 +355,34 @@ fn drops_are_muted_by_their_reason() {
     second.mutes = vec!["messages_dropped:queue_oldest".into()];
     let muted = between(&first, &second).into_iter().map(|it| it.muted);
     assert_eq!(Vec::from_iter(muted), [false, true]);
+}
+
+#[test]
+fn muting_one_absent_edge_leaves_the_warning_about_the_others() {
+    let warnings = |mutes: &[&str]| {
+        let (mut mesh, mut local) = (snapshot(&["a"]), Local::default());
+        local.configured.mutes = mutes.iter().map(ToString::to_string).collect();
+        for name in ["van", "shop"] {
+            let mut edge = Edge::default();
+            edge.name = name.into();
+            mesh.edges.edges.push(edge);
+            mesh.edges.away += 1;
+        }
+        let found = of_node(Facts {
+            overview: &overview(&mut mesh, 0).clone(),
+            members: &mesh.members,
+            differences: &[],
+            edges: &mesh.edges,
+            queues: &[],
+            local: &local,
+        });
+        let warnings = found
+            .iter()
+            .filter(|it| it.name == "edge_away" && !it.muted);
+        String::from_iter(warnings.map(|it| it.text.as_str()))
+    };
+    assert!(warnings(&[]).contains("2 edges"));
+    assert!(warnings(&["edge_away:van"]).contains("1 edge "));
+    assert_eq!(warnings(&["edge_away:van", "edge_away:shop"]), "");
+    assert_eq!(warnings(&["edge_away"]), "");
 }

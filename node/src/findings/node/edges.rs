@@ -1,8 +1,10 @@
 //! The findings about uplinks, at an edge and at a hub. Each side works without the other.
 
+use std::collections::BTreeSet;
+
 use crate::findings::catalogue::*;
 use crate::findings::words::{counted, duration, some_of, thousands, uplink_state, waited};
-use crate::findings::{Facts, Finding};
+use crate::findings::{Facts, Finding, Mute};
 use crate::report::current::{EdgeWait, Member};
 
 /// A name on which the nodes of an edge agree, also while it is offline or split, or one is dead.
@@ -11,13 +13,28 @@ pub(crate) fn edge_name(members: &[Member]) -> &str {
     members.map(|it| &*it.name).min().unwrap_or_default()
 }
 
-pub(super) fn findings(facts: Facts) -> Vec<Finding> {
-    let (mut found, uplink) = (Vec::new(), facts.overview.uplink.as_ref());
-    if facts.edges.away > 0 {
-        let edges = counted(facts.edges.away, "edge");
-        let time = duration(facts.edges.warn_after_seconds);
-        found.push(EDGE_AWAY.found("away", format!("no contact with {edges} for {time}")));
+/// One finding counts the edges that are away, because there can be thousands. An edge that `mute`
+/// names gets a finding of its own instead.
+fn away(facts: Facts) -> Vec<Finding> {
+    let mutes = Mute::all(&facts.local.configured.mutes);
+    let mutes = mutes.filter(|it| it.kind.name == EDGE_AWAY.name);
+    let muted = BTreeSet::from_iter(mutes.filter_map(|it| it.subject));
+    let limit = facts.edges.warn_after_seconds;
+    let named = (facts.edges.edges.iter())
+        .filter(|it| it.state != "online" && it.last_contact_seconds >= limit)
+        .filter(|it| muted.contains(it.name.as_str()));
+
+    let text = |whom: &str| format!("no contact with {whom} for {}", duration(limit));
+    let mut found = Vec::from_iter(named.map(|it| EDGE_AWAY.found(&it.name, text(&it.name))));
+    if let others @ 1.. = facts.edges.away.saturating_sub(found.len() as u64) {
+        found.push(EDGE_AWAY.found("away", text(&counted(others, "edge"))));
     }
+    found
+}
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let mut found = away(facts);
+    let uplink = facts.overview.uplink.as_ref();
     if !facts.edges.duplicates.is_empty() {
         let names = some_of(&facts.edges.duplicates);
         found.push(EDGE_DUPLICATE.found("names", format!("several edges are called {names}")));
