@@ -36,6 +36,7 @@ mod values;
 mod waits;
 mod write;
 mod writes;
+mod written;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -107,6 +107,10 @@ pub(super) const VALUES_LINGER_FOR: Time = Time::from_secs(600);
 /// them at the hub for this long. That is enough for the operator to request the next page.
 pub(super) const FETCHED_VALUES_FOR: Time = Time::from_secs(30);
 
+/// How often an edge stops following the expired topics that it has written, to make room for new
+/// ones. Each new one costs a subscription at the hub, and two writes of the list to the disk.
+pub(super) const WRITTEN_REVIEW_EVERY: Time = Time::from_secs(3600);
+
 /// A get at an edge fails if the edge's earlier writes have not reached the hub within this time.
 pub(super) const GET_FLUSH_TIMEOUT: Time = Time::from_secs(5);
 

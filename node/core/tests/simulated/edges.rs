@@ -22,6 +22,7 @@ mod thin;
 mod topics;
 mod unheard;
 mod values;
+mod written;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -17,7 +17,8 @@ use super::writes::Writes;
 use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::terms::HubRules;
-use crate::mesh::Instance;
+use crate::edges::timers::WRITTEN_REVIEW_EVERY;
+use crate::mesh::{Instance, Time};
 use crate::names::{Prefixes, VALUES_OUTBOX, stem};
 use crate::settings::Right;
 use crate::wire::edges::{Fact, Kind, Profile, Terms};
@@ -42,6 +43,8 @@ pub(super) struct Keeper {
     /// The version of the estimate of the hub's clock that was last copied into `profile` to be
     /// stored.
     noted_clock: Option<u64>,
+    /// When the written topics in `profile` are next reviewed.
+    next_review: Time,
 }
 
 impl Keeper {
@@ -242,13 +245,19 @@ impl Keeper {
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return false;
         };
-        let mut names = values.watch(context, rules, clock, sessions.is_open(self.slot));
+        let is_online = sessions.is_open(self.slot);
+        let mut names = values.watch(context, rules, clock, is_online);
         let has_contributed = !profile.has_contributed && values.contribute(context);
         if has_contributed {
             profile.has_contributed = true;
             names.extend(values.watch(context, rules, clock, true));
         }
-        profile.note_written(names) || has_contributed
+        let mut has_changed = has_contributed;
+        if values.knows_all() && self.next_review <= context.now {
+            self.next_review = context.now + WRITTEN_REVIEW_EVERY;
+            has_changed |= profile.review_written(values, context.now);
+        }
+        profile.note_written(names, is_online) || has_changed
     }
 
     fn follow_role(

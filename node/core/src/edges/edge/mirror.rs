@@ -10,6 +10,7 @@
 //! published once this node's own subscription has received it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, frames, message};
@@ -103,6 +104,18 @@ impl Mirror {
         self.topics
             .iter()
             .filter_map(|(name, it)| Some((name, it.here.as_ref()?)))
+    }
+
+    /// The topics with this prefix and a value at the edge, each with the time of its last change,
+    /// if this node has seen that.
+    pub(super) fn changes_within<'a>(
+        &'a self,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = (&'a Bytes, Option<Time>)> {
+        (self.topics.range::<[u8], _>((Included(prefix), Unbounded)))
+            .take_while(move |(name, _)| name.starts_with(prefix))
+            .filter(|(_, topic)| topic.here.is_some())
+            .map(|(name, topic)| (name, topic.changed_at))
     }
 
     pub(super) fn set_guarded(&mut self, uses_guards: bool) {

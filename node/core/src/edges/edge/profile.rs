@@ -14,10 +14,6 @@ use crate::wire::edges::{Profile, encode};
 
 pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
 
-/// An edge subscribes at the hub to the topics whose values it has written. It covers these topics
-/// with at most this many prefixes.
-const MAX_WRITTEN: usize = 256;
-
 /// The most bytes in the list of topics that an edge has written, but not yet read back from the
 /// hub. An offline edge can answer gets for the listed topics.
 const MAX_UNCONFIRMED: usize = 32 << 10;
@@ -49,7 +45,7 @@ impl Profile {
     /// hub's clock. So the edge still subscribes to these topics, and its older writes get the
     /// right stamps.
     pub(super) fn inherit(&mut self, older: &Self) {
-        self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
+        self.add_written(older.written.iter());
         let missing = older
             .eras
             .iter()
@@ -99,17 +95,20 @@ impl Profile {
 
     /// Records topics whose values programs at the edge have written, so that the edge subscribes
     /// to them at the hub. Returns whether `self` may have changed.
-    pub(super) fn note_written(&mut self, mut names: Vec<Bytes>) -> bool {
-        let is_known = |it: &[u8]| self.mirrored.covers(it) || self.unconfirmed.covers(it);
-        names.retain(|it| !self.written.covers(it) || !is_known(it));
+    pub(super) fn note_written(&mut self, mut names: Vec<Bytes>, is_online: bool) -> bool {
         if names.is_empty() {
             return false;
         }
-        self.written = self
-            .written
-            .or(&names.iter().cloned().collect())
-            .limited(MAX_WRITTEN);
-        self.set_unconfirmed(names);
+        let has_added = self.add_written(names.iter());
+
+        // An online edge does not list the topics that it does not follow, or each of them would
+        // cost a write of the whole profile.
+        names.retain(|it| !is_online || self.written.covers(it));
+        names.retain(|it| !self.mirrored.covers(it) && !self.unconfirmed.covers(it));
+        if names.is_empty() {
+            return has_added;
+        }
+        self.set_unconfirmed(self.unconfirmed.iter().cloned().chain(names).collect());
         true
     }
 
@@ -118,11 +117,14 @@ impl Profile {
             self.mirrored = mirrored.clone();
             self.mirrored_at = clock.max(self.mirrored_at.saturating_add(1));
         }
-        self.set_unconfirmed(Vec::new());
+        // The hub will never confirm a topic that the edge does not follow.
+        let followed = self.unconfirmed.iter().filter(|it| self.written.covers(it));
+        self.set_unconfirmed(followed.cloned().collect());
     }
 
-    fn set_unconfirmed(&mut self, new: Vec<Bytes>) {
-        let (all, mut bytes) = (self.unconfirmed.iter().cloned().chain(new), 0);
+    fn set_unconfirmed(&mut self, names: Vec<Bytes>) {
+        let all = names.into_iter();
+        let mut bytes = 0;
         let fitting = all.filter(|it| !self.mirrored.covers(it)).take_while(|it| {
             bytes += it.len();
             bytes <= MAX_UNCONFIRMED

@@ -36,6 +36,7 @@ pub(super) struct EdgeValues {
     /// from the hub.
     watcher: Subscriber,
     is_watching: bool,
+    opened_at: Time,
     publisher: ClientId,
     phase: Phase,
     mirror: Mirror,
@@ -81,6 +82,7 @@ impl EdgeValues {
         Self {
             watcher,
             is_watching: subscribed.is_ok(),
+            opened_at: context.now,
             publisher: context.open(ClientKind::Publisher, &Owner::default()),
             phase: Phase::Reading,
             mirror: Mirror::default(),
@@ -100,6 +102,22 @@ impl EdgeValues {
 
     pub(super) fn writes(&self) -> &Writes {
         &self.writes
+    }
+
+    /// Whether this node has read all values of the edge.
+    pub(super) fn knows_all(&self) -> bool {
+        self.is_watching && self.phase != Phase::Reading
+    }
+
+    /// The edge's topics with this prefix, each with a lower bound for the age of its value. They
+    /// can include values that have expired.
+    pub(super) fn ages_within<'a>(
+        &'a self,
+        prefix: &[u8],
+        now: Time,
+    ) -> impl Iterator<Item = (&'a Bytes, Time)> {
+        let changes = self.mirror.changes_within(prefix);
+        changes.map(move |(name, at)| (name, now.saturating_sub(at.unwrap_or(self.opened_at))))
     }
 
     pub(super) fn has_stored(&self, base: &Base) -> bool {

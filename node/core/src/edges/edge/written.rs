@@ -1,0 +1,83 @@
+//! Chooses the prefixes with which an edge follows the topics whose last values it has written.
+//!
+//! The edge subscribes to them at the hub. So its copies stay current, and it can restore a value
+//! that the hub has lost. Too many *lasting* topics are covered with shorter prefixes. *Expiring*
+//! topics, those with `keep-for`, often have a random name that is used once, such as the result of
+//! a job. A shorter prefix would fetch those of all other sites, so the edge follows only as many
+//! as it has room for.
+
+use bytes::Bytes;
+
+use super::values::EdgeValues;
+use crate::mesh::Time;
+use crate::names::Prefixes;
+use crate::wire::edges::Profile;
+
+/// The most prefixes for lasting topics.
+const MAX_LASTING: usize = 256;
+
+/// The most expiring topics, and the bytes to which their names are cut.
+const MAX_EXPIRING: usize = 256;
+const MAX_NAME_BYTES: usize = 255;
+
+impl Profile {
+    /// Follows these topics, too, as far as there is room. Returns whether any has been added.
+    pub(super) fn add_written<'a>(&mut self, names: impl Iterator<Item = &'a Bytes>) -> bool {
+        let mut room = MAX_EXPIRING.saturating_sub(self.count_expiring());
+        let mut added = Vec::new();
+        for name in names.filter(|it| !self.written.covers(it)) {
+            if self.keep_for(name).is_none() {
+                added.push(name.clone());
+            } else if room > 0 {
+                added.push(name.slice(..name.len().min(MAX_NAME_BYTES)));
+                room -= 1;
+            }
+        }
+        if added.is_empty() {
+            return false;
+        }
+
+        let all = self.written.iter().cloned().chain(added);
+        let (expiring, lasting): (Vec<_>, Vec<_>) = all.partition(|it| self.keep_for(it).is_some());
+        let lasting = Prefixes::from_iter(lasting).limited(MAX_LASTING);
+        self.written = lasting.or(&Prefixes::from_iter(expiring));
+        true
+    }
+
+    /// Makes room for new expiring topics if there is none, by dropping those without a value.
+    /// Also replaces a shortened prefix of expiring topics with their names: it can date from an
+    /// earlier release, or from a rule without `keep-for`. Returns whether anything has changed.
+    pub(super) fn review_written(&mut self, values: &EdgeValues, now: Time) -> bool {
+        let is_full = self.count_expiring() >= MAX_EXPIRING;
+        let mut kept = Vec::new();
+        let mut replacements = Vec::new();
+        for prefix in self.written.iter() {
+            let mut existing = (values.ages_within(prefix, now))
+                .filter(|(name, age)| self.keep_for(name).is_none_or(|limit| *age < limit))
+                .map(|(name, _)| name)
+                .peekable();
+            let stays = self.keep_for(prefix).is_none()
+                || values.writes().has(prefix)
+                || existing.peek().map_or(!is_full, |first| *first == prefix);
+            match stays {
+                true => kept.push(prefix.clone()),
+                false => replacements.extend(existing),
+            }
+        }
+
+        let before = std::mem::replace(&mut self.written, kept.into_iter().collect());
+        self.add_written(replacements.into_iter());
+        self.written != before
+    }
+
+    fn count_expiring(&self) -> usize {
+        let all = self.written.iter();
+        all.filter(|it| self.keep_for(it).is_some()).count()
+    }
+
+    fn keep_for(&self, topic: &[u8]) -> Option<Time> {
+        let rules = self.topics.iter();
+        let matching = rules.filter(|it| topic.starts_with(it.prefix.as_bytes()));
+        matching.max_by_key(|it| it.prefix.len())?.keep_for
+    }
+}
