@@ -25,6 +25,7 @@ mod stream;
 mod terms;
 mod timers;
 mod topics;
+mod usage;
 mod waits;
 
 use zmesh_zmtp::frames::FrameLimits;

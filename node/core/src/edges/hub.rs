@@ -1,5 +1,6 @@
 //! A node of a hub: it accepts the uplinks of edges, and runs their uplink sessions.
 
+mod aggregates;
 mod budget;
 mod connection;
 mod custodies;
@@ -16,6 +17,7 @@ mod receivers;
 mod requests;
 mod roster;
 mod session;
+mod steps;
 mod stored;
 mod subscribers;
 mod values;
@@ -23,6 +25,7 @@ mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::aggregates::Aggregates;
 use self::connection::Connection;
 use self::leaving::{Departure, Leaving};
 use self::published::Published;
@@ -30,23 +33,15 @@ use self::roster::Roster;
 use self::session::Session;
 use self::subscribers::Subscribers;
 use super::carriers::Carriers;
-use super::context::{Context, Owner, SessionId};
+use super::context::{Context, SessionId};
 use super::pings::Pings;
 use super::terms::HubRules;
-use super::timers::{TOPICS_REOPEN_AFTER, UPLINK_RESUMABLE};
+use super::timers::UPLINK_RESUMABLE;
 use super::{Broken, MAX_ALIASES, Review};
 use crate::base::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
-use crate::wire::edges::{Kind, Notice, Packet, Step};
-
-/// The most uplink sessions per edge. An edge needs five per node, and one per worker or open get.
-const MAX_SESSIONS: usize = 4096;
-
-/// The most internal clients at this node for all edges together. Once half are in use, an edge
-/// gets another one only if it has fewer than [`FEW_CLIENTS`].
-const MAX_CLIENTS: usize = 200_000;
-const FEW_CLIENTS: usize = 32;
+use crate::wire::edges::{Notice, Packet, Step};
 
 /// The most bytes in the name or the program version that an edge reports.
 const MAX_NAME_BYTES: usize = 160;
@@ -80,6 +75,7 @@ pub(crate) struct Hub {
     patience_ends: Option<Time>,
     published: Published,
     subscribers: Subscribers,
+    aggregates: Aggregates,
 }
 
 impl Hub {
@@ -247,139 +243,6 @@ impl Hub {
         Ok(())
     }
 
-    /// Ends the uplink sessions of these internal clients, whose edges have opened newer sessions
-    /// for topics. Also suspends the other sessions on the old connections, which may be dead. So
-    /// the edges' workers get no new work until the edges resume those sessions.
-    fn end_fenced(&mut self, context: &mut Context<'_>, carriers: Vec<ClientId>) {
-        for carrier in carriers {
-            let Some(id) = context.common.owner_of(carrier) else {
-                continue;
-            };
-            let client = self.sessions.get(&id).and_then(Session::connection);
-            self.end(context, id);
-            let connection = client.and_then(|it| self.connections.get_mut(&it));
-            for id in connection
-                .filter(|it| it.departure != Departure::Moved)
-                .map(|it| std::mem::take(&mut it.sessions))
-                .unwrap_or_default()
-            {
-                if let Some(session) = self.sessions.get_mut(&id) {
-                    session.detach(context);
-                }
-            }
-        }
-    }
-
-    fn open(
-        &mut self,
-        context: &mut Context<'_>,
-        client: ClientId,
-        owner: Owner,
-        kind: Kind,
-    ) -> Result<(), Broken> {
-        let (connection, id) = (
-            self.connections.get_mut(&client).ok_or(Broken)?,
-            owner.session,
-        );
-        // Refuse an uplink session for topics while this node catches up after a pause. It would
-        // forward old messages, which the edge may already have got through another node.
-        let is_behind = context.base.mesh().was_paused();
-        let epoch = match kind {
-            Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
-                return Err(Broken);
-            }
-            Kind::NextTopics(_) if context.now < connection.next_topics => return Err(Broken),
-            Kind::Topics(epoch) | Kind::NextTopics(epoch) => Some(epoch),
-            _ => None,
-        };
-        let mut session = Session::open(context, owner, kind, client)?;
-        if context.now < connection.unknown_until {
-            session.expect_lost_groups();
-        }
-        let carrier = epoch.zip(session.subscriber());
-        self.review.is_needed |= session.carries_messages();
-        self.sessions.insert(id, session);
-        connection.sessions.insert(id);
-        if let Some((epoch, carrier)) = carrier {
-            connection.next_topics = context.now + TOPICS_REOPEN_AFTER;
-            connection.edge_id = Some(epoch.edge);
-            self.roster.note(context, client, connection, true);
-            let rule = connection
-                .rule
-                .as_ref()
-                .map(|it| it.name.clone())
-                .unwrap_or_default();
-            let fenced = self.carriers.announce(context, rule, epoch, carrier);
-            self.end_fenced(context, fenced);
-            self.note_change();
-        }
-        Ok(())
-    }
-
-    /// Handles a packet of an uplink session. Fails if the session is unknown, the edge has too
-    /// many sessions, or the session was opened under another client rule than that of `client`.
-    fn take_step(
-        &mut self,
-        context: &mut Context<'_>,
-        client: ClientId,
-        id: SessionId,
-        step: Step,
-    ) -> Result<(), Broken> {
-        let connection = &self.connections[&client];
-        let (rule, count) = (connection.rule.clone(), connection.sessions.len());
-        match (step, self.sessions.get_mut(&id)) {
-            (Step::Open(kind), None) if count < MAX_SESSIONS && has_room(context, count) => {
-                self.open(context, client, Owner { session: id, rule }, kind)?;
-            }
-            (Step::CloseFrom(first), _) if first <= id.1 => {
-                let sessions = self.sessions.range((id.0, first)..=id);
-                let own = sessions.filter(|it| it.1.owner().rule == rule);
-                for id in Vec::from_iter(own.map(|it| *it.0)) {
-                    self.end(context, id);
-                }
-            }
-            (_, Some(session)) if session.owner().rule != rule => return Err(Broken),
-            (Step::Resume, Some(session)) if count <= MAX_SESSIONS => {
-                if let Some(former) = session
-                    .connection()
-                    .and_then(|it| self.connections.get_mut(&it))
-                {
-                    former.sessions.remove(&id);
-                }
-                session.attach(context, client);
-                self.review.is_needed |=
-                    session.carries_messages() || session.subscriber().is_some();
-                let connection = self.connections.get_mut(&client).ok_or(Broken)?;
-                connection.sessions.insert(id);
-                connection.edge_id = session.edge_id().or(connection.edge_id);
-            }
-            (step, Some(session)) => {
-                let before = session.memory();
-                let result = session.handle(step, context.now);
-                context.common.grown += session.memory().saturating_sub(before);
-                if result.is_err() {
-                    self.end(context, id);
-                }
-            }
-            (_, None) => return Err(Broken),
-        }
-        self.due.insert(id);
-        Ok(())
-    }
-
-    fn end(&mut self, context: &mut Context<'_>, id: SessionId) {
-        if let Some(session) = self.sessions.remove(&id) {
-            if let Some(connection) = session
-                .connection()
-                .and_then(|it| self.connections.get_mut(&it))
-            {
-                connection.sessions.remove(&id);
-            }
-            self.review.is_needed |= session.subscriber().is_some();
-            session.close(context);
-        }
-    }
-
     /// Handles an output of the patterns about an internal client. `Denied` and `Slow` are returned
     /// with the id of the edge's connection instead, because operators know no internal clients.
     pub(super) fn handle_output(
@@ -448,6 +311,7 @@ impl Hub {
         self.watch_waits(context);
         self.published.handle_tick(context);
         self.subscribers.handle_tick(context.base);
+        self.review.is_needed |= self.aggregates.needs_review(now);
         self.follow_rules(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
@@ -487,14 +351,4 @@ impl Hub {
             self.note_change();
         }
     }
-}
-
-/// Whether this node may open another internal client for an edge that already has `clients`.
-fn has_room(context: &Context<'_>, clients: usize) -> bool {
-    context.common.internal_clients()
-        < if clients < FEW_CLIENTS {
-            MAX_CLIENTS
-        } else {
-            MAX_CLIENTS / 2
-        }
 }

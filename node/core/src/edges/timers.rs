@@ -97,6 +97,16 @@ pub(super) const SUBSCRIPTION_READY_TIMEOUT: Time = Time::from_secs(5);
 /// reports more losses. Each report is costly, because it goes to all nodes and their edges.
 pub(super) const GAP_REPORT_PAUSE: Time = Time::from_secs(1);
 
+/// A short subscription at the hub counts for this long towards an aggregate, which is the common
+/// prefix that edges get in place of many such subscriptions. Rarer ones cost less than the pings.
+pub(super) const SHORT_SUBSCRIPTION_COUNTS_FOR: Time = Time::from_secs(300);
+
+/// An aggregate ends this long after the last short subscription under it.
+pub(super) const AGGREGATE_LIFETIME: Time = Time::from_secs(3600);
+
+/// While a hub's node has aggregates, it recomputes what it asks of its edges at least this often.
+pub(super) const AGGREGATE_REVIEW_EVERY: Time = Time::from_secs(5);
+
 // Timers of last values at an edge
 
 /// After the last subscriber of a prefix has gone, an edge still gets the prefix's values from the
@@ -194,7 +204,7 @@ pub(super) const MAX_OUTBOX_HOLD: Time = Time::from_secs(120);
 
 /// If a subscriber at the hub was present for this long before it left, it may block an edge's
 /// outbox for twice [`MAX_OUTBOX_HOLD`]. So short-lived subscribers cannot use up the time that the
-/// outbox would wait for a long-lived one.
+/// outbox would wait for a long-lived one. Only shorter subscriptions are replaced by aggregates.
 pub(super) const SUBSCRIBER_STEADY_AFTER: Time = Time::from_secs(60);
 
 /// The least time between two updates of how long an edge's messages have waited for absent

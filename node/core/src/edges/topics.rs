@@ -16,6 +16,7 @@ use super::interest::{Interest, Subscriber};
 use super::stream::{PIECE_BYTES, Stream};
 use super::terms::HubRules;
 use super::timers::GAP_REPORT_PAUSE;
+use super::usage::Usage;
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::pubsub::for_each_message;
@@ -95,6 +96,8 @@ pub(super) struct Topics {
     incoming: Gaps,
     outgoing: Gaps,
     moving: Moving,
+    /// At the hub: the aggregates under which the edge has lately sent messages.
+    usage: Usage,
 }
 
 /// Limits the rate of reports about lost messages: losses within [`GAP_REPORT_PAUSE`] share one
@@ -125,6 +128,7 @@ impl Topics {
             incoming: Gaps::default(),
             outgoing: Gaps::default(),
             moving: Moving::default(),
+            usage: Usage::default(),
         }
     }
 
@@ -136,12 +140,16 @@ impl Topics {
         &self.interest
     }
 
+    pub(super) fn usage(&mut self) -> &mut Usage {
+        &mut self.usage
+    }
+
     pub(super) fn has_gap(&self) -> bool {
         self.incoming.is_pending || self.outgoing.is_pending
     }
 
     /// Publishes the messages from across the uplink, and sends this side's messages. Returns
-    /// whether the subscriptions of either side have changed.
+    /// whether the subscriptions of either side have changed, or must change.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -167,6 +175,11 @@ impl Topics {
                     if !filter.passes_all() {
                         let mut passes = filter.matcher();
                         all.retain(|it| passes(it.topic(&chunk)));
+                    }
+                    if self.usage.is_watching() {
+                        for span in &all {
+                            has_changed |= self.usage.note_topic(span.topic(&chunk));
+                        }
                     }
                     context.send(client, &chunk, &all);
                 }

@@ -2,6 +2,7 @@
 
 mod absences;
 mod ages;
+mod aggregates;
 mod durable;
 mod emptied;
 mod feeds;

@@ -5,9 +5,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::aggregates::Aggregates;
 use super::{Hub, subscribers};
 use crate::edges::context::Context;
 use crate::edges::terms::{HubRules, allowed};
+use crate::edges::usage::Usage;
 use crate::mesh::ClientId;
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::pubsub::Router;
@@ -25,17 +27,34 @@ impl Hub {
         self.subscribers.share(context, &self.rules);
         let subscribers = self.subscribers.all(context.base, &self.rules);
         let mut demand = Demand::of(context.base.router(), &self.rules, subscribers);
+        self.aggregates.review(&demand.subscribers, context.now);
+        let offers = self.offer_aggregates(&mut demand);
+        let is_steady = |prefix: &[u8]| self.aggregates.is_steady(prefix, context.now);
+
+        let no_offer = Offer::default();
         let mut by_connection = BTreeMap::new();
         for (id, session) in &mut self.sessions {
-            if let Some(client) = session.subscriber()
-                && session.set_wanted(demand.for_edge(client, session.owner().rule.as_deref()))
-            {
+            let Some(client) = session.subscriber() else {
+                continue;
+            };
+            let offer = session.connection().and_then(|it| offers.get(&it));
+            let offer = offer.unwrap_or(&no_offer);
+            let mut wanted = demand.for_edge(client, session.owner().rule.as_deref());
+            if !offer.aggregates.is_empty() {
+                wanted = Rc::new(wanted.or(&offer.aggregates));
+            }
+            if let Some(usage) = session.usage() {
+                usage.watch(offer.aggregates.iter().cloned().collect());
+            }
+            if session.set_wanted(wanted) {
                 self.due.insert(*id);
             }
             if let (Some(connection), Some((client, wanted))) =
                 (session.connection(), session.wanted())
             {
-                by_connection.insert(connection, (client, demand.with_receivers(wanted)));
+                let mut all = demand.with_receivers(wanted, &offer.aggregates, is_steady);
+                all.extend(offer.markers.iter().cloned());
+                by_connection.insert(connection, (client, all));
             }
         }
         for (id, session) in self
@@ -50,6 +69,55 @@ impl Hub {
         }
         self.review.finish(demand.work, context.now);
     }
+
+    /// Chooses the aggregates for each connection: those that the edge may publish to, and under
+    /// which it has neither published nor subscribed.
+    fn offer_aggregates(&mut self, demand: &mut Demand<'_>) -> BTreeMap<ClientId, Offer> {
+        let mut used: BTreeMap<ClientId, Vec<Bytes>> = BTreeMap::new();
+        for session in self.sessions.values_mut() {
+            let (Some(connection), Some(client)) = (session.connection(), session.subscriber())
+            else {
+                continue;
+            };
+            let used = used.entry(connection).or_default();
+            used.extend(session.usage().map(Usage::take_used).unwrap_or_default());
+            used.extend(demand.subscribed_by(client, &self.aggregates));
+        }
+
+        let mut offers = BTreeMap::new();
+        for session in self
+            .sessions
+            .values_mut()
+            .filter(|it| it.carries_messages())
+        {
+            let rule = session.owner().rule.clone();
+            let (Some(connection), Some(usage)) = (session.connection(), session.usage()) else {
+                continue;
+            };
+            for aggregate in used.remove(&connection).unwrap_or_default() {
+                usage.note_used(aggregate);
+            }
+            let permitted = self.aggregates.iter().filter(|aggregate| {
+                (rule.as_ref()).is_none_or(|it| it.allows(Right::Publish, aggregate))
+            });
+            usage.watch(permitted.cloned().collect());
+            let offer = Offer {
+                aggregates: usage.watched().iter().cloned().collect(),
+                markers: usage.markers().collect(),
+            };
+            offers.insert(connection, offer);
+        }
+        offers
+    }
+}
+
+/// What one edge is told of the hub's aggregates.
+#[derive(Default)]
+struct Offer {
+    /// The edge is asked for these prefixes, and not told of the short subscriptions under them.
+    aggregates: Prefixes,
+    /// The entries of the demand that name the aggregates which the edge has used.
+    markers: Vec<Bytes>,
 }
 
 /// A snapshot of the subscriptions at all nodes of the hub, from which the demand for each edge is
@@ -66,9 +134,9 @@ struct Demand<'a> {
     marks: BTreeMap<&'a [u8], Bytes>,
     /// The prefixes that the hub's own programs subscribe to, without the subscriptions of edges.
     subscribers: BTreeSet<&'a [u8]>,
-    /// A cache that maps the prefixes wanted from an edge to the demand entries for the hub's
-    /// subscribers of those topics. Many edges are asked for the same prefixes.
-    names: BTreeMap<Vec<Bytes>, Vec<Bytes>>,
+    /// A cache that maps the prefixes wanted from an edge, and its aggregates, to the demand entries
+    /// for the hub's subscribers of those topics. Many edges are asked for the same prefixes.
+    names: BTreeMap<[Vec<Bytes>; 2], Vec<Bytes>>,
     /// A cache of the prefixes to ask edges for, by the name of their client rule. It has only the
     /// rules for which the hub has too many prefixes, so that they had to be shortened.
     shortened: BTreeMap<Option<String>, Rc<Prefixes>>,
@@ -110,8 +178,14 @@ impl<'a> Demand<'a> {
     }
 
     /// Builds the demand for an edge's outbox: the `wanted` prefixes, plus an entry for each group
-    /// and subscriber of the hub whose prefix overlaps them.
-    fn with_receivers(&mut self, wanted: &Prefixes) -> BTreeSet<Bytes> {
+    /// and subscriber of the hub whose prefix overlaps them. Under the edge's `aggregates`, only
+    /// steady subscribers get an entry.
+    fn with_receivers(
+        &mut self,
+        wanted: &Prefixes,
+        aggregates: &Prefixes,
+        is_steady: impl Fn(&[u8]) -> bool,
+    ) -> BTreeSet<Bytes> {
         let within = wanted.iter().flat_map(|prefix| {
             let later = self.groups.range((&prefix[..], &b""[..])..);
             later.take_while(move |it| it.0.starts_with(prefix))
@@ -129,13 +203,19 @@ impl<'a> Demand<'a> {
             mark.into_iter().chain([Bytes::copy_from_slice(name)])
         });
         let mut all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
-        all.extend(self.subscribers_of(wanted).iter().cloned());
+        all.extend(self.subscribers_of(wanted, aggregates, is_steady).to_vec());
         self.work += all.len();
         all
     }
 
-    fn subscribers_of(&mut self, wanted: &Prefixes) -> &[Bytes] {
-        let (all, key) = (&self.subscribers, wanted.iter().cloned().collect());
+    fn subscribers_of(
+        &mut self,
+        wanted: &Prefixes,
+        aggregates: &Prefixes,
+        is_steady: impl Fn(&[u8]) -> bool,
+    ) -> &[Bytes] {
+        let all = &self.subscribers;
+        let key = [wanted, aggregates].map(|it| it.iter().cloned().collect());
         self.names.entry(key).or_insert_with(|| {
             let found = wanted.iter().flat_map(|prefix| {
                 let around = (0..prefix.len()).filter_map(|end| all.get(&prefix[..end]));
@@ -144,8 +224,22 @@ impl<'a> Demand<'a> {
                     .take_while(|it| it.starts_with(prefix));
                 around.chain(within).copied()
             });
-            subscribers::names(found.inspect(|_| self.work += 1)).collect()
+            let found = found.inspect(|_| self.work += 1);
+            let listed = found.filter(|it| !aggregates.covers(it) || is_steady(it));
+            subscribers::names(listed).collect()
         })
+    }
+
+    /// The aggregates under which an edge has subscriptions, through its internal `client`. Its
+    /// programs may publish there for each other.
+    fn subscribed_by(&mut self, client: ClientId, aggregates: &Aggregates) -> Vec<Bytes> {
+        if aggregates.iter().next().is_none() {
+            return Vec::new();
+        }
+        let own = self.router.subscriptions_of(client);
+        self.work += own.len();
+        let is_used = |aggregate: &&Bytes| own.iter().any(|it| it.starts_with(aggregate));
+        aggregates.iter().filter(is_used).cloned().collect()
     }
 
     /// The prefixes whose messages an edge must send to the hub: all subscriptions at the hub, as

@@ -14,6 +14,7 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
+use crate::edges::usage::Usage;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups, is_reserved};
@@ -51,6 +52,11 @@ pub(super) struct Messages {
     /// How many bytes of the edge's send window the messages in `waiting` and `unanswered` occupy.
     bytes: usize,
     has_failed: bool,
+    /// The aggregates that the edge has used, in any of its uplink sessions.
+    usage: Usage,
+    /// Whether `usage` has changed since the demand was set. No message is published meanwhile,
+    /// because the demand lacks the subscribers for which the message may have to wait.
+    is_usage_new: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -91,6 +97,8 @@ impl Messages {
             unanswered: VecDeque::new(),
             bytes: 0,
             has_failed: false,
+            usage: Usage::default(),
+            is_usage_new: false,
         }
     }
 
@@ -104,7 +112,17 @@ impl Messages {
         let has_changed = self.demand != demand;
         self.is_demand_new |= has_changed;
         self.demand = demand;
+        self.is_usage_new = false;
         has_changed || self.bytes > 0
+    }
+
+    /// `None` until the edge has said which aggregates it has used before.
+    pub(super) fn usage(&mut self) -> Option<&mut Usage> {
+        self.receivers.is_some().then_some(&mut self.usage)
+    }
+
+    pub(super) fn needs_review(&self) -> bool {
+        self.is_usage_new
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -133,7 +151,10 @@ impl Messages {
         // the hub may still want the messages.
         if !self.has_failed && !context.common.is_leaving {
             self.follow_demand(context, stream, published);
-            while is_reviewed && self.publish(context, stream, rules, published) {}
+            while is_reviewed
+                && self.is_demand_exact()
+                && self.publish(context, stream, rules, published)
+            {}
         }
         loop {
             for ids in self
@@ -164,6 +185,7 @@ impl Messages {
                 (Frame::Subscribe { added, .. }, None) => {
                     let router = &mut context.base.patterns.router;
                     router.note_lost_groups(&added, &self.doubtful, context.now);
+                    self.is_usage_new = self.usage.restore(&added);
                     let waited = published.waited();
                     self.receivers = Some(Receivers::new(self.node, added, waited, context.now));
                 }
@@ -276,6 +298,14 @@ impl Messages {
             }
             stream.send(&news);
         }
+    }
+
+    /// Whether the demand lists the subscribers of the next message, and not only an aggregate.
+    fn is_demand_exact(&mut self) -> bool {
+        if let Some(next) = self.waiting.front() {
+            self.is_usage_new |= self.usage.note_topic(&next.topic);
+        }
+        !self.is_usage_new
     }
 
     /// Publishes or refuses the next message from the edge's outbox. Returns `false` if there is

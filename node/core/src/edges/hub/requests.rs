@@ -184,7 +184,7 @@ impl Requests {
     fn serve(&mut self, context: &mut Context<'_>, owner: &Owner, offers: BTreeMap<Bytes, u32>) {
         for service in offers.keys().filter(|it| it.len() <= MAX_NAME_BYTES) {
             let count = self.workers.len();
-            if count < MAX_SERVICES && super::has_room(context, count) {
+            if count < MAX_SERVICES && super::steps::has_room(context, count) {
                 self.workers
                     .entry(service.clone())
                     .or_insert_with(|| (context.open(ClientKind::Dealer, owner), 0));

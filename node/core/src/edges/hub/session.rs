@@ -21,6 +21,7 @@ use crate::edges::context::{Context, Owner};
 use crate::edges::stream::Stream;
 use crate::edges::terms::{HubRules, allowed};
 use crate::edges::topics::{Filter, Topics};
+use crate::edges::usage::Usage;
 use crate::edges::waits::Lag;
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
@@ -230,6 +231,15 @@ impl Session {
         }
     }
 
+    /// Which aggregates the edge uses, if this uplink session carries published messages.
+    pub(super) fn usage(&mut self) -> Option<&mut Usage> {
+        match &mut self.part {
+            Part::Topics(topics, ..) => Some(topics.usage()),
+            Part::Messages(messages) => messages.usage(),
+            _ => None,
+        }
+    }
+
     pub(super) fn carries_messages(&self) -> bool {
         matches!(self.part, Part::Messages(_))
     }
@@ -327,7 +337,8 @@ impl Session {
             Part::Pushes(pushes) => pushes.advance(context, stream, &self.owner)?,
             Part::Proxy(proxy) => proxy.advance(context, stream)?,
             Part::Messages(messages) => {
-                messages.advance(context, stream, rules, published, is_reviewed)?
+                messages.advance(context, stream, rules, published, is_reviewed)?;
+                has_changed = messages.needs_review();
             }
         }
         while let Some(step) = self

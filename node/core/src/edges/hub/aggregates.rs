@@ -1,0 +1,139 @@
+//! Finds the prefixes under which the hub's programs make many short subscriptions, such as one for
+//! each reply.
+//!
+//! Telling every edge of each of them would load idle uplinks and disks. So the hub asks an edge
+//! for the common prefix instead, an *aggregate*. That is free while the edge publishes nothing
+//! under it. An edge that does gets the single subscriptions again (see `edges::usage`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::edges::timers::{
+    AGGREGATE_LIFETIME, AGGREGATE_REVIEW_EVERY, SHORT_SUBSCRIPTION_COUNTS_FOR,
+    SUBSCRIBER_STEADY_AFTER,
+};
+use crate::mesh::Time;
+
+/// A prefix becomes an aggregate when so many different short subscriptions under it have ended.
+const MIN_SUBSCRIPTIONS: usize = 8;
+
+/// The most aggregates, and the most ended subscriptions that count towards new ones.
+const MAX_AGGREGATES: usize = 16;
+const MAX_ENDED: usize = 1024;
+
+/// The aggregates of one node of the hub.
+#[derive(Debug, Default)]
+pub(super) struct Aggregates {
+    /// The prefixes that the hub's programs subscribe to, each with the time at which it appeared.
+    present: BTreeMap<Bytes, Time>,
+    /// The recent short subscriptions that no aggregate covers, each with the time of its end.
+    ended: BTreeMap<Bytes, Time>,
+    /// Each aggregate, and when it expires.
+    all: BTreeMap<Bytes, Time>,
+    next_review: Time,
+}
+
+impl Aggregates {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Bytes> {
+        self.all.keys()
+    }
+
+    /// Whether a subscription has lasted so long that it is listed in spite of an aggregate.
+    pub(super) fn is_steady(&self, prefix: &[u8], now: Time) -> bool {
+        let since = self.present.get(prefix);
+        since.is_some_and(|it| *it + SUBSCRIBER_STEADY_AFTER <= now)
+    }
+
+    /// Whether time may have ended an aggregate, or made a subscription steady.
+    pub(super) fn needs_review(&self, now: Time) -> bool {
+        !self.all.is_empty() && self.next_review <= now
+    }
+
+    /// Notes the prefixes that the hub's programs subscribe to now.
+    pub(super) fn review(&mut self, subscribed: &BTreeSet<&[u8]>, now: Time) {
+        self.next_review = now + AGGREGATE_REVIEW_EVERY;
+        self.all.retain(|_, until| now < *until);
+        (self.ended).retain(|_, at| now < *at + SHORT_SUBSCRIPTION_COUNTS_FOR);
+
+        let mut short = Vec::new();
+        self.present.retain(|prefix, since| {
+            let is_present = subscribed.contains(&prefix[..]);
+            if !is_present && now < *since + SUBSCRIBER_STEADY_AFTER {
+                short.push(prefix.clone());
+            }
+            is_present
+        });
+        for prefix in short {
+            self.note_short(prefix, now);
+        }
+
+        for prefix in subscribed {
+            if !self.present.contains_key(*prefix) {
+                self.present.insert(Bytes::copy_from_slice(prefix), now);
+            }
+        }
+    }
+
+    fn note_short(&mut self, prefix: Bytes, now: Time) {
+        if let Some((_, until)) = self.all.iter_mut().find(|it| prefix.starts_with(it.0)) {
+            *until = now + AGGREGATE_LIFETIME;
+            return;
+        }
+        if self.ended.len() < MAX_ENDED {
+            self.ended.insert(prefix.clone(), now);
+        }
+
+        if self.all.len() < MAX_AGGREGATES
+            && let Some(aggregate) = stems(&prefix).find(|it| self.is_common(it))
+        {
+            self.ended.retain(|it, _| !it.starts_with(&aggregate));
+            self.all.insert(aggregate, now + AGGREGATE_LIFETIME);
+        }
+    }
+
+    fn is_common(&self, stem: &Bytes) -> bool {
+        let later = self.ended.range(stem.clone()..).take(MIN_SUBSCRIPTIONS);
+        later.filter(|it| it.0.starts_with(stem)).count() == MIN_SUBSCRIPTIONS
+    }
+}
+
+/// The beginnings of a name that end with a separator, such as `.` or `/`. The longest comes first.
+fn stems(name: &Bytes) -> impl Iterator<Item = Bytes> {
+    let is_separator = |byte: u8| byte == b' ' || byte.is_ascii_punctuation() && byte != b'$';
+    let ends = (0..name.len()).rev();
+    ends.filter(move |at| is_separator(name[*at]))
+        .map(|at| name.slice(..=at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The aggregates after a series of subscriptions, which last for so many seconds each.
+    fn after(seconds: u64, name_of: impl Fn(u64) -> String) -> Vec<Bytes> {
+        let mut aggregates = Aggregates::default();
+        for number in 0..30 {
+            let name = name_of(number);
+            let now = Time::from_secs(number * seconds);
+            aggregates.review(&BTreeSet::from([name.as_bytes()]), now);
+        }
+        aggregates.iter().cloned().collect()
+    }
+
+    #[test]
+    fn each_kind_of_short_subscription_gets_its_longest_common_prefix() {
+        let name_of = |number| match number % 3 {
+            0 => format!("reply.{number}-x"),
+            _ => format!("app/progress/{number}"),
+        };
+        assert_eq!(after(1, name_of), ["app/progress/", "reply."]);
+    }
+
+    #[test]
+    fn long_repeated_and_unrelated_subscriptions_get_none() {
+        assert!(after(60, |it| format!("reply.{it}")).is_empty());
+        assert!(after(1, |it| format!("sales.{}", it % 4)).is_empty());
+        assert!(after(1, |it| format!("{it}.reply")).is_empty());
+    }
+}

@@ -1,0 +1,75 @@
+//! Notices that an edge uses the topics of an *aggregate*: a prefix that the hub asks for in place
+//! of many short subscriptions (see `hub::aggregates`).
+//!
+//! Such an edge is told of each subscription again. Otherwise, it would send and store messages that
+//! nobody wants. The edge keeps a marker of each aggregate that it has used, as an entry of the
+//! hub's demand. So other nodes of the hub do not offer that aggregate again.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+/// In the hub's demand, this tag is followed by an aggregate that the edge has used.
+const MARK: &[u8] = b"$zmesh.used ";
+
+/// The most used aggregates that are remembered for one edge. The oldest one goes first.
+const MAX_USED: usize = 64;
+
+/// Invariant: no aggregate is both `watched` and `used`.
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    watched: Vec<Bytes>,
+    used: VecDeque<Bytes>,
+}
+
+impl Usage {
+    pub(super) fn is_watching(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
+    pub(super) fn watched(&self) -> &[Bytes] {
+        &self.watched
+    }
+
+    /// Watches those of the `aggregates` that the edge has not used.
+    pub(super) fn watch(&mut self, mut aggregates: Vec<Bytes>) {
+        let overlap = |a: &Bytes, b: &Bytes| a.starts_with(b) || b.starts_with(a);
+        aggregates.retain(|it| !self.used.iter().any(|used| overlap(it, used)));
+        self.watched = aggregates;
+    }
+
+    /// Notes a topic that the edge uses. Returns whether a watched aggregate covers it.
+    pub(super) fn note_topic(&mut self, topic: &[u8]) -> bool {
+        let Some(aggregate) = self.watched.iter().find(|it| topic.starts_with(it)) else {
+            return false;
+        };
+        self.note_used(aggregate.clone());
+        true
+    }
+
+    pub(super) fn note_used(&mut self, aggregate: Bytes) {
+        if !self.used.contains(&aggregate) {
+            self.used.push_front(aggregate);
+            self.used.truncate(MAX_USED);
+        }
+        let watched = std::mem::take(&mut self.watched);
+        self.watch(watched);
+    }
+
+    pub(super) fn take_used(&mut self) -> Vec<Bytes> {
+        self.used.drain(..).collect()
+    }
+
+    /// The entries for the hub's demand that name the used aggregates.
+    pub(super) fn markers(&self) -> impl Iterator<Item = Bytes> {
+        self.used.iter().map(|it| [MARK, it].concat().into())
+    }
+
+    /// Reads the markers in the demand that an edge remembers. Returns whether there are any.
+    pub(super) fn restore(&mut self, demand: &[Bytes]) -> bool {
+        for aggregate in demand.iter().filter_map(|it| it.strip_prefix(MARK)) {
+            self.note_used(Bytes::copy_from_slice(aggregate));
+        }
+        !self.used.is_empty()
+    }
+}
