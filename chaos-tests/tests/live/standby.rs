@@ -7,6 +7,7 @@ use chaos_tests::live::options::own_host;
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::stored::StoredMesh;
 use chaos_tests::live::{Mesh, Node, http, wait};
+use zmesh_node::report::current::Members;
 
 use crate::disks::{fill, wait_for};
 
@@ -61,6 +62,55 @@ fn a_node_with_weight_0_keeps_the_data_of_the_last_owner() {
         assert_eq!(mesh.nodes[0].wait_end(), (signal == "TERM").then_some(0));
         spare.logged("owns data only because no other can");
         wait_for(&spare, 10, 10);
+    }
+}
+
+#[test]
+fn restarts_of_all_nodes_with_weight_0_move_no_data_and_fail_no_get() {
+    let (mut stored, host) = (StoredMesh::start(3, &["--min-copies=2"]), own_host());
+    let folders = tempfile::tempdir().unwrap();
+    let mut others = Vec::from_iter((0..3).map(|number| {
+        let mut options = stored.mesh.next_options().at(&host, [0; 3]);
+        options.name = format!("web{number}");
+        let folder = format!("--data-dir={}/{number}", folders.path().display());
+        Node::start(options.flags(&[KEEP, "--weight=0", "--min-copies=2", &folder]))
+    }));
+    fill(&others[0]);
+    stored.mesh.nodes[2].signal("TERM");
+    stored.mesh.nodes[2].wait_end();
+    let [first, second] = [0, 1].map(|it| &stored.mesh.nodes[it]);
+    wait_for_owners(&[first, second], 2);
+    wait_for(first, 10, 10);
+
+    let view = first.status().view_hash;
+    let client = connect(&zmq::Context::new(), zmq::DEALER, &[first.endpoint()]);
+    let check = || {
+        client.send_multipart(["$zmesh.get", "STATE."], 0).unwrap();
+        let answers = std::iter::repeat_with(|| receive(&client, wait::TIMEOUT).unwrap());
+        let kinds = Vec::from_iter(answers.take(11).map(|mut it| it.remove(0)));
+        assert_eq!(kinds[10], b"$zmesh.end");
+        assert_eq!(first.status().view_hash, view);
+    };
+    for signal in ["TERM", "KILL"] {
+        others.iter().for_each(|it| it.signal(signal));
+        others.iter_mut().for_each(|it| _ = it.wait_end());
+        wait::until_true("the end of the others", || {
+            check();
+            let members = first.ask::<Members>("/api/v1/members").unwrap().members;
+            members.iter().filter(|it| it.state == "alive").count() == 2
+        });
+        others.iter_mut().for_each(Node::spawn_again);
+        wait::until_true("their return", || {
+            check();
+            others
+                .iter()
+                .all(|it| it.page("/readyz").is_ok_and(|it| it == "ready\n"))
+        });
+        others.iter_mut().for_each(Node::wait_ready);
+    }
+    for node in &others {
+        wait_for(node, 10, 10);
+        assert!(!node.log().contains("owns data only because"));
     }
 }
 

@@ -23,6 +23,7 @@ const EXAMPLES: &str = "\
 Examples:
   zmesh init 10.0.0.5 10.0.0.6 10.0.0.7
   zmesh init --plain-clients loopback 10.0.0.5 10.0.0.6 10.0.0.7
+  zmesh init --data-hosts db1,db2,db3 db1 db2 db3 web1 web2 web3 web4
   zmesh init --out staging --port 6000 mq1.example.com mq2.example.com
   zmesh init --edge shop51 10.0.0.5 10.0.0.6 10.0.0.7
   zmesh init --edge shop52 --uplink-proxy http://proxy:3128 wss://example.com/zmesh-uplink/1
@@ -66,6 +67,14 @@ pub(crate) struct InitArgs {
     /// Full path of the folder for tasks and last values on each host
     #[arg(long, value_name = "FOLDER", default_value = "/var/lib/zmesh")]
     data_dir: String,
+    /// Three or more of the hosts, which alone store the tasks and last values [default: all]
+    #[arg(
+        long,
+        value_name = "HOST,…",
+        value_delimiter = ',',
+        conflicts_with = "edge"
+    )]
+    data_hosts: Vec<String>,
     /// Which programs may connect without a key
     #[arg(long, value_name = "WHICH", value_enum, default_value_t = PlainClients::Refuse)]
     plain_clients: PlainClients,
@@ -98,6 +107,8 @@ pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
             "other hosts cannot reach {host}. For one machine, use `zmesh dev`"
         );
     }
+    check_data_hosts(args)?;
+
     let default = Path::new(args.edge.as_deref().unwrap_or("mesh"));
     let out = args.out.as_deref().unwrap_or(default);
     let steps = match &args.edge {
@@ -124,6 +135,29 @@ pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
         ));
     }
     Ok(Outcome::Done)
+}
+
+impl InitArgs {
+    fn stores_data(&self, host: &str) -> bool {
+        let mut named = self.data_hosts.iter();
+        self.data_hosts.is_empty() || named.any(|it| it.eq_ignore_ascii_case(host))
+    }
+}
+
+fn check_data_hosts(args: &InitArgs) -> Result<()> {
+    for named in &args.data_hosts {
+        ensure!(
+            args.hosts.iter().any(|it| it.eq_ignore_ascii_case(named)),
+            "--data-hosts names {named:?}, which is not among the hosts: list it there, too"
+        );
+    }
+    let storing = args.hosts.iter().filter(|it| args.stores_data(it));
+    ensure!(
+        args.data_hosts.is_empty() || storing.count() >= HOSTS_FOR_TWO_COPIES,
+        "--data-hosts needs three hosts, so that two copies remain while one restarts: name more, \
+         with commas between them"
+    );
+    Ok(())
 }
 
 /// Why the script does not accept this data folder.
@@ -221,8 +255,11 @@ fn write_files(args: &InitArgs, out: &Path) -> Result<()> {
 /// The node keeps its default name and cluster, because the package may already have started it
 /// with these, and its data folder remembers them.
 fn settings(args: &InitArgs, host: &str) -> String {
-    let others = args.hosts.iter().filter(|it| *it != host).take(SEEDS);
-    let (port, seeds) = (args.port, addresses(others, args.port + 1));
+    let mut others = Vec::from_iter(args.hosts.iter().filter(|it| *it != host));
+    // The hosts with the data come first, because they are the least likely to be replaced.
+    others.sort_by_key(|it| !args.stores_data(it));
+    let port = args.port;
+    let seeds = addresses(others.into_iter().take(SEEDS), port + 1);
     // A name can have addresses of either kind, and `::` accepts both.
     let is_ipv4 = host.parse::<Ipv4Addr>().is_ok();
     let bind = if is_ipv4 { "0.0.0.0" } else { "::" };
@@ -235,6 +272,10 @@ fn settings(args: &InitArgs, host: &str) -> String {
         true => "# A node that is alone acks no tasks and last values.\nmin-copies = 2\n",
         false => "",
     };
+    let weight = match args.stores_data(host) {
+        true => "",
+        false => "# This node stores data only while too few other nodes can.\nweight = 0\n",
+    };
     format!(
         r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.
 edition = 2
@@ -246,7 +287,7 @@ key = ["{SECRET}"]
 # With "loopback", programs on this host need no key. With "refuse", all do.
 plain-clients = "{plain_clients}"
 data-dir = {data_dir}
-{min_copies}
+{weight}{min_copies}
 # Add further settings above this line, and further tables below.
 
 # A failed task is retried for about eight hours before it becomes a dead letter. A rule for

@@ -63,6 +63,33 @@ fn a_mesh_of_two_hosts_keeps_acking_while_one_restarts() {
 }
 
 #[test]
+fn only_the_data_hosts_have_a_weight_and_they_are_the_first_seeds() {
+    let folder = tempfile::tempdir().unwrap();
+    let out = format!("{}/mesh", folder.path().display());
+    let hosts = ["a", "b", "c", "d", "e", "f", "db1", "db2", "db3"];
+    let init = |named| run(&[&["init", "--out", &out, "--data-hosts", named], &hosts[..]].concat());
+    for (named, remedy) in [
+        ("db1,db2", "three hosts"),
+        ("db1,db2,db2", "three hosts"),
+        ("db1,db2,db4", "\"db4\", which is not among"),
+    ] {
+        let refused = init(named);
+        assert!(refused.code == Some(2) && refused.stderr.contains(remedy));
+    }
+
+    assert_eq!(init("db1,DB2,db3").code, Some(0));
+    for host in hosts {
+        let file = format!("{out}/{host}.toml");
+        let printed = run(&["node", "--config", &file, "--print-config"]).stdout;
+        assert_eq!(printed.contains("\nweight = 0\n"), !host.starts_with("db"));
+        assert!(printed.contains("\nmin-copies = 2\n"));
+        let seeds = printed.lines().find(|it| it.starts_with("seed = "));
+        let expected = if host.starts_with("db") { 2 } else { 3 };
+        assert_eq!(seeds.unwrap().matches("db").count(), expected);
+    }
+}
+
+#[test]
 fn a_data_folder_that_the_script_refuses_is_named_at_once() {
     for (data, reason) in [
         ("data", Some("full path")),
