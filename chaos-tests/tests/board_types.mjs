@@ -42,7 +42,11 @@ function overridden({ id, value }) {
 /** The parts of a board, each with its place, its type and its value. */
 function* parts(file, { panels, ...board }) {
   yield [file, "schema.Dashboard", board];
-  for (const panel of panels) {
+  for (const { panels: collapsed, ...row } of panels.filter((it) => it.type === "row")) {
+    yield [`${file}, ${row.title}`, "schema.RowPanel", row];
+    assert.equal(row.collapsed, collapsed.length > 0, `${file}, ${row.title}: hidden panels`);
+  }
+  for (const panel of panels.flatMap((it) => it.panels ?? [it])) {
     const place = `${file}, ${panel.title}`;
     assert.ok(panel.type in PANELS, `${place}: add the type ${panel.type} to PANELS`);
     const [name, hasCustom] = PANELS[panel.type];

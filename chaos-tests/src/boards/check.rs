@@ -126,7 +126,15 @@ fn misleading(panel: &Panel) -> impl Iterator<Item = &'static str> {
     let expressions = || panel.targets.iter().map(|it| it.expr.as_str());
     let has = |part: &str| expressions().any(|it| it.contains(part));
     let has_states = ["zmesh_links{", "zmesh_members{", "zmesh_requests_total{"].map(has);
+    let is_unlimited = |it: &Target| {
+        let is_chosen = it.expr.contains("topk(") || it.expr.contains("bottomk(");
+        it.legend_format.contains("{{node}}") && !is_chosen
+    };
     let faults = [
+        (
+            panel.targets.iter().any(is_unlimited),
+            "it has a series for each node: choose the worst with topk, or use a table",
+        ),
         (
             has("increase(") && has("$__rate_interval"),
             "its intervals overlap, so events count several times: use `offset $__interval`",

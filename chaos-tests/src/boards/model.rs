@@ -1,6 +1,7 @@
 //! The part of Grafana's JSON format that the boards use.
 
-use serde::Deserialize;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 /// A board.
@@ -15,10 +16,23 @@ pub struct Board {
     pub description: String,
     /// The version of Grafana's format.
     pub schema_version: u32,
-    /// Its panels.
+    /// The panels of all its sections.
+    #[serde(deserialize_with = "without_rows")]
     pub panels: Vec<Panel>,
     /// Its variables.
     pub templating: Templating,
+}
+
+/// A row begins a section. While it is collapsed, it contains the section's panels.
+fn without_rows<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Panel>, D::Error> {
+    let entries = Vec::<Value>::deserialize(deserializer)?;
+    let panels = entries
+        .iter()
+        .flat_map(|entry| match entry["panels"].as_array() {
+            Some(inner) => inner.as_slice(),
+            None => std::slice::from_ref(entry),
+        });
+    (panels.map(|it| Panel::deserialize(it).map_err(D::Error::custom))).collect()
 }
 
 /// The variables of a board.

@@ -79,6 +79,7 @@ fn mistakes_in_a_board_are_found() {
     let wrong = check::complaints(name, &board).join("\n");
     for part in [
         "the default source",
+        "a series for each node",
         "count several times",
         "green while",
         "a line at zero",
