@@ -13,6 +13,8 @@ const HEAD: &str = "\
 
 Every node serves `GET /metrics` at its client address. All series have the labels `cluster`
 (the mesh's name) and `node` (the node's name). Counters start at 0 when a node starts.
+In a mesh of over 50 members, each node has the series with the label `peer` only for its ten worst
+or busiest links.
 
 A published message goes to every *interested node*, which is a node with a matching subscriber.
 Each node counts what happens to the messages that it handles, and its counts always satisfy the

@@ -1,6 +1,7 @@
 //! `/metrics`: copies the counters of the core, of gossip and of the control thread into the
 //! metrics.
 
+mod links;
 mod members;
 mod snapshot;
 mod stored;
@@ -14,12 +15,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 
+use self::links::copy_links;
 use self::members::{copy_gossip, copy_view};
 use self::snapshot::Snapshot;
 use self::stored::{copy_disk, copy_kept, copy_named_queues, copy_queues, copy_tables};
-use self::traffic::{
-    copy_clients, copy_links, copy_messages, copy_named_services, copy_requests, copy_topics,
-};
+use self::traffic::{copy_clients, copy_messages, copy_named_services, copy_requests, copy_topics};
 use super::Shared;
 use super::api::mesh::own_overview;
 use super::api::{Answer, Asked, Stopping, list_members};

@@ -1,15 +1,10 @@
-//! The metrics of messages, requests, clients and links.
-
-use std::sync::PoisonError;
+//! The metrics of messages, requests and clients.
 
 use zmesh_core::pubsub::{DropReason, Stats};
 use zmesh_core::stats::Times;
 use zmesh_core::{services, text, wire};
 
-use super::flag;
 use super::snapshot::Snapshot;
-use crate::control::Shared;
-use crate::gossip::view::View;
 use crate::metrics as catalogue;
 use crate::metrics::{Metrics, SOCKET_TYPES};
 use crate::report::current::Endpoint;
@@ -104,51 +99,6 @@ pub(super) fn copy_requests(metrics: &Metrics, stats: &services::Stats) {
         (&catalogue::WORKERS, stats.workers),
     ] {
         metrics.set(gauge, &[], count as f64);
-    }
-}
-
-pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
-    let metrics = &shared.metrics;
-    let up = snapshot.peers.iter().filter(|peer| peer.up).count();
-    metrics.set(&catalogue::LINKS, &["up"], up as f64);
-    let down = snapshot.peers.len() - up;
-    metrics.set(&catalogue::LINKS, &["down"], down as f64);
-    for gauge in [
-        &catalogue::LINK_UP,
-        &catalogue::LINK_RELAYED,
-        &catalogue::LINK_PENDING,
-        &catalogue::LINK_RTT,
-        &catalogue::LINK_MESSAGES,
-        &catalogue::LINK_BYTES,
-        &catalogue::LINK_SESSIONS,
-    ] {
-        metrics.clear(gauge);
-    }
-    metrics.set(&catalogue::RELAY_CONNECTIONS, &[], snapshot.relaying as f64);
-    metrics.raise(&catalogue::RELAY_BYTES, &[], snapshot.relayed_bytes as f64);
-    let names = view.names();
-    let totals = shared.link_totals.lock();
-    let mut totals = totals.unwrap_or_else(PoisonError::into_inner);
-    totals.update(&snapshot.peers, &names);
-    for (name, total) in totals.iter() {
-        metrics.add(&catalogue::LINK_MESSAGES, &[name], total.messages);
-        metrics.add(&catalogue::LINK_BYTES, &[name], total.bytes);
-        metrics.add(&catalogue::LINK_SESSIONS, &[name], total.sessions);
-    }
-    for peer in &snapshot.peers {
-        let Some(name) = names.get(&peer.instance.0) else {
-            continue;
-        };
-        // Two processes with the same name share one series while one replaces the other.
-        let labels = [*name];
-        metrics.set(&catalogue::LINK_UP, &labels, flag(peer.up));
-        let is_relayed = snapshot.relayed.contains_key(*name);
-        metrics.set(&catalogue::LINK_RELAYED, &labels, flag(is_relayed));
-        let pending = peer.pending_bytes as f64;
-        metrics.set(&catalogue::LINK_PENDING, &labels, pending);
-        if let Some(rtt) = snapshot.rtts.get(&peer.instance) {
-            metrics.set(&catalogue::LINK_RTT, &labels, rtt.as_secs_f64());
-        }
     }
 }
 
