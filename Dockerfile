@@ -1,5 +1,5 @@
 # A node of zmesh:  docker build -t zmesh .  &&  docker run -p 5555:5555 zmesh
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # libzmq comes with the crate that needs it, and is built with the C++ compiler of this image.
 WORKDIR /src
 COPY . .

@@ -61,7 +61,7 @@ fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// The Python interpreter that has pyzmq.
+/// The Python interpreter with Debian's pyzmq, whose libzmq also speaks WebSocket.
 ///
 /// # Panics
 /// If there is none.
@@ -134,7 +134,7 @@ fn compiled(name: &str) -> PathBuf {
 pub fn compile_c(source: &Path, folder: &Path) -> PathBuf {
     let program = folder.join(source.file_stem().expect("a source has a name"));
     let compiler = Command::new("cc")
-        .args(["-O2", "-Wall", "-Wextra", "-Werror", "-o"])
+        .args(["-std=gnu23", "-O2", "-Wall", "-Wextra", "-Werror", "-o"])
         .arg(&program)
         .arg(source)
         .arg("-lzmq")

@@ -219,7 +219,7 @@ impl Data {
             self.sessions.deadline(),
             self.disk.as_ref().and_then(Disk::deadline),
             self.next_view.as_ref().map(|(at, _)| *at),
-            Some(self.life.next_deadline()).filter(|_| !self.gone),
+            (!self.gone).then_some(self.life.next_deadline()),
         ];
         let times = times.into_iter().flatten();
         times

@@ -149,7 +149,7 @@ fn check_job_examples(flags: &[&str]) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/job_examples.py");
     let folder = tempfile::tempdir().unwrap();
     let example = Language::Node.example("NAME", folder.path());
-    let mut python = Command::new(language::python());
+    let mut python = language::python_with_libraries();
     python.arg("-B").arg(script).args(flags);
     python.arg("--zmesh").arg(options::program());
     python.arg(example.get_program()).args(example.get_args());

@@ -150,10 +150,8 @@ fn value(text: &str, name: &'static str) -> Result<[u8; 32], KeyError> {
 
 fn encode(bytes: &[u8; 32]) -> String {
     let mut text = String::with_capacity(40);
-    for word in bytes.chunks_exact(4) {
-        let word = word
-            .iter()
-            .fold(0, |word, byte| word << 8 | u32::from(*byte));
+    for word in bytes.as_chunks().0 {
+        let word = u32::from_be_bytes(*word);
         let digits = [85u32.pow(4), 85u32.pow(3), 85u32.pow(2), 85, 1];
         text.extend(digits.map(|power| char::from(DIGITS[(word / power % 85) as usize])));
     }
@@ -165,10 +163,8 @@ fn decode(text: &str) -> Result<[u8; 32], KeyError> {
     if text.len() != 40 {
         return Err(KeyError::NotAKey);
     }
-    for (word, digits) in bytes
-        .chunks_exact_mut(4)
-        .zip(text.as_bytes().chunks_exact(5))
-    {
+    let words = bytes.as_chunks_mut::<4>().0;
+    for (word, digits) in words.iter_mut().zip(text.as_bytes().as_chunks::<5>().0) {
         let number = digits.iter().try_fold(0u64, |number, digit| {
             let value = DIGITS.iter().position(|it| it == digit)?;
             Some(number * 85 + value as u64)

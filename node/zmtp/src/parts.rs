@@ -17,7 +17,7 @@ const MOST: usize = 8;
 pub struct Parts<'a> {
     chunk: &'a Bytes,
     /// The start of each of the first frames, and the position of its body.
-    offsets: SmallVec<[(usize, Range<usize>); MOST]>,
+    offsets: SmallVec<(usize, Range<usize>), MOST>,
     end: usize,
     count: u32,
 }
@@ -78,6 +78,6 @@ impl<'a> Parts<'a> {
         self.count += parts.len() as u32;
         let parts = parts.iter();
         let parts = parts.map(|it| (start, first.start + it.start..first.start + it.end));
-        self.offsets.insert_many(1, parts);
+        self.offsets.splice(1..1, parts);
     }
 }

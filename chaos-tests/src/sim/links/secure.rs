@@ -65,7 +65,7 @@ impl Accepting {
             Self::Hello(welcomed) => {
                 let mut known = welcomed.initiate(body).ok()?;
                 let ready = server::ready(&mut known.cipher, b"");
-                let key = Some(known.server).filter(|_| guard.accepts_node(&known.client))?;
+                let key = guard.accepts_node(&known.client).then_some(known.server)?;
                 Some((Self::Done(Some(key)), Some(command(&ready))))
             }
             Self::Done(key) => Some((Self::Done(key), None)),

@@ -198,8 +198,8 @@ impl Program for AckedPublisher {
 
     fn deadline(&self) -> Option<Time> {
         let may_publish = !self.paused && !self.quiet && self.open.len() < MOST_OPEN;
-        let next = Some(self.next_at).filter(|_| may_publish);
-        let again = Some(self.patient_until).filter(|_| !self.open.is_empty() && !self.moves);
+        let next = may_publish.then_some(self.next_at);
+        let again = (!self.open.is_empty() && !self.moves).then_some(self.patient_until);
         [next, again, self.read_at].into_iter().flatten().min()
     }
 

@@ -242,7 +242,7 @@ impl Program for Member {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let turns_at = Some(self.turns_at).filter(|_| !self.quiet || !self.is_in);
+        let turns_at = (!self.quiet || !self.is_in).then_some(self.turns_at);
         self.tasks.deadline().into_iter().chain(turns_at).min()
     }
 

@@ -120,8 +120,8 @@ impl Program for AckedPusher {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let next = Some(self.next_at).filter(|_| !self.quiet);
-        let again = Some(self.resend_at).filter(|_| !self.unacked.is_empty() && !self.moves);
+        let next = (!self.quiet).then_some(self.next_at);
+        let again = (!self.unacked.is_empty() && !self.moves).then_some(self.resend_at);
         [next, again, self.read_at].into_iter().flatten().min()
     }
 
@@ -260,7 +260,7 @@ impl Program for LongWorker {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let report = Some(self.report_at).filter(|_| !self.jobs.is_empty());
+        let report = (!self.jobs.is_empty()).then_some(self.report_at);
         report.into_iter().chain(self.read_at).min()
     }
 

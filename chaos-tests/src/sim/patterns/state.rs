@@ -190,8 +190,8 @@ impl Program for Writer {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let next = Some(self.next_at).filter(|_| !self.quiet);
-        let again = Some(self.resend_at).filter(|_| !self.open.is_empty() && !self.moves);
+        let next = (!self.quiet).then_some(self.next_at);
+        let again = (!self.open.is_empty() && !self.moves).then_some(self.resend_at);
         [next, again, self.read_at].into_iter().flatten().min()
     }
 

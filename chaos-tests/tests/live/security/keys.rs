@@ -72,8 +72,8 @@ impl Keys {
 
 /// The bytes of a short frame in the output of a client program.
 pub(crate) fn bytes(token: &str) -> Vec<u8> {
-    let digits = token.as_bytes().chunks_exact(2);
-    let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
+    let digits = token.as_bytes().as_chunks::<2>().0.iter();
+    let byte = |pair: &[u8; 2]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
     digits.map(byte).collect()
 }
 

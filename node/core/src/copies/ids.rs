@@ -24,7 +24,7 @@ pub(crate) const STAND_IN: Instance = Instance(0);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ids {
     /// The sequence numbers that the set contains for each origin, sorted by origin.
-    origins: SmallVec<[Numbers; 1]>,
+    origins: SmallVec<Numbers, 1>,
     ranges: usize,
 }
 

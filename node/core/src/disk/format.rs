@@ -75,8 +75,9 @@ fn decode_padded<T: DeserializeOwned>(value: &[u8], fields: usize) -> Result<T, 
     decode(value).or_else(|_| decode(&[value, &vec![0; fields]].concat()))
 }
 
-fn encode(value: &impl Serialize, buffer: Vec<u8>) -> Vec<u8> {
-    postcard::to_extend(value, buffer).expect("rows have only lists of known length")
+fn encode(value: &impl Serialize, mut buffer: Vec<u8>) -> Vec<u8> {
+    postcard::to_extend(value, &mut buffer).expect("rows have only lists of known length");
+    buffer
 }
 
 /// Encodes the keys and values of database rows in reused buffers, and passes each change to the

@@ -26,7 +26,7 @@ pub(crate) struct Interest {
     /// The subscriptions that are not yet confirmed to their clients. The key is the version of
     /// this node's prefix set that added their prefix, and which all peers must ack first. Each
     /// version changes one prefix.
-    waiting: BTreeMap<u64, SmallVec<[Waiting; 1]>>,
+    waiting: BTreeMap<u64, SmallVec<Waiting, 1>>,
     /// The version of this node's subscriptions that every member has acked.
     ready: u64,
     /// Caches the list of all subscribed prefixes that this node sends when it greets a peer. The

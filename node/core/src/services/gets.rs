@@ -6,6 +6,8 @@
 
 mod turns;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame, message};
 
@@ -143,7 +145,7 @@ impl Open {
         let count = self.count.to_string();
         if !self.is_paged() {
             let mut head = self.reply.envelope();
-            head.extend([b"$zmesh.end", &self.reading.reader.prefix[..]].map(Into::into));
+            head.extend([b"$zmesh.end", &self.reading.reader.prefix[..]].map(Cow::Borrowed));
             context.push(self.client, &head, &last_frame(count.as_bytes()));
             return;
         }
@@ -153,7 +155,7 @@ impl Open {
         };
         next.extend(self.reading.is_partial.then_some(PARTIAL));
         let mut head = self.reply.envelope();
-        head.extend([b"$zmesh.values", &next[..]].map(Into::into));
+        head.extend([b"$zmesh.values", &next[..]].map(Cow::Borrowed));
         context.push(self.client, &head, &page_body(&count, &self.page));
     }
 }

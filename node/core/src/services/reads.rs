@@ -6,6 +6,7 @@
 
 mod open;
 
+use std::borrow::Cow;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -109,7 +110,7 @@ impl Read {
 
     fn answer(&self, context: &mut Context, client: ClientId, page: &Bytes) {
         let mut head = self.reply.envelope();
-        head.extend([b"$zmesh.messages", &self.id[..]].map(Into::into));
+        head.extend([b"$zmesh.messages", &self.id[..]].map(Cow::Borrowed));
         context.push_page(client, &head, page);
     }
 
@@ -117,7 +118,7 @@ impl Read {
     /// stop ends the waiting reads in this way.
     fn fail(&self, context: &mut Context, client: ClientId, code: Code, text: &str) {
         let mut head = self.reply.envelope();
-        head.extend(["$zmesh.error", code.name(), text].map(|it| it.as_bytes().into()));
+        head.extend(["$zmesh.error", code.name(), text].map(|it| Cow::from(it.as_bytes())));
         context.write(client, &head, &last_frame(&self.id));
     }
 }

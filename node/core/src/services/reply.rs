@@ -17,7 +17,7 @@ use crate::output::Output;
 use crate::wire::services::{Caller, Code};
 
 /// The frames before the body of a message to a client.
-pub(super) type Head<'a> = SmallVec<[Cow<'a, [u8]>; 4]>;
+pub(super) type Head<'a> = SmallVec<Cow<'a, [u8]>, 4>;
 
 /// Describes the frames that a requester expects before the body of its reply. They depend on how
 /// it has framed its request.

@@ -70,7 +70,7 @@ impl BackupPage {
                 next.map(|name| Cursor::Topics(Some(name)))
             }
         };
-        let next = next.map(|it| postcard::to_allocvec(&it).expect("its lengths are known"));
+        let next = next.map(|it| postcard::to_vec(&it).expect("its lengths are known"));
         Ok(Self { rows, next })
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct Log {
     /// records for long.
     after_finished: usize,
     /// The last record of each origin, to recognise those that it sends again. Sorted by origin.
-    last_records: SmallVec<[LastRecord; 2]>,
+    last_records: SmallVec<LastRecord, 2>,
     /// How many nodes have received the record that was last reported as delivered.
     receivers: u32,
     /// The answers that are due to origins whose records will not be published, such as outdated

@@ -31,7 +31,7 @@ const MOST_WAITING: usize = 200_000;
 /// The reads from a cursor that this node holds back, by partition and topic.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    waiting: BTreeMap<PartitionId, BTreeMap<TopicHash, SmallVec<[Waiting; 1]>>>,
+    waiting: BTreeMap<PartitionId, BTreeMap<TopicHash, SmallVec<Waiting, 1>>>,
     count: usize,
     loss: Option<Loss>,
 }

@@ -10,8 +10,11 @@ pub(crate) mod offers;
 pub mod waits;
 mod write_stamp;
 
+use std::convert::Infallible;
+
 use bytes::{BufMut, Bytes};
-use postcard::ser_flavors::{Flavor, Size};
+use postcard::ser_flavors::Flavor;
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -71,6 +74,8 @@ pub(crate) fn cost_of(message: &[u8]) -> usize {
 /// the hub.
 pub(crate) type OutboxId = (u64, u64);
 
+type DecodeError = DeserializerError<UnexpectedEnd, Infallible>;
+
 /// One ZMTP message of an uplink.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Packet {
@@ -116,7 +121,7 @@ pub(crate) enum Packet {
 impl Packet {
     /// Decodes a packet. The payload of an uplink session is not copied, but shares the buffer
     /// `encoded`.
-    pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
+    pub(crate) fn decode(encoded: &Bytes) -> Result<Self, DecodeError> {
         const SESSION: u8 = 6;
         const DATA: u8 = 3;
         match postcard::from_bytes(encoded) {
@@ -292,7 +297,7 @@ pub(crate) enum Frame {
 
 impl Frame {
     /// Decodes a frame without copying clients' messages.
-    pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
+    pub(crate) fn decode(encoded: &Bytes) -> Result<Self, DecodeError> {
         const MESSAGES: u8 = 0;
         match postcard::from_bytes(encoded) {
             Ok((MESSAGES, chunk)) => Ok(Self::Messages(encoded.slice_ref(chunk))),
@@ -388,7 +393,7 @@ pub struct KnownEdge {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("its lengths are known")
+    postcard::to_vec(value).expect("its lengths are known")
 }
 
 /// Serializes `value` with postcard, and appends the bytes to `buffer`.
@@ -397,17 +402,19 @@ pub(crate) fn encode_into(buffer: &mut impl BufMut, value: &impl Serialize) {
 
     impl<B: BufMut> Flavor for Append<B> {
         type Output = ();
+        type PushError = Infallible;
+        type FinalizeError = Infallible;
 
-        fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
             self.try_extend(&[byte])
         }
 
-        fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
             self.0.put_slice(bytes);
             Ok(())
         }
 
-        fn finalize(self) -> postcard::Result<()> {
+        fn finalize(self) -> Result<(), Infallible> {
             Ok(())
         }
     }
@@ -415,7 +422,7 @@ pub(crate) fn encode_into(buffer: &mut impl BufMut, value: &impl Serialize) {
 }
 
 pub(crate) fn encoded_bytes(value: &impl Serialize) -> usize {
-    postcard::serialize_with_flavor(value, Size::default()).expect("its lengths are known")
+    postcard::serialized_size(value).expect("its lengths are known")
 }
 
 /// Decodes a list, and fails if it has more than [`MAX_ITEMS`] items.

@@ -273,11 +273,7 @@ mod tests {
 
     fn encoded(set: &PartitionSet) -> [Vec<u8>; 3] {
         let on_links = bincode::encode_to_vec(set, bincode::config::standard()).unwrap();
-        [
-            on_links,
-            postcard::to_extend(set, Vec::new()).unwrap(),
-            set.to_bytes(),
-        ]
+        [on_links, postcard::to_vec(set).unwrap(), set.to_bytes()]
     }
 
     fn results(one: &PartitionSet, other: &PartitionSet) -> [PartitionSet; 4] {

@@ -38,7 +38,7 @@ impl Absences {
         let told = self.told.insert(peer, self.changes);
         let mut own = Record::unknown(mesh.me);
         own.statement = self.own.statement().clone();
-        let own = Some((own, 0)).filter(|_| self.own.shared > told.unwrap_or(0));
+        let own = (self.own.shared > told.unwrap_or(0)).then_some((own, 0));
         let others = self.processes.values().filter(|it| it.away.is_some());
         let others = others.filter(|it| told.is_none() || it.shared > told);
         let others = others.map(|it| (it.record.clone(), it.age(now).as_millis() as u64));

@@ -23,7 +23,7 @@ const MEMO_IDS: usize = 4 << 20;
 
 /// A subscribed topic prefix. Every node stores the prefixes of all nodes, so short ones are stored
 /// inline. An allocation for each would double their memory and slow down every search.
-pub(crate) type Prefix = SmallVec<[u8; 24]>;
+pub(crate) type Prefix = SmallVec<u8, 24>;
 
 /// A handle for the set of nodes or clients whose prefixes match a topic. Equal sets have equal
 /// handles. A handle is valid until the index changes or [`PrefixIndex::trim`] is called.
@@ -39,7 +39,7 @@ pub(crate) type Last<'a> = Option<(&'a [u8], SetId)>;
 #[derive(Debug, Default)]
 pub(crate) struct PrefixIndex {
     /// For each prefix, the ids of the nodes or clients that subscribe to it, in ascending order.
-    prefixes: BTreeMap<Prefix, SmallVec<[u32; 4]>>,
+    prefixes: BTreeMap<Prefix, SmallVec<u32, 4>>,
     /// For each prefix length, the number of subscriptions with that length. It yields the longest
     /// length after a removal.
     lengths: BTreeMap<usize, usize>,

@@ -54,7 +54,7 @@ pub(in crate::queues) struct Deduplication {
 
 #[derive(Debug, Default)]
 struct Tasks {
-    tasks: SmallVec<[TaskId; 1]>,
+    tasks: SmallVec<TaskId, 1>,
     created: Time,
 }
 

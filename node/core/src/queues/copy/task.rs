@@ -35,7 +35,7 @@ pub(in crate::queues) enum State {
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Tried {
     /// The last workers that have failed the task, in order. A retry prefers other workers.
-    pub(super) by: SmallVec<[WorkerId; 1]>,
+    pub(super) by: SmallVec<WorkerId, 1>,
     /// When a worker first failed the task.
     pub(in crate::queues) since: Time,
     /// Why the task has last failed.

@@ -35,7 +35,7 @@ pub(crate) struct AckedPush {
 #[derive(Debug)]
 pub(super) struct Acked {
     /// The connections that wait for the task's ack. A resend may come over another connection.
-    pub(super) waiters: SmallVec<[Waiter; 1]>,
+    pub(super) waiters: SmallVec<Waiter, 1>,
     pub(super) key: u128,
     pub(super) due_at: Time,
     /// How long the task had already waited at an edge, as of `due_at`. It is zero for a task that

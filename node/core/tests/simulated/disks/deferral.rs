@@ -84,7 +84,7 @@ fn restarts_do_not_make_full_queues_grow_without_end() {
 fn deferred_tasks_follow_in_order_when_workers_make_room() {
     let (mut stored, mut pushers) = (small_nodes(3), Pushers::default());
     restart_in_turn(&mut stored, &mut pushers);
-    for queue in 0..QUEUES {
+    for (queue, sent) in pushers.sent.iter().enumerate() {
         let (worker, name) = (ClientId(200 + queue as u32), format!("q{queue}"));
         stored.mesh.open(1, worker, ClientKind::Dealer);
         let frames = ["$zmesh.work", &name, "50"].map(str::as_bytes);
@@ -97,7 +97,7 @@ fn deferred_tasks_follow_in_order_when_workers_make_room() {
                 (stored.mesh).send_frames(1, worker, &[b"$zmesh.done", &task[0]]);
             }
         }
-        assert_eq!(numbers, Vec::from_iter(0..pushers.sent[queue]), "{name}");
+        assert_eq!(numbers, Vec::from_iter(0..*sent), "{name}");
     }
 }
 

@@ -76,7 +76,7 @@ fn an_offline_edge_that_replaces_its_nodes_in_turn_is_not_named() {
 fn a_hub_remembers_its_edges_through_restarts_until_they_are_forgotten() {
     for (is_lost, is_forgotten, named) in [(true, false, 1), (false, false, 0), (true, true, 0)] {
         let mut world = World::new(&[1, 1]);
-        let disk = Some(world.kill(A)).filter(|_| !is_lost);
+        let disk = (!is_lost).then_some(world.kill(A));
         let hub = restart(&mut world, HUB);
         if is_forgotten {
             assert_eq!(

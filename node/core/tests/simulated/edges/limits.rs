@@ -25,7 +25,7 @@ const DEALER: u8 = 4;
 const RETIRE: u8 = 15;
 
 pub(super) fn send(world: &mut World, edge: Client, packet: impl Serialize) {
-    let packet = last_frame(&postcard::to_allocvec(&packet).unwrap());
+    let packet = last_frame(&postcard::to_vec(&packet).unwrap());
     world.mesh(HUB).send_chunk(edge.0, edge.1, &packet);
 }
 
@@ -74,7 +74,7 @@ fn a_long_list_ends_its_session() {
     let mut world = World::new(&[1]);
     let edge = connect(&mut world, "a");
     for (number, count) in [(0, 8192), (1, 8193)] {
-        let frame = postcard::to_allocvec(&(RETIRE, vec!["q"; count])).unwrap();
+        let frame = postcard::to_vec(&(RETIRE, vec!["q"; count])).unwrap();
         begin(&mut world, edge, (7, number), &frame, 0);
         assert_eq!(closed(&mut world, edge), usize::from(number));
     }

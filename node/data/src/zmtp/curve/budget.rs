@@ -34,7 +34,7 @@ impl SealedBudget {
     /// Returns `None` if there is no room. A single frame may be larger than the budget.
     pub(super) fn charge(&self, bytes: usize) -> Option<Charge> {
         let add = |used| (used == 0 || used + bytes <= self.most).then_some(used + bytes);
-        self.used.fetch_update(Relaxed, Relaxed, add).ok()?;
+        self.used.try_update(Relaxed, Relaxed, add).ok()?;
         Some(Charge {
             used: Arc::clone(&self.used),
             bytes,
