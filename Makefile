@@ -35,10 +35,8 @@ TRIAL = PYTHONPATH=packaging/python/src target/trials/bin/python packaging/pytho
 
 JOB_EXAMPLES = python3 -B chaos-tests/clients/job_examples.py --zmesh target/release/zmesh
 
-GO = cd packaging/go && GOWORK=$(CURDIR)/packaging/go/debian.work
-GO_PACKAGES = ./... ../../examples/go/...
 GO_NODE ?= target/release/zmesh
-GO_TEST = $(GO) TEST_ZMESH=$(abspath $(GO_NODE)) go test -count=1 -timeout=5m
+GO_TEST = TEST_ZMESH=$(abspath $(GO_NODE)) go test -C $(1) -count=1 -timeout=5m
 
 EDGES = TEST_ZMESH=target/release/zmesh $(LAB) edges
 
@@ -63,7 +61,7 @@ tidy: ## Check the format, the rules for the code, and the pages, without compil
 	$(CARGO) fmt --all --check
 	$(CARGO) test --locked --quiet --no-fail-fast -p zmesh-tidy
 
-setup: ## Install what the tests need from Debian, npm, PyPI and rustup; it lists all first
+setup: ## Install what the tests need from Debian, npm, PyPI, Go and rustup; it lists all first
 	@.ci/setup
 
 ##@ Build
@@ -137,10 +135,12 @@ lint-shell: setup ## Check shell scripts with shellcheck
 
 lint-go: setup ## Check Go with gofmt and go vet, also for Windows
 	! gofmt -l packaging/go examples/go 2>&1 | grep .
-	$(GO) go vet -tags=wine $(GO_PACKAGES)
-	$(GO) CGO_ENABLED=0 GOOS=windows go vet . ./zmeshtest ../../examples/go/windows_service
+	go vet -C packaging/go ./...
+	go vet -C examples/go -tags=wine ./...
+	CGO_ENABLED=0 GOOS=windows go vet -C packaging/go . ./zmeshtest
+	CGO_ENABLED=0 GOOS=windows go vet -C examples/go ./windows_service
 
-lint-go-plain: ## Check the Go example with a plain socket; needs a module proxy, pkg-config and libzmq
+lint-go-plain: ## Check the Go example with a plain socket; needs pkg-config and libzmq
 	cd examples/go/plain_socket && go vet .
 
 ##@ Parts of `make test`
@@ -150,8 +150,8 @@ live: setup ## Run only the tests with real processes and real ZeroMQ clients
 	$(TESTS) --test program --test chaos --test client --test live --examples
 
 test-go: build setup ## Test the Go library with the race detector, and its examples
-	$(GO_TEST) -race -parallel=4 ./...
-	$(GO_TEST) ../../examples/go/...
+	$(call GO_TEST,packaging/go) -race -parallel=4 ./...
+	$(call GO_TEST,examples/go) ./...
 
 test-checks: ## Test the runner of `make test-release`
 	.ci/test-checks
@@ -207,12 +207,12 @@ test-image: build ## Build the image with Docker, and run the nodes of docker-co
 test-dist: ## Check the checksums in target/dist, and run meshes from the wheel and the archive for Linux
 	packaging/test-dist
 
-test-go-module: build setup ## Install the Go library as users do; needs a module proxy, a current Go and pkg-config
+test-go-module: build setup ## Install the Go library as users do; needs pkg-config
 	packaging/test-go-module $(GO_NODE)
 
 test-go-windows: build setup ## Run the Go worker as a Windows service under Wine (installs Wine and MinGW)
 	packaging/windows/need wine64 gcc-mingw-w64-x86-64-posix
-	$(GO_TEST) -tags=wine -run=Windows -v ../../examples/go
+	$(call GO_TEST,examples/go) -tags=wine -run=Windows -v .
 
 # With a key, JeroMQ needs jnacl. So the other jars in the folder of JEROMQ are used, too.
 JARS = $(if $(JEROMQ),$(abspath $(JEROMQ)):$(dir $(abspath $(JEROMQ))),$(CURDIR)/examples/java/target/dependency/)*
@@ -326,8 +326,8 @@ performance: ## Measure beside ZeroMQ and NATS, for docs/design/results-performa
 python-performance: build target/trials/installed ## Compare pyzmesh with nats-py; needs nats-server
 	$(TRIAL)/compare.py target/release/zmesh nats-server
 
-go-performance: build ## Compare the Go library with nats.go; needs nats-server, a module proxy and a current Go
-	cd packaging/go/bench && GOWORK=off go build -buildvcs=false -o $(CURDIR)/target/go/bench .
+go-performance: build ## Compare the Go library with nats.go; needs nats-server
+	cd packaging/go/bench && go build -buildvcs=false -o $(CURDIR)/target/go/bench .
 	TEST_ZMESH=$(GO_NODE) target/go/bench
 
 edge-performance: build setup ## Compare an uplink with a NATS leaf node; needs nats-server

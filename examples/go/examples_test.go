@@ -82,7 +82,7 @@ func TestRatesAndJobsGoOnAfterACrash(t *testing.T) {
 	<-begun
 	mesh.Nodes[0].Kill()
 	check(t, worker.Process.Signal(os.Interrupt))
-	for i := 0; i < 20; i++ {
+	for range 20 {
 		subscriber.expect("FOREX.EURUSD 1")
 	}
 	close(release)

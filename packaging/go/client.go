@@ -140,11 +140,9 @@ func (c *Client) spawnUnlessClosed(run func()) bool {
 
 // spawn is for links that have not ended: Close is still waiting for their first goroutine.
 func (c *Client) spawn(run func()) {
-	c.goroutines.Add(1)
-	go func() {
-		defer c.goroutines.Done()
+	c.goroutines.Go(func() {
 		run()
-	}()
+	})
 }
 
 // limit applies the client's timeout to a context without a deadline.

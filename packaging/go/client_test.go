@@ -53,7 +53,7 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 	creator := "created by " + reflect.TypeOf(retry).PkgPath() + "."
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
-	for _, stack := range strings.Split(string(stacks), "\n\n") {
+	for stack := range strings.SplitSeq(string(stacks), "\n\n") {
 		// A goroutine can still be returning from the call that has reported its end.
 		isReturning := strings.Contains(stack, "[runn") && !strings.Contains(stack, "(*link)")
 		if strings.Contains(stack, creator) && !isReturning {
@@ -78,7 +78,7 @@ func TestAFollowerRepeatsTheEntryWhoseHandlerFailed(t *testing.T) {
 		must(client.Publish(ctx, "kept.a", []byte(body)))
 	}
 	var handled zmesh.Cursor
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		err := follower.Each(ctx, func(entry zmesh.Entry) error {
 			if body := entry.Body.String(); body != "good" {
 				return errors.New(body)
@@ -170,7 +170,7 @@ func TestGoroutinesShareAClientWhileItsNodeStops(t *testing.T) {
 	must(client.CallWith(ctx, "echo", retry))
 	running, stop := context.WithCancel(ctx)
 	var results []<-chan error
-	for i := 0; i < 8; i++ {
+	for i := range 8 {
 		topic := fmt.Sprint("kept.", i)
 		results = append(results, background(func() error {
 			for round := 0; round < 20 || running.Err() == nil; round++ {

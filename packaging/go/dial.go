@@ -201,7 +201,7 @@ func (d *dialer) shakeHands(c *conn) error {
 	if frames, err := strconv.Atoi(session.Properties["x-max-frames"]); err == nil {
 		c.limits.Frames = frames
 	}
-	for _, feature := range strings.Fields(session.Properties["x-features"]) {
+	for feature := range strings.FieldsSeq(session.Properties["x-features"]) {
 		c.hasDeadlines = c.hasDeadlines || feature == "deadlines"
 		c.hasSerial = c.hasSerial || feature == "serial"
 	}

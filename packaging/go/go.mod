@@ -1,7 +1,7 @@
 module zmesh
 
-go 1.19
+go 1.27
 
-require golang.org/x/crypto v0.4.0
+require golang.org/x/crypto v0.62.0
 
-require golang.org/x/sys v0.3.0 // indirect
+require golang.org/x/sys v0.51.0 // indirect

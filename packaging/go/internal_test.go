@@ -35,7 +35,7 @@ func TestWatchersReconcileLikeThoseOfTheOtherLibraries(t *testing.T) {
 	if !bytes.Contains(text, []byte(" -> ")) {
 		t.Fatal("no cases were found:", err)
 	}
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if script, expected, ok := strings.Cut(line, " -> "); ok && reconcile(script) != expected {
 			t.Errorf("%s, but got %s", line, reconcile(script))
 		}
@@ -51,7 +51,7 @@ func reconcile(script string) string {
 			seen = append(seen, change.Topic+"="+change.Value.String())
 		}
 	})
-	for _, word := range strings.Fields(script) {
+	for word := range strings.FieldsSeq(script) {
 		if term, err := strconv.ParseUint(word, 10, 64); err == nil {
 			r.handleSource(source{term: term})
 		} else if topic, value, ok := strings.Cut(word, "="); ok {
@@ -104,7 +104,7 @@ func TestALaterTermWaitsForTheEndOfTheEarlierTermOrForItsSilence(t *testing.T) {
 		play(first, "$zmesh.term 1")
 		play(second, "$zmesh.term 2")
 		play(second, "new")
-		for _, line := range strings.Split("old\n"+end, "\n") {
+		for line := range strings.SplitSeq("old\n"+end, "\n") {
 			play(first, line)
 		}
 		if all := in.unread.all(); len(all) != 2 || all[0].Topic != "old" {
@@ -124,7 +124,7 @@ func TestAStalledFollowerWarnsOnceAndAStandbyDoesNot(t *testing.T) {
 	standby.fail([]*Error{newError(ErrTimeout, "refused")}, 0)
 	connectToNothing(c.reads.link)
 	follower, _ := c.Follow(context.Background(), "t", "c0")
-	for i := 0; i < 3*stalledTicks; i++ {
+	for range 3 * stalledTicks {
 		play(c.reads.link, "$zmesh.error busy reason "+follower.read.id)
 		c.reads.tick()
 	}
@@ -227,7 +227,7 @@ func FuzzMessages(f *testing.F) {
 		if subscriber.isConsumer = len(script)%3 == 0; len(script)%5 == 0 {
 			subscriber.drain()
 		}
-		for _, line := range strings.Split(script, "\n") {
+		for line := range strings.SplitSeq(script, "\n") {
 			either := watcher.feeds[len(line)%2].link
 			for _, l := range append(links, subscriber.feeds[0].link, either) {
 				play(l, line)

@@ -57,7 +57,7 @@ func (s keySource) load(field string) (key [32]byte, err error) {
 		failure.cause = err
 		return key, failure
 	}
-	for _, line := range strings.Split(strings.TrimPrefix(string(content), "\ufeff"), "\n") {
+	for line := range strings.SplitSeq(strings.TrimPrefix(string(content), "\ufeff"), "\n") {
 		name, value, _ := strings.Cut(line, "=")
 		key, ok := decodeKey(strings.Trim(value, " \t\r\"'"))
 		if ok && strings.TrimSpace(name) == field {
@@ -72,7 +72,7 @@ func decodeKey(text string) (key [32]byte, ok bool) {
 	if len(text) != 40 {
 		return key, false
 	}
-	for word := 0; word < 8; word++ {
+	for word := range 8 {
 		var number uint64
 		for _, digit := range []byte(text[5*word:][:5]) {
 			value := strings.IndexByte(z85, digit)

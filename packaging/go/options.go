@@ -135,7 +135,7 @@ func parseAddresses(list string) ([]address, error) {
 	}
 	var addresses []address
 	seen := map[address]bool{}
-	for _, text := range strings.Split(list, ",") {
+	for text := range strings.SplitSeq(list, ",") {
 		parsed, ok := parseAddress(strings.TrimSpace(text))
 		if !ok {
 			return nil, newError(ErrBadOption,

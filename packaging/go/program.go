@@ -1,6 +1,7 @@
 package zmesh
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -27,7 +28,7 @@ func describe(name string) map[string]string {
 // library returns the name of this module, with its version if the build knows it.
 func library() string {
 	const name = "zmesh-go"
-	own := reflect.TypeOf(options{}).PkgPath()
+	own := reflect.TypeFor[options]().PkgPath()
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range info.Deps {
 			if module.Path == own {
@@ -41,8 +42,6 @@ func library() string {
 // properties returns those of a new socket of this type.
 func (c *Client) properties(socketType string) map[string]string {
 	all := map[string]string{"Socket-Type": socketType}
-	for name, value := range c.program {
-		all[name] = value
-	}
+	maps.Copy(all, c.program)
 	return all
 }

@@ -20,7 +20,7 @@ func TestARestartCountsAGapAndRegistersTheWorkerAgain(t *testing.T) {
 	client := mesh.Client(option)
 	subscription := must(client.SubscribeMany(ctx, "a", "b"))
 	go client.Serve(ctx, "echo", 1, echo)
-	for restarts := uint64(0); restarts < 3; restarts++ {
+	for restarts := range uint64(3) {
 		equal(t, receive(t, registrations).Prefix, "echo")
 		must(client.Call(ctx, "echo"))
 		until(t, "the gap", func() bool { return subscription.Gaps() == restarts })
@@ -109,7 +109,7 @@ func TestCloseCountsTheMessagesLeftInThePublishBuffer(t *testing.T) {
 	t.Parallel()
 	absent := "ipc://" + t.TempDir() + "/none"
 	client := must(zmesh.New(absent, zmesh.WithPublishBuffer(100), zmesh.WithEventHandler(nil)))
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		is(t, client.PublishUnacked(ctx, "t", make([]byte, 40)), nil)
 	}
 	is(t, client.PublishUnacked(ctx, "t", make([]byte, 40)), zmesh.ErrBusy)

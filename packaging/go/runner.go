@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
-	"time"
 )
 
 // runners start when they are needed, and stay until the worker ends. Only one is woken at a time,
@@ -18,13 +17,6 @@ type runners struct {
 	isWaking    bool
 	wakeup      sync.Cond
 }
-
-// withoutCancel has only the values of its context. The standard library has it since Go 1.21.
-type withoutCancel struct{ context.Context }
-
-func (withoutCancel) Deadline() (time.Time, bool) { return time.Time{}, false }
-func (withoutCancel) Done() <-chan struct{}       { return nil }
-func (withoutCancel) Err() error                  { return nil }
 
 func (c *Client) runWorker(ctx context.Context, role role, handler func(*job) (Body, error)) error {
 	if role.credit < 1 || role.credit > maxConcurrency {
@@ -39,7 +31,7 @@ func (c *Client) runWorker(ctx context.Context, role role, handler func(*job) (B
 		return nil
 	}
 	c.prepareForJobs()
-	jobs, cancelJobs := context.WithCancel(withoutCancel{ctx})
+	jobs, cancelJobs := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelJobs()
 	running, stop := context.WithCancel(ctx)
 	defer stop()

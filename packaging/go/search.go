@@ -4,7 +4,8 @@ package zmesh
 
 import (
 	"context"
-	"hash/maphash"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 )
@@ -105,12 +106,7 @@ func (l *link) hasConnectedRival() bool {
 }
 
 func isAnyTaken(failures []*Error) bool {
-	for _, it := range failures {
-		if it == errTaken {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(failures, errTaken)
 }
 
 // pause releases the lock for this time.
@@ -122,8 +118,7 @@ func (l *link) pause(duration time.Duration) {
 	l.Lock()
 }
 
-// shortPause varies, so that clients do not return all at once. Before Go 1.20, math/rand gives
-// every process the same numbers.
+// shortPause varies, so that clients do not return all at once.
 func shortPause() time.Duration {
-	return time.Duration(100+new(maphash.Hash).Sum64()%150) * time.Millisecond
+	return 100*time.Millisecond + rand.N(150*time.Millisecond)
 }

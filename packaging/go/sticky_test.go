@@ -44,7 +44,7 @@ func TestAMessageThatWaitsGetsNoProgressReport(t *testing.T) {
 	node.send("2", "a", "later")
 	node.send("3", "a.other", "other")
 	node.expect("$zmesh.done 3")
-	for round := 0; round < 3; round++ {
+	for range 3 {
 		equal(t, node.expect("$zmesh.working"), "1")
 	}
 }

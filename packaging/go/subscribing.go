@@ -108,7 +108,7 @@ func (in *inbox) open(ctx context.Context, socketType string, links int) error {
 }
 
 func (in *inbox) addFeeds(socketType string, count int) {
-	for i := 0; i < count; i++ {
+	for i := range count {
 		f := &feed{inbox: in, parting: map[*conn]bool{}}
 		f.link = newLink(in.client.ctx, in.client, socketType, f)
 		f.guard, f.waitsForKeys = &in.guard, in.client.waitsForKeys

@@ -77,7 +77,7 @@ func (f *fifo[T]) all() []T { return f.items[f.head:] }
 func (f *fifo[T]) push(item T) {
 	if len(f.items) == cap(f.items) && f.head > f.len() {
 		count := f.len()
-		for i := 0; i < count; i++ {
+		for i := range count {
 			f.items[i], f.items[f.head+i] = f.items[f.head+i], f.items[i]
 		}
 		f.items, f.head = f.items[:count], 0
@@ -102,10 +102,5 @@ func (f *fifo[T]) retain(keeps func(T) bool) {
 }
 
 func clamp[T ~int | ~int64 | ~uint64](value, least, most T) T {
-	if value < least {
-		return least
-	} else if value > most {
-		return most
-	}
-	return value
+	return max(least, min(value, most))
 }

@@ -1,5 +1,5 @@
 module plain-socket
 
-go 1.19
+go 1.27
 
 require github.com/pebbe/zmq4 v1.4.0

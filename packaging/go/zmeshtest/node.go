@@ -125,7 +125,7 @@ func (n *Node) start(ports ...string) {
 		t.Fatalf("zmeshtest: %s has not started: see its log below", n.name)
 	}
 	n.addresses = map[string]string{}
-	for _, field := range strings.Fields(line) {
+	for field := range strings.FieldsSeq(line) {
 		if name, address, _ := strings.Cut(field, "="); portFlags[name] != "" {
 			n.addresses[name] = address
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"log"
 	"os"
+	"slices"
 	"testing"
 
 	"zmesh"
@@ -40,8 +41,8 @@ func (t *test) TempDir() string {
 }
 
 func (t *test) end() {
-	for i := len(t.cleanups) - 1; i >= 0; i-- {
-		t.cleanups[i]()
+	for _, cleanup := range slices.Backward(t.cleanups) {
+		cleanup()
 	}
 }
 

@@ -110,10 +110,9 @@ func (o operation) run(ctx context.Context) {
 	} else {
 		result, err = o.perform(limited)
 	}
-	var failure *zmesh.Error
 	if err == nil {
 		o.tell("ok", result)
-	} else if errors.As(err, &failure) {
+	} else if failure, ok := errors.AsType[*zmesh.Error](err); ok {
 		o.tell("id", failure.RequestID)
 		o.tell("error", failure.Code+" "+failure.Text)
 	}

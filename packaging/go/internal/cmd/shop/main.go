@@ -85,7 +85,7 @@ func (s *shop) obey(ctx context.Context) {
 			spawn(&s.traffic, func() { s.trade(ctx) })
 			spawn(&s.traffic, func() { s.countStock(ctx) })
 		case "reports":
-			for i := 0; i < reports; i++ {
+			for range reports {
 				s.begin(ctx, "report")
 			}
 		default:
@@ -176,11 +176,9 @@ func record(event, kind, id, text string) {
 }
 
 func spawn(group *sync.WaitGroup, run func()) {
-	group.Add(1)
-	go func() {
-		defer group.Done()
+	group.Go(func() {
 		run()
-	}()
+	})
 }
 
 func must[T any](value T, err error) T {
