@@ -79,7 +79,7 @@ class Node(lab.Node):
         self.address, self.gossip = f"{self.host}:{client}", f"{self.host}:{gossip}"
         self.settings |= {"port": client, "gossip-port": gossip, "link-port": link}
 
-    def join(self, others: Sequence["Node"]) -> None:
+    def join(self, others: Sequence[Node]) -> None:
         self.settings["seed"] = [it.gossip for it in others if it is not self]
         self.start()
         until(self.name, lambda: self.process.lines)

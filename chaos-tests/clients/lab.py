@@ -17,7 +17,7 @@ import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Self
 
 import diagnosis
 
@@ -32,11 +32,8 @@ PORT = 5555
 # A failed test of pytest prints this much of the log of each node.
 SHOWN_LOG_CHARACTERS = 6000
 
-T = TypeVar("T")
-L = TypeVar("L", bound="Lab")
 
-
-def until(what: str, condition: Callable[[], T | None]) -> T:
+def until[T](what: str, condition: Callable[[], T | None]) -> T:
     """Asks ever less often, so that it takes little from the nodes of a busy machine."""
     deadline, pause = time.monotonic() + TIMEOUT, 0.01
     while not (result := condition()):
@@ -175,7 +172,7 @@ class Lab:
         atexit.register(self.close, keeps_logs=True)
 
     @classmethod
-    def of_program(cls: type[L], zmesh: str | None = None) -> L:
+    def of_program(cls, zmesh: str | None = None) -> Self:
         """A lab for this program, or for that of TEST_ZMESH."""
         zmesh = zmesh or os.environ.get("TEST_ZMESH")
         flags = [f"--zmesh={shutil.which(zmesh) or zmesh}"] if zmesh else []
@@ -183,7 +180,7 @@ class Lab:
 
     @classmethod
     @contextmanager
-    def of_test(cls: type[L]) -> Iterator[L]:
+    def of_test(cls) -> Iterator[Self]:
         """A lab for one test of pytest, which shows the output only if the test fails."""
         lab, test = cls.of_program(), os.environ["PYTEST_CURRENT_TEST"].rpartition(" ")[0]
         try:
@@ -236,10 +233,9 @@ class Lab:
         """Builds a test program of the Go library at its first use."""
         program, module = self.folder / f"go-{name}", self._go
         build = ["go", "build", "-buildvcs=false", "-o", str(program), f"./internal/cmd/{name}"]
-        variables = {**os.environ, "GOWORK": str(module / "debian.work")}
         with self._building:
             if not program.exists():
-                subprocess.run(build, cwd=module, env=variables, check=True)
+                subprocess.run(build, cwd=module, check=True)
         return program
 
     def unplanned_faults(self) -> list[str]:

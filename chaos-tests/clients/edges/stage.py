@@ -5,17 +5,15 @@ import json
 import os
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import lab
 import zmq
 
 TIMEOUT = 90
 
-T = TypeVar("T")
 
-
-def until(condition: Callable[[], T | None], pause: float = 0.2) -> T:
+def until[T](condition: Callable[[], T | None], pause: float = 0.2) -> T:
     deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
         assert time.monotonic() < deadline, "the condition never became true"
@@ -40,7 +38,7 @@ class Socket:
         self.send(message)
         return self.receive()
 
-    def reaches(self, other: "Socket", message: str) -> bool:
+    def reaches(self, other: Socket, message: str) -> bool:
         self.send(message)
         return bool(other.raw.poll(100))
 
@@ -75,7 +73,7 @@ class Lab(lab.Lab):
             print(errors)
         return "\n".join(process.lines)
 
-    def mesh(self, name: str, count: int, *flags: str, **options: Any) -> list["Node"]:
+    def mesh(self, name: str, count: int, *flags: str, **options: Any) -> list[Node]:
         nodes: list[Node] = []
         for number in range(count):
             own = [it.replace("NAME", f"{name}{number}") for it in flags]

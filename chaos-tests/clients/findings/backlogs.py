@@ -39,7 +39,7 @@ def start_anew(node: Node) -> None:
     lab.wait_for_mesh([node])
 
 
-def fail_to_start(node: Node, queue: str, socket: "zmq.Socket[bytes]", address: str) -> None:
+def fail_to_start(node: Node, queue: str, socket: zmq.Socket[bytes], address: str) -> None:
     with socket:
         socket.connect(address)
         for _ in range(TAKEN):

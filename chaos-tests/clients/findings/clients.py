@@ -71,7 +71,7 @@ def two_subscribers_have_one_name(play: Play) -> None:
         programs[1].close()
 
 
-def stuck_subscriber(play: Play, node: Node) -> "zmq.Socket[bytes]":
+def stuck_subscriber(play: Play, node: Node) -> zmq.Socket[bytes]:
     subscriber = play.socket(zmq.SUB, rcvhwm=1, rcvbuf=4096)
     subscriber.subscribe("news")
     subscriber.connect(f"tcp://{node.address}")

@@ -46,7 +46,7 @@ class Play(Stage):
     @contextmanager
     def watch(
         self, name: str, at: Node, beside: Collection[str] = (), flags: Sequence[str] = ()
-    ) -> Iterator["Watch"]:
+    ) -> Iterator[Watch]:
         """The finding is absent before the block, and ends after it.
 
         `check` asks the node `at`, with `flags`. It may list only the findings `beside` this one.

@@ -5,7 +5,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import lab
 import zmq
@@ -13,19 +13,17 @@ from scenarios.peers import Peer
 
 from .machines import Node
 
-T = TypeVar("T")
-
 # A start is what takes a node's processor time. Too many at once would starve the other scenes.
 _starts = threading.Semaphore(2)
 
 
-def eventually(attempt: Callable[[], T], extra_seconds: int = 0) -> T:
+def eventually[T](attempt: Callable[[], T], extra_seconds: int = 0) -> T:
     """Repeats it until its assertions hold. It pauses long, because many scenes wait at a time."""
     deadline, pause = time.monotonic() + lab.TIMEOUT + extra_seconds, 0.2
     while True:
         try:
             return attempt()
-        except (AssertionError, OSError):
+        except AssertionError, OSError:
             if time.monotonic() > deadline:
                 raise
         time.sleep(pause := min(1.5 * pause, 2))
@@ -82,7 +80,7 @@ class Stage:
         self._cleanup.callback(peer.socket.close)
         return peer
 
-    def socket(self, kind: int, **options: int | bytes) -> "zmq.Socket[bytes]":
+    def socket(self, kind: int, **options: int | bytes) -> zmq.Socket[bytes]:
         socket: zmq.Socket[bytes] = zmq.Context.instance().socket(kind)
         for name, value in {"linger": 0, **options}.items():
             setattr(socket, name, value)

@@ -198,7 +198,7 @@ def a_relaxed_caller_keeps_asking_a_server_that_hangs(play: Play) -> None:
             lab.until("a reply", lambda: caller.poll(0))
 
 
-def answer_all(server: "zmq.Socket[bytes]") -> None:
+def answer_all(server: zmq.Socket[bytes]) -> None:
     while server.poll(50):
         server.send(server.recv())
 

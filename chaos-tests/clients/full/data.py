@@ -38,12 +38,12 @@ class Data:
             assert answer[0] == b"$zmesh.pushed", f"a push has failed: {answer}"
             self._reminders[answer[1]] = answer[-1]
 
-    def push_backlog(self, pusher: "zmq.Socket[bytes]") -> None:
+    def push_backlog(self, pusher: zmq.Socket[bytes]) -> None:
         for number in range(self.tasks):
             pusher.send(BACKLOG.encode(), zmq.SNDMORE)
             pusher.send(body(number, self.task_bytes))
 
-    def publish_values(self, publisher: "zmq.Socket[bytes]") -> None:
+    def publish_values(self, publisher: zmq.Socket[bytes]) -> None:
         publisher.setsockopt(zmq.XPUB_NODROP, 1)
         publisher.recv()
         for number in range(self.values):

@@ -16,7 +16,7 @@ SMALL_TOPICS = "state.small."
 PAUSE_SECONDS = 0.1
 
 
-def connect(node: lab.Node, kind: int, routing_id: bytes = b"") -> "zmq.Socket[bytes]":
+def connect(node: lab.Node, kind: int, routing_id: bytes = b"") -> zmq.Socket[bytes]:
     socket: zmq.Socket[bytes] = zmq.Context.instance().socket(kind)
     socket.linger, socket.rcvhwm = 0, 0
     socket.sndtimeo = socket.rcvtimeo = lab.TIMEOUT * 1000

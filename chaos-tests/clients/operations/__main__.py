@@ -4,7 +4,7 @@ import argparse
 import sys
 import time
 import traceback
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import lab
 
@@ -56,7 +56,7 @@ def print_operations(title: str, history: History, operations: list[Operation]) 
     for name, group in groups.items():
         print(f"  {name}: {len(group)}")
         for it in group[:EXAMPLES]:
-            moment = datetime.fromtimestamp(it.sent, timezone.utc)
+            moment = datetime.fromtimestamp(it.sent, UTC)
             outcome = f"{seconds(it):.1f} s" if is_complete(it) else it.error or "lost"
             print(f"      {moment:%T.%f} {it.id}: {outcome}")
 
@@ -89,7 +89,7 @@ def main() -> int:
         operate(site, options)
         alerts = prometheus.alerts() if prometheus else []
         has_ended = True
-    except (AssertionError, OSError):
+    except AssertionError, OSError:
         print(f"Stopped in {site.history.step_at(time.time())}:\n{traceback.format_exc(-3)}")
         print("What was under way then counts as lost.")
     verdict = judge(site.history, not options.short, oracle)

@@ -32,7 +32,7 @@ ARGUMENTS: dict[str, tuple[str, Callable[[str], object]]] = {
 }
 RUNNING: dict[str, asyncio.Task[None]] = {}
 # The operations that report the client's events.
-LISTENERS: list["Operation"] = []
+LISTENERS: list[Operation] = []
 
 
 def has_option(function: Callable[..., object], name: str) -> bool:

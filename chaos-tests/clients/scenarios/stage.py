@@ -26,7 +26,7 @@ LIBRARIES: dict[str, Any] = {"since": "0.2.3", "lacks": {"commands": "it is for 
 
 @dataclass(frozen=True)
 class Scenario:
-    play: Callable[["Stage"], None]
+    play: Callable[[Stage], None]
     # The size of a mesh of its own. Without one, it must leave the shared nodes alone.
     nodes: int = 0
     has_key: bool = False
@@ -44,7 +44,7 @@ class Scenario:
 SCENARIOS: list[Scenario] = []
 
 
-def scenario(**properties: Any) -> Callable[[Callable[["Stage"], None]], None]:
+def scenario(**properties: Any) -> Callable[[Callable[[Stage], None]], None]:
     return lambda play: SCENARIOS.append(Scenario(play, **properties))
 
 

@@ -88,7 +88,7 @@ def main() -> int:
         say(f"the week begins in {place.folder}")
         failures += play_week(team, prometheus, options.days)
         failures += break_all(team, prometheus, options.patience)
-    except (AssertionError, OSError, subprocess.SubprocessError):
+    except AssertionError, OSError, subprocess.SubprocessError:
         failures.append(f"Stopped:\n{traceback.format_exc(-3)}")
     team.close()
     place.close(keeps_logs=bool(failures))

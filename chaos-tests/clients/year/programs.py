@@ -20,7 +20,7 @@ Frames = list[bytes]
 
 
 @contextmanager
-def _dealer(node: lab.Node) -> Iterator["zmq.Socket[bytes]"]:
+def _dealer(node: lab.Node) -> Iterator[zmq.Socket[bytes]]:
     socket: zmq.Socket[bytes] = zmq.Context.instance().socket(zmq.DEALER)
     with socket:
         socket.linger = socket.sndhwm = socket.rcvhwm = 0

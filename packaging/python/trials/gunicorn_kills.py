@@ -30,12 +30,12 @@ SPARE_DESCRIPTORS, SPARE_MIB = 2 * USERS, 8
 class Node:
     """Keeps the ports of its first start."""
 
-    def __init__(self, zmesh: str, name: str, seeds: list["Node"]) -> None:
+    def __init__(self, zmesh: str, name: str, seeds: list[Node]) -> None:
         self._command = [zmesh, "node", "--name", name, "--topic", "S.=keep=1"]
         self.port = self.gossip = "0"
         self.start(seeds)
 
-    def start(self, seeds: list["Node"]) -> None:
+    def start(self, seeds: list[Node]) -> None:
         flags = ["--port", self.port, "--gossip-port", self.gossip, "--link-port", "0"]
         flags += [f"--seed=127.0.0.1:{it.gossip}" for it in seeds if it is not self]
         self._process = subprocess.Popen(

@@ -95,7 +95,7 @@ def main() -> int:
     try:
         operator.operate(Mesh(place, options))
         has_ended = True
-    except (AssertionError, OSError, subprocess.SubprocessError):
+    except AssertionError, OSError, subprocess.SubprocessError:
         print(f"Stopped:\n{traceback.format_exc(-3)}")
     for is_stalled, group in operator.restarts.items():
         if group:

@@ -76,7 +76,7 @@ def _finish() -> None:
     _all.get().clear()
 
 
-def _finished_at_exit() -> "weakref.WeakSet[AckedSends]":
+def _finished_at_exit() -> weakref.WeakSet[AckedSends]:
     atexit.register(_finish)
     # The processes of multiprocessing skip `atexit`.
     Finalize(None, _finish, exitpriority=0)

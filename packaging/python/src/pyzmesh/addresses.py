@@ -62,7 +62,7 @@ class Address:
             except UnicodeError:
                 raise wrong from None
 
-    def endpoints(self, lookup: "Lookup | None") -> list[Endpoint]:
+    def endpoints(self, lookup: Lookup | None) -> list[Endpoint]:
         targets = map(self._with_host, lookup.hosts) if lookup else [self.text]
         return [Endpoint(self.text, it) for it in targets]
 
@@ -88,7 +88,7 @@ class Lookup:
             # The exit of the process would wait for the thread of an executor.
             threading.Thread(target=self._run, name="pyzmesh-lookup", daemon=True).start()
         except RuntimeError:
-            # Python 3.12 starts no thread in an exit handler, which may still use a client.
+            # Python starts no thread in an exit handler, which may still use a client.
             if self.hosts:
                 self._running.release()
             else:

@@ -1,7 +1,7 @@
 """The blocking client. It runs an `AsyncClient` in a thread, which keeps its connections alive."""
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from .client import AsyncClient
 from .errors import Error, Timeout
@@ -20,14 +20,11 @@ from .subscription import BlockingSubscription
 from .watcher import BlockingWatcher
 from .workers import ReadyHandler
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def _blocking(
+def _blocking[**P, T](
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate["Client", P], T]:
-    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
+) -> Callable[Concatenate[Client, P], T]:
+    def call(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._wait(method(self._client, *args, **kwargs))
 
     call.__name__, call.__doc__ = method.__name__, method.__doc__
@@ -71,7 +68,7 @@ class Client:
             publish_buffer=publish_buffer,
         )
         self._leases = PerProcess(_Lease)
-        # Python 3.12 starts no thread in an exit handler, which may be the first to use the client.
+        # Python starts no thread in an exit handler, which may be the first to use the client.
         self._leases.get().runner.start()
 
     @property
@@ -212,7 +209,7 @@ class Client:
         if loss:
             raise loss
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, kind: object = None, *_: object) -> None:
@@ -224,5 +221,5 @@ class Client:
             lease.is_tracking_status = True
             lease.runner.post(self._client._track_status)
 
-    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return self._leases.get().runner.run(coroutine)

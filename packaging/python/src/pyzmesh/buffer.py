@@ -86,7 +86,7 @@ class BufferedPublisher(Publisher):
         self._buffer.append(message)
         self._size += size
         if not self._has_thread:
-            # Python 3.12 starts no thread in an exit handler. `flush` and `close` write, too.
+            # Python starts no thread in an exit handler. `flush` and `close` write, too.
             with contextlib.suppress(RuntimeError):
                 threading.Thread(target=self._run, name="pyzmesh-buffer", daemon=True).start()
                 self._has_thread = True

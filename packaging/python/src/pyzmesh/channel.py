@@ -26,7 +26,7 @@ class Channel:
     """Calls `receive` with each message, and `changed` after each change of `state`."""
 
     def __init__(
-        self, connection: Connection, receive: Receiver, changed: Callable[["Channel"], None]
+        self, connection: Connection, receive: Receiver, changed: Callable[[Channel], None]
     ) -> None:
         self.connection, self.endpoint = connection, connection.endpoint
         self.state, self.limits = NodeState.UNKNOWN, Limits()

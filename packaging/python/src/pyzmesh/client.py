@@ -365,7 +365,7 @@ class AsyncClient:
         self._is_closed = True
         await session.close()
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, kind: object = None, *_: object) -> None:

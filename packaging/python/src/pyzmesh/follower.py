@@ -143,13 +143,13 @@ class Follower:
     def close(self) -> None:
         self._pages.close()
 
-    async def __aenter__(self) -> "Follower":
+    async def __aenter__(self) -> Follower:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
-    def __aiter__(self) -> "Follower":
+    def __aiter__(self) -> Follower:
         return self
 
     async def __anext__(self, seconds: float = math.inf) -> Entry:
@@ -185,13 +185,13 @@ class BlockingFollower:
         """Ends the iteration. Other threads and signal handlers can call it."""
         self._pages.close()
 
-    def __enter__(self) -> "BlockingFollower":
+    def __enter__(self) -> BlockingFollower:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __iter__(self) -> "BlockingFollower":
+    def __iter__(self) -> BlockingFollower:
         return self
 
     def __next__(self, seconds: float = math.inf) -> Entry:

@@ -33,9 +33,9 @@ class Attempt:
 
     def __init__(
         self,
-        ended: "asyncio.Future[list[Frames] | Error]",
+        ended: asyncio.Future[list[Frames] | Error],
         number: int,
-        lane: "Lane",
+        lane: Lane,
         message: Frames,
         last: bytes | None,
         for_old: Frames | Error | None,

@@ -6,11 +6,10 @@ import inspect
 import threading
 from collections.abc import Callable, Coroutine
 from queue import Empty, SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
 from .errors import Error
 
-T = TypeVar("T")
 Loop = asyncio.AbstractEventLoop
 
 # An operation that never has to wait lets other tasks run after this time.
@@ -39,7 +38,7 @@ def soon(loop: Loop, function: Callable[[], object]) -> None:
         function()
 
 
-def wake(future: "asyncio.Future[None]") -> None:
+def wake(future: asyncio.Future[None]) -> None:
     if not future.done() and not future.get_loop().is_closed():
         future.set_result(None)
 
@@ -54,7 +53,7 @@ class Runner:
         self._loop: Loop | None = None
         self._thread: threading.Thread | None = None
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         started: list[asyncio.Task[T]] = []
         ended: SimpleQueue[asyncio.Task[T]] = SimpleQueue()
 
@@ -112,7 +111,7 @@ class Runner:
         while True:
             try:
                 loop.run_forever()
-            except (SystemExit, KeyboardInterrupt):
+            except SystemExit, KeyboardInterrupt:
                 # These also reach the thread that waits for their task. They can undo a stop.
                 if self._is_stopped:
                     loop.stop()
@@ -127,7 +126,7 @@ class Runner:
         loop.close()
 
 
-def _take(queue: "SimpleQueue[T]") -> T:
+def _take[T](queue: SimpleQueue[T]) -> T:
     while True:
         with contextlib.suppress(Empty):
             return queue.get(timeout=SIGNAL_SECONDS)

@@ -40,7 +40,7 @@ class NodeState(enum.Enum):
         """Whether the node serves a client that finds no ready one."""
         return self in (NodeState.UNREACHABLE, NodeState.LEAVING)
 
-    def after(self, message: Frames) -> "NodeState":
+    def after(self, message: Frames) -> NodeState:
         """Later releases can add states, which change nothing."""
         if message[0] == NOTICE and len(message) > 1:
             return STATES.get(message[1], NodeState.READY if self is NodeState.UNKNOWN else self)

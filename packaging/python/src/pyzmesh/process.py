@@ -3,15 +3,12 @@
 import os
 import weakref
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 # A child must not even free these: their descriptors are shared with the parent.
 _inherited: list[object] = []
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A value that each process makes at its first use. Racing threads get the same one."""
 
     def __init__(self, make: Callable[[], T]) -> None:

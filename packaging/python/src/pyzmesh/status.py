@@ -18,7 +18,7 @@ log = logging.getLogger("pyzmesh")
 RESTART_SECONDS = 60.0
 
 
-class ClientState(str, enum.Enum):
+class ClientState(enum.StrEnum):
     """The states of a client, from the best to the worst. Each equals its name in lower case."""
 
     # A node that works has the client's connections.
@@ -32,9 +32,6 @@ class ClientState(str, enum.Enum):
     # The nodes refuse the client's keys.
     REFUSED = "refused"
     CLOSED = "closed"
-
-    def __str__(self) -> str:
-        return self.value
 
 
 @dataclass(frozen=True)

@@ -197,13 +197,13 @@ class Subscription:
     def close(self) -> None:
         self._watch.close()
 
-    async def __aenter__(self) -> "Subscription":
+    async def __aenter__(self) -> Subscription:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
-    def __aiter__(self) -> "Subscription":
+    def __aiter__(self) -> Subscription:
         return self
 
     async def __anext__(self, seconds: float = math.inf) -> Frames:
@@ -261,13 +261,13 @@ class BlockingSubscription:
     def close(self) -> None:
         self._watch.close()
 
-    def __enter__(self) -> "BlockingSubscription":
+    def __enter__(self) -> BlockingSubscription:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __iter__(self) -> "BlockingSubscription":
+    def __iter__(self) -> BlockingSubscription:
         return self
 
     def __next__(self) -> Frames:

@@ -98,7 +98,7 @@ class _Follower:
             try:
                 threading.Thread(target=self._run, name="pyzmesh-nodes", daemon=True).start()
             except RuntimeError:
-                # Python 3.12 starts no thread in an exit handler.
+                # Python starts no thread in an exit handler.
                 self._running.release()
 
     def _run(self) -> None:
@@ -111,7 +111,7 @@ class _Follower:
         self._start()
 
 
-def _call(known: "WeakMethod[Callable[[], bool]]") -> bool:
+def _call(known: WeakMethod[Callable[[], bool]]) -> bool:
     update = known()
     return update is not None and update()
 

@@ -152,7 +152,7 @@ class Mesh:
         """Kills all nodes, and removes their disks. A `with` block calls it."""
         self._started.close()
 
-    def __enter__(self) -> "Mesh":
+    def __enter__(self) -> Mesh:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -177,7 +177,7 @@ def _init(folder: Path, nodes: int) -> Path:
     return settings
 
 
-def _run(*arguments: str) -> "subprocess.Popen[str]":
+def _run(*arguments: str) -> subprocess.Popen[str]:
     program = os.environ.get("TEST_ZMESH") or "zmesh"
     # These variables could lead the node to a real mesh.
     variables = {k: v for k, v in os.environ.items() if not k.startswith("ZMESH_")}

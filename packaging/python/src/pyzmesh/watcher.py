@@ -27,13 +27,13 @@ class Watcher:
     def close(self) -> None:
         self._subscription.close()
 
-    async def __aenter__(self) -> "Watcher":
+    async def __aenter__(self) -> Watcher:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
-    def __aiter__(self) -> "Watcher":
+    def __aiter__(self) -> Watcher:
         return self
 
     async def __anext__(self) -> Change | None:
@@ -53,13 +53,13 @@ class BlockingWatcher:
     def close(self) -> None:
         self._subscription.close()
 
-    def __enter__(self) -> "BlockingWatcher":
+    def __enter__(self) -> BlockingWatcher:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __iter__(self) -> "BlockingWatcher":
+    def __iter__(self) -> BlockingWatcher:
         return self
 
     def __next__(self) -> Change | None:
