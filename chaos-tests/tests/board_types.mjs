@@ -1,15 +1,14 @@
 // Checks the Grafana boards against the types of @grafana/schema. Grafana ignores a wrong option
-// without a word. The boards become TypeScript in memory, with one constant for each part.
+// without a word. The boards become a file of TypeScript, with one constant for each part.
 
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import test from "node:test";
-import { fileURLToPath } from "node:url";
-import ts from "typescript";
 
-const HERE = path.dirname(fileURLToPath(import.meta.url));
-const FOLDER = path.join(HERE, "../../dashboards/grafana");
+const ROOT = path.join(import.meta.dirname, "../..");
+const FOLDER = path.join(ROOT, "dashboards/grafana");
 
 // For each type of panel: its name in the package, and whether it has custom field options.
 const PANELS = {
@@ -66,22 +65,26 @@ function complaints(boards) {
   const constants = all.map(
     ([, type, value], at) => `const part${at}: Json<${type}> = ${JSON.stringify(value)};`,
   );
-  const name = path.join(HERE, "boards.ts");
-  const options = {
-    strict: true,
-    skipLibCheck: true,
-    types: [],
-    lib: ["lib.es5.d.ts"],
-    moduleResolution: ts.ModuleResolutionKind.Node10,
-  };
-  const host = ts.createCompilerHost(options);
-  const source = [...PRELUDE, ...constants].join("\n");
-  host.readFile = (file) => (path.resolve(file) === name ? source : ts.sys.readFile(file));
-  return ts.getPreEmitDiagnostics(ts.createProgram([name], options, host)).map((it) => {
-    const line = it.file?.getLineAndCharacterOfPosition(it.start).line;
+  const output = compile([...PRELUDE, ...constants].join("\n"));
+  const errors = output.split(/\n(?! )/).filter(Boolean);
+  return errors.map((it) => {
+    const line = Number(/boards\.ts\((\d+),/.exec(it)?.[1]) - 1;
     const [place] = all[line - PRELUDE.length] ?? ["the test itself"];
-    return `${place}: ${ts.flattenDiagnosticMessageText(it.messageText, " ")}`;
+    return `${place}: ${it.replace(/\s+/g, " ")}`;
   });
+}
+
+/** The errors of the compiler. The file is within the project, so that it finds node_modules. */
+function compile(source) {
+  using folder = fs.mkdtempDisposableSync(path.join(ROOT, "target/boards-"));
+  const file = path.join(folder.path, "boards.ts");
+  fs.writeFileSync(file, source);
+  const flags = ["--noEmit", "--strict", "--skipLibCheck", "--pretty", "false"];
+  const tsc = spawnSync(path.join(ROOT, "node_modules/.bin/tsc"), [...flags, file], {
+    encoding: "utf8",
+  });
+  assert.equal(tsc.status === 0, tsc.stdout === "", tsc.error ?? tsc.stderr);
+  return tsc.stdout;
 }
 
 function read(file) {

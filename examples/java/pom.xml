@@ -4,6 +4,9 @@
   <groupId>zmesh</groupId>
   <artifactId>zmesh-examples</artifactId>
   <version>1</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>org.zeromq</groupId>

@@ -65,7 +65,9 @@ export class QueuePage {
       const query = parameters?.();
       if (question && !confirm(question())) return;
       await this.outcome.report(async () => {
-        let [tasks, answer, after] = [0, {}, undefined];
+        let tasks = 0;
+        let answer = {};
+        let after;
         // A long retry names the place at which it continues.
         do {
           after = answer.next;
