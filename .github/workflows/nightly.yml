@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 180
     container:
       # The version of test.yml, because test-long runs clippy.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Some tests create network namespaces.
       options: --privileged --init
     steps:
@@ -40,6 +40,7 @@ jobs:
           # The upgrade test builds earlier releases.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
+      - uses: ./.github/actions/languages
       - run: make setup ${{ matrix.target }} ${{ inputs.variables }}
         env:
           CARGO_INCREMENTAL: 0

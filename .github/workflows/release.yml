@@ -50,13 +50,12 @@ jobs:
     needs: version
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    # The Debian package runs on Debian 12, Ubuntu 24.04 and later. `make dist` also needs the Rust
-    # of this Debian.
-    container: rust:1-bookworm
+    # The Debian package runs on Debian 12, Ubuntu 24.04 and later.
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
-      - run: apt-get update && apt-get install -y python3-venv
+      - uses: ./.github/actions/languages
       - run: make dist test-dist
       - uses: actions/upload-artifact@v7
         with:
@@ -68,7 +67,7 @@ jobs:
     needs: version
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
-    container: rust:1-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
@@ -89,6 +88,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/languages
       - run: packaging/wheel/build
       # It is the same for all systems, and the job `build` has it.
       - run: rm target/dist/pyzmesh-*

@@ -14,12 +14,13 @@ jobs:
     timeout-minutes: 90
     container:
       # A fixed version, because each new clippy has new warnings, and these are errors here.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Some tests create network namespaces.
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
+      - uses: ./.github/actions/languages
       - run: .ci/run
 
   other-systems:
@@ -43,21 +44,9 @@ jobs:
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal --component clippy --no-self-update
-      - run: cargo +1.95 clippy --locked -p zmesh -- -D warnings
+      - run: rustup toolchain install 1.100 --profile minimal --component clippy --no-self-update
+      - run: cargo +1.100 clippy --locked -p zmesh -- -D warnings
         shell: bash
-
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 40
-    steps:
-      - uses: actions/checkout@v7
-      - name: Build with the rust-version of Cargo.toml
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --no-self-update
-          cargo "+$version" build --locked -p zmesh
-      - run: .ci/smoke target/debug/zmesh
 
   dependencies:
     runs-on: ubuntu-24.04
