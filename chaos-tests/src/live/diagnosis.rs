@@ -80,11 +80,11 @@ fn dead_member(line: &str) -> Option<&str> {
     start.rsplit(' ').next()
 }
 
-/// The name of the running test target. Cargo builds a test as `deps/NAME-HASH`.
+/// The name of the running test target. Cargo builds a test as `out/NAME-HASH`.
 fn test_target() -> Option<String> {
     let program = std::env::current_exe().ok()?;
     let (name, _) = program.file_name()?.to_str()?.rsplit_once('-')?;
-    program.parent()?.ends_with("deps").then(|| name.into())
+    program.parent()?.ends_with("out").then(|| name.into())
 }
 
 fn faults() -> MutexGuard<'static, Faults> {

@@ -43,11 +43,11 @@ pub fn program() -> PathBuf {
     }
     let test = std::env::current_exe().expect("a test knows its own path");
     let name = format!("zmesh{}", std::env::consts::EXE_SUFFIX);
-    // Tests are in target/*/deps, programs in target/*.
-    let folders = test.ancestors().skip(1).take(2);
+    // Tests are in target/*/build/PACKAGE/HASH/out, programs in target/*.
+    let folders = test.ancestors().skip(1).take(5);
     let found = folders
         .map(|folder| folder.join(&name))
-        .find(|it| it.exists());
+        .find(|it| it.is_file());
     found.unwrap_or_else(|| {
         panic!(
             "no {name} near {}: build it with `cargo build -p zmesh`, or run `make live`",

@@ -16,9 +16,7 @@ fn module(name: &str) -> Command {
 }
 
 fn suite(name: &str) -> Command {
-    // Tests are in target/*/deps.
-    let test = std::env::current_exe().unwrap();
-    let examples = test.ancestors().nth(2).unwrap().join("examples");
+    let examples = Path::new(env!("CARGO_BIN_EXE_chaos-tests")).with_file_name("examples");
     let mut suite = module(name);
     suite.arg("--zmesh").arg(options::program());
     suite.arg("--rust").arg(examples);
