@@ -245,8 +245,7 @@ impl Keeper {
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return false;
         };
-        let is_online = sessions.is_open(self.slot);
-        let mut names = values.watch(context, rules, clock, is_online);
+        let mut names = values.watch(context, rules, clock, sessions.is_open(self.slot));
         let has_contributed = !profile.has_contributed && values.contribute(context);
         if has_contributed {
             profile.has_contributed = true;
@@ -257,7 +256,7 @@ impl Keeper {
             self.next_review = context.now + WRITTEN_REVIEW_EVERY;
             has_changed |= profile.review_written(values, context.now);
         }
-        profile.note_written(names, is_online) || has_changed
+        profile.note_written(names, sessions.is_flowing(self.slot)) || has_changed
     }
 
     fn follow_role(

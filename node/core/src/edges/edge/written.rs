@@ -44,29 +44,38 @@ impl Profile {
         true
     }
 
-    /// Makes room for new expiring topics if there is none, by dropping those without a value.
-    /// Also replaces a shortened prefix of expiring topics with their names: it can date from an
-    /// earlier release, or from a rule without `keep-for`. Returns whether anything has changed.
+    /// Makes room if the edge follows too many expiring topics: only the names of existing values
+    /// stay. That also drops shortened prefixes, which can date from an earlier release or from a
+    /// rule without `keep-for`. The topics under them may be of other sites, so the edge follows
+    /// one again only when it writes it. Returns whether anything has changed.
     pub(super) fn review_written(&mut self, values: &EdgeValues, now: Time) -> bool {
-        let is_full = self.count_expiring() >= MAX_EXPIRING;
         let mut kept = Vec::new();
-        let mut replacements = Vec::new();
+        let mut lasting = Vec::new();
+        let mut followed = 0;
         for prefix in self.written.iter() {
-            let mut existing = (values.ages_within(prefix, now))
-                .filter(|(name, age)| self.keep_for(name).is_none_or(|limit| *age < limit))
-                .map(|(name, _)| name)
-                .peekable();
-            let stays = self.keep_for(prefix).is_none()
-                || values.writes().has(prefix)
-                || existing.peek().map_or(!is_full, |first| *first == prefix);
-            match stays {
-                true => kept.push(prefix.clone()),
-                false => replacements.extend(existing),
+            if self.keep_for(prefix).is_none() {
+                kept.push(prefix.clone());
+                continue;
             }
+            let mut is_needed = values.writes().has(prefix);
+            for (name, age) in values.ages_within(prefix, now) {
+                match self.keep_for(name) {
+                    None => lasting.push(name),
+                    Some(limit) if age < limit => {
+                        followed += 1;
+                        is_needed |= name == prefix;
+                    }
+                    Some(_) => {}
+                }
+            }
+            kept.extend(is_needed.then(|| prefix.clone()));
+        }
+        if followed <= MAX_EXPIRING && self.count_expiring() < MAX_EXPIRING {
+            return false;
         }
 
         let before = std::mem::replace(&mut self.written, kept.into_iter().collect());
-        self.add_written(replacements.into_iter());
+        self.add_written(lasting.into_iter());
         self.written != before
     }
 

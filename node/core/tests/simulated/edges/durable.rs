@@ -61,7 +61,7 @@ fn a_durable_subscriber_gets_only_what_its_rule_permits() {
     world.publish(HUB, "news 2");
     assert_eq!(world.receive(member), ["news 2"]);
     let mut more = (1..2000).map(|it| subscribe(&mut world, member, &format!("news{it}")));
-    assert_eq!(more.position(|it| it.is_err()), Some(99), "its limit");
+    assert_eq!(more.position(|it| it.is_err()), Some(999), "its limit");
     assert_eq!(world.read(member), NOTHING);
 }
 

@@ -47,6 +47,7 @@ impl Site {
         let mut mesh = Mesh::apart(0, START, move |me| {
             let (rows, now, wall) = shared.take();
             let mut limits = wide_limits();
+            limits.router.subscriptions = 3000;
             if number >= 3 {
                 limits.queues.all_bytes = 4 << 20;
             }

@@ -105,9 +105,13 @@ fn an_edge_gives_up_the_shortened_prefixes_of_topics_that_now_expire() {
     let mut world = World::new(&[1, 1]);
     world.keep_values_for(None);
     world.write_many(A, "a");
+    world.write_many(HUB, "b");
+    assert!(world.topics_at(A) > 1000);
     world.keep_values_for(Some(Time::from_secs(7200)));
     world.pass_minutes(61);
 
+    world.bytes = [0; 2];
     world.write_many(HUB, "b");
-    assert_eq!(world.topics_at(A), 600);
+    assert!(world.bytes[1] < 200, "{:?}", world.bytes);
+    assert!(world.follows("v599a"));
 }
