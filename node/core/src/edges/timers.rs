@@ -101,6 +101,10 @@ pub(super) const GAP_REPORT_PAUSE: Time = Time::from_secs(1);
 /// prefix that edges get in place of many such subscriptions. Rarer ones cost less than the pings.
 pub(super) const SHORT_SUBSCRIPTION_COUNTS_FOR: Time = Time::from_secs(300);
 
+/// Short subscriptions that end within this time of each other count as one. They may belong to one
+/// program that restarts, or to one node that drains.
+pub(super) const SHORT_SUBSCRIPTION_PAUSE: Time = Time::from_millis(500);
+
 /// An aggregate ends this long after the last short subscription under it.
 pub(super) const AGGREGATE_LIFETIME: Time = Time::from_secs(3600);
 

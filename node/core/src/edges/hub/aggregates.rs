@@ -11,16 +11,16 @@ use bytes::Bytes;
 
 use crate::edges::timers::{
     AGGREGATE_LIFETIME, AGGREGATE_REVIEW_EVERY, SHORT_SUBSCRIPTION_COUNTS_FOR,
-    SUBSCRIBER_STEADY_AFTER,
+    SHORT_SUBSCRIPTION_PAUSE, SUBSCRIBER_STEADY_AFTER,
 };
 use crate::mesh::Time;
 
 /// A prefix becomes an aggregate when so many different short subscriptions under it have ended.
+/// It also does in place of so many narrower aggregates.
 const MIN_SUBSCRIPTIONS: usize = 8;
 
-/// The most aggregates, and the most ended subscriptions that count towards new ones.
+/// The most aggregates at one node.
 const MAX_AGGREGATES: usize = 16;
-const MAX_ENDED: usize = 1024;
 
 /// The aggregates of one node of the hub.
 #[derive(Debug, Default)]
@@ -28,10 +28,13 @@ pub(super) struct Aggregates {
     /// The prefixes that the hub's programs subscribe to, each with the time at which it appeared.
     present: BTreeMap<Bytes, Time>,
     /// The recent short subscriptions that no aggregate covers, each with the time of its end.
+    /// The pause between them limits their number.
     ended: BTreeMap<Bytes, Time>,
     /// Each aggregate, and when it expires.
     all: BTreeMap<Bytes, Time>,
     next_review: Time,
+    /// From when on the end of another subscription counts.
+    next_count: Time,
 }
 
 impl Aggregates {
@@ -71,6 +74,8 @@ impl Aggregates {
         for prefix in subscribed {
             if !self.present.contains_key(*prefix) {
                 self.present.insert(Bytes::copy_from_slice(prefix), now);
+                // A subscription that returns belongs to a program that has restarted or moved.
+                self.ended.remove(*prefix);
             }
         }
     }
@@ -80,22 +85,28 @@ impl Aggregates {
             *until = now + AGGREGATE_LIFETIME;
             return;
         }
-        if self.ended.len() < MAX_ENDED {
-            self.ended.insert(prefix.clone(), now);
+        if now < self.next_count {
+            return;
         }
+        self.next_count = now + SHORT_SUBSCRIPTION_PAUSE;
+        self.ended.insert(prefix.clone(), now);
 
-        if self.all.len() < MAX_AGGREGATES
-            && let Some(aggregate) = stems(&prefix).find(|it| self.is_common(it))
-        {
+        let is_common = |it: &Bytes| {
+            let narrower = count_within(&self.all, it);
+            let count = count_within(&self.ended, it).max(narrower + 1);
+            count >= MIN_SUBSCRIPTIONS && self.all.len() - narrower < MAX_AGGREGATES
+        };
+        if let Some(aggregate) = stems(&prefix).find(is_common) {
             self.ended.retain(|it, _| !it.starts_with(&aggregate));
+            self.all.retain(|it, _| !it.starts_with(&aggregate));
             self.all.insert(aggregate, now + AGGREGATE_LIFETIME);
         }
     }
+}
 
-    fn is_common(&self, stem: &Bytes) -> bool {
-        let later = self.ended.range(stem.clone()..).take(MIN_SUBSCRIPTIONS);
-        later.filter(|it| it.0.starts_with(stem)).count() == MIN_SUBSCRIPTIONS
-    }
+fn count_within(names: &BTreeMap<Bytes, Time>, stem: &Bytes) -> usize {
+    let later = names.range(stem.clone()..);
+    later.take_while(|it| it.0.starts_with(stem)).count()
 }
 
 /// The beginnings of a name that end with a separator, such as `.` or `/`. The longest comes first.
@@ -113,7 +124,7 @@ mod tests {
     /// The aggregates after a series of subscriptions, which last for so many seconds each.
     fn after(seconds: u64, name_of: impl Fn(u64) -> String) -> Vec<Bytes> {
         let mut aggregates = Aggregates::default();
-        for number in 0..30 {
+        for number in 0..90 {
             let name = name_of(number);
             let now = Time::from_secs(number * seconds);
             aggregates.review(&BTreeSet::from([name.as_bytes()]), now);
@@ -128,6 +139,23 @@ mod tests {
             _ => format!("app/progress/{number}"),
         };
         assert_eq!(after(1, name_of), ["app/progress/", "reply."]);
+    }
+
+    #[test]
+    fn many_narrow_aggregates_become_one() {
+        assert_eq!(after(1, |it| format!("reply.{}.{it}", it / 10)), ["reply."]);
+    }
+
+    #[test]
+    fn subscriptions_that_a_rolling_restart_interrupts_get_none() {
+        let names = Vec::from_iter((0..20).map(|it| format!("orders.{it}")));
+        let mut aggregates = Aggregates::default();
+        for second in 0..60 {
+            let present = names.iter().filter(|_| second % 2 == 0);
+            let present = present.map(String::as_bytes).collect();
+            aggregates.review(&present, Time::from_secs(second));
+        }
+        assert_eq!(aggregates.iter().count(), 0);
     }
 
     #[test]
