@@ -1,4 +1,4 @@
-"""Small servers on loopback: fixed HTTP answers, and a relay from TCP into a WebSocket."""
+"""Small servers on loopback: fixed HTTP answers, and relays to TCP and into a WebSocket."""
 
 import select
 import socket
@@ -65,6 +65,16 @@ def upgrade(connection: socket.socket, path: str, protocol: str = "zmesh.uplink"
         f"Sec-WebSocket-Protocol: {protocol}\r\n\r\n".encode()
     )
     return int(read_header(connection).split()[1])
+
+
+def forward(client: socket.socket, port: int) -> None:
+    """Carries the bytes in both directions, until one side closes."""
+    with socket.create_connection(("127.0.0.1", port), TIMEOUT) as server:
+        while True:
+            for source in select.select([client, server], [], [])[0]:
+                if not (data := source.recv(1 << 16)):
+                    return
+                (server if source is client else client).sendall(data)
 
 
 def relay(client: socket.socket, port: int, tls: ssl.SSLContext) -> None:

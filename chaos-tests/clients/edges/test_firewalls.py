@@ -12,7 +12,7 @@ import zmq
 from zmq.auth import load_certificate
 from zmq.utils.monitor import recv_monitor_message
 
-from .mocks import answer, relay, serving, upgrade
+from .mocks import answer, forward, relay, serving, upgrade
 from .proxies import HIDDEN_HOST, KEYS, PASSWORD, Nginx, Site, Tinyproxy, connections, port_of
 from .stage import TIMEOUT, Node, until
 from .traffic import Traffic
@@ -69,6 +69,21 @@ def test_a_new_edge_loses_nothing_through_a_proxy_and_nginx(site: Site) -> None:
         assert edge.uplink()["hub_node"] == name
         used.process.popen.terminate()
         used.process.succeed()
+
+
+def test_an_edge_moves_although_its_load_balancer_learns_late_of_the_drain(site: Site) -> None:
+    leaving, *others = site.hub(3)
+    target = leaving
+    with serving(lambda client: forward(client, port_of(target.address))) as balancer:
+        edge = Node(site, "edge", f"--uplink={balancer}", *KEYS)
+        edge.wait("online")
+        traffic = Traffic(edge, others)
+        with traffic.flowing():
+            leaving.process.popen.terminate()
+            until(lambda: "no other node of the hub" in edge.process.errors(), 0.02)
+            target = others[0]
+            leaving.process.succeed()
+    assert "abandoned" not in leaving.process.errors()
 
 
 def test_each_failure_at_a_proxy_names_its_remedy(site: Site) -> None:

@@ -236,6 +236,7 @@ impl Dialer {
                     drop(round);
                     let password = routes.settings.proxy_password.clone();
                     self.logins.note_accepted(password);
+                    let took = took.saturating_sub(routes.turns.longest_wait());
                     let patience = LAST_CHANCE + 2 * took;
                     if let Some((former, _)) = self.former.filter(|it| it.0 != target)
                         && let Ok(Ok((again, _))) = timeout(patience, attempt(former, true)).await

@@ -1,5 +1,7 @@
 //! Limits the logins that a proxy refuses, because many refusals lock an account.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -78,14 +80,24 @@ impl Logins {
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     refusal: Mutex<Option<Failure>>,
+    longest_wait_ms: AtomicU64,
 }
 
 impl Turns {
+    /// The longest time that a login has waited for its turn.
+    pub(super) fn longest_wait(&self) -> Duration {
+        Duration::from_millis(self.longest_wait_ms.load(Relaxed))
+    }
+
     pub(super) async fn take(
         &self,
         login: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
-        let Ok(mut refusal) = timeout(TURN_TIMEOUT, self.refusal.lock()).await else {
+        let began = Instant::now();
+        let turn = timeout(TURN_TIMEOUT, self.refusal.lock()).await;
+        (self.longest_wait_ms).fetch_max(began.elapsed().as_millis() as u64, Relaxed);
+
+        let Ok(mut refusal) = turn else {
             return login.await;
         };
         if let Some(refusal) = &*refusal {
@@ -158,6 +170,6 @@ mod tests {
             never = turns.take(std::future::pending()) => never,
             next = turns.take(async { Ok(()) }) => next,
         };
-        assert!(next.is_ok());
+        assert!(next.is_ok() && turns.longest_wait() >= TURN_TIMEOUT);
     }
 }

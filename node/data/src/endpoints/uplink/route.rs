@@ -21,7 +21,7 @@ pub(super) struct Routes {
     pub(super) settings: Uplink,
     pub(super) handshake_timeout: Duration,
     trust: OnceCell<Trust>,
-    turns: Turns,
+    pub(super) turns: Turns,
 }
 
 /// For each address of the hub, the host that the edge itself looks up and connects to.
