@@ -154,7 +154,7 @@ def test_each_failure_of_a_certificate_names_its_remedy(site: Site) -> None:
     for command in [
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=ca "
         "-keyout ca.pem -out ca.crt",
-        "openssl x509 -in hub.crt -CA ca.crt -CAkey ca.pem -sha512 -out signed.crt",
+        "openssl x509 -in hub.crt -CA ca.crt -CAkey ca.pem -sha512 -clrext -out signed.crt",
     ]:
         site.start("openssl", command.split()).succeed()
     errors = {Nginx(site, dead, ("hub.crt", "signed.crt")).urls()[0]: "an unsupported signature"}

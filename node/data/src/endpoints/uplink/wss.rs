@@ -23,8 +23,8 @@ const NO_TLS: &str = "check that the URL has the HTTPS port of an ingress, or of
 const PASS_HEADERS: &str = "check the URL's path, and let the ingress and any proxy pass the \
                             headers Upgrade, Connection and Sec-WebSocket-*";
 
-const INSPECTING_PROXY: &str = "If the proxy inspects TLS, this answer can be its own: check its \
-                                log, and let it pass WebSockets";
+const INSPECTING_PROXY: &str =
+    "If the proxy inspects TLS, it can be the cause: check its log, and let it pass WebSockets";
 
 /// `patience` applies to each of the two steps.
 pub(super) async fn connect(
@@ -107,8 +107,16 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
 
 fn explain(answer: &Answer, has_proxy: bool) -> String {
     let status = answer.status;
+    let or_proxy = |text: String| match has_proxy {
+        true => format!("{text}. {INSPECTING_PROXY}"),
+        false => text,
+    };
     if let Some(refusal) = answer.values(REFUSAL_HEADER).next() {
-        return format!("the hub answers {status}: {refusal}");
+        let text = format!("the hub answers {status}: {refusal}");
+        return match status {
+            StatusCode::UPGRADE_REQUIRED => or_proxy(text),
+            _ => text,
+        };
     }
     let mut logins = answer.values("www-authenticate");
     let (problem, remedy) = match status.as_u16() {
@@ -138,8 +146,5 @@ fn explain(answer: &Answer, has_proxy: bool) -> String {
         ),
         _ => ("the ingress does not upgrade to an uplink", PASS_HEADERS),
     };
-    match has_proxy {
-        true => format!("{problem} ({status}): {remedy}. {INSPECTING_PROXY}"),
-        false => format!("{problem} ({status}): {remedy}"),
-    }
+    or_proxy(format!("{problem} ({status}): {remedy}"))
 }
