@@ -6,7 +6,7 @@ use std::path::Path;
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::stored::StoredMesh;
 use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, Options};
+use chaos_tests::live::{Mesh, Node, Options, wait};
 use serde_json::{Value, json};
 
 use crate::cleaning::errors;
@@ -323,4 +323,55 @@ fn a_group_without_messages_is_restored_and_can_be_deleted() {
         let output = run(target, &["queue", "delete", "$group.billing A"]);
         assert_eq!(output.status.code(), Some(code), "{output:?}");
     }
+}
+
+#[test]
+fn a_loss_on_two_disks_outlasts_restarts_until_it_is_accepted() {
+    let mut stored = StoredMesh::start(3, &["--min-copies=2"]);
+    fill(&stored.mesh.nodes[0]);
+    stored.kill_all();
+    for node in 0..2 {
+        fs::write(stored.folder(node).join("zmesh.wal"), "").unwrap();
+    }
+    let first = &mut stored.mesh.nodes[0];
+    first.restart();
+    first.signal("TERM");
+    first.wait_end();
+
+    let markers = [0, 1].map(|it| stored.folder(it).join("incomplete"));
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    let backup = |node: &Node| run(node, &["backup", file.to_str().unwrap()]).status.code();
+    stored.start_all(0..3);
+    assert_eq!(backup(&stored.mesh.nodes[2]), Some(1));
+    stored.kill_all();
+    stored.start_all(0..3);
+    assert_eq!(backup(&stored.mesh.nodes[2]), Some(1));
+
+    printed(&stored.mesh.nodes[2], &["accept-loss"]);
+    wait::until_true("the folders to forget the loss", || {
+        fill(&stored.mesh.nodes[0]);
+        markers.iter().all(|it| !it.exists())
+    });
+    stored.kill_all();
+    stored.start_all(0..3);
+    wait::until_true("a backup", || backup(&stored.mesh.nodes[2]) == Some(0));
+}
+
+#[test]
+fn a_folder_forgets_a_loss_that_its_replicas_have_repaired() {
+    let mut stored = StoredMesh::start(3, &["--min-copies=2"]);
+    fill(&stored.mesh.nodes[0]);
+    stored.kill_all();
+    fs::write(stored.folder(0).join("zmesh.wal"), "").unwrap();
+    stored.mesh.nodes[0].restart();
+    let marker = stored.folder(0).join("incomplete");
+    assert!(marker.exists());
+
+    stored.start_all(1..3);
+    wait::until_true("the folder to forget the loss", || {
+        printed(&stored.mesh.nodes[0], &["pub", "STATE.0", "y", "--ack"]);
+        !marker.exists()
+    });
+    wait_for(&stored.mesh.nodes[0], 10, 10);
 }

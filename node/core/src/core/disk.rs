@@ -40,9 +40,10 @@ impl Core {
     /// [`Output::Disk`](crate::output::Output::Disk).
     pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
         self.enter(now);
-        self.base
-            .disk
-            .take_batch(&self.base.context, &mut self.base.patterns)
+        let base = &mut self.base;
+        let mut batch = base.disk.take_batch(&base.context, &mut base.patterns)?;
+        batch.is_loss_settled = base.absences.is_own_loss_settled(&base.context.mesh);
+        Some(batch)
     }
 
     /// Reports that the last batch did not fit on the disk, so the driver has written only [its

@@ -26,6 +26,10 @@ pub struct Batch {
     /// this flag, to decide at a later start whether it may replace a damaged database. `None`
     /// leaves the stored flag unchanged.
     pub is_replicated: Option<bool>,
+    /// Whether a loss that the disk has had before this start no longer matters: the other members
+    /// have all data, or an operator has accepted the loss. Until then, the driver must report the
+    /// loss at each start.
+    pub is_loss_settled: bool,
     pub(super) replaced: Replaced,
 }
 

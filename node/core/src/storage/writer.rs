@@ -279,6 +279,7 @@ impl Storage {
             rows,
             stale: self.stale.take(),
             is_replicated,
+            is_loss_settled: false,
             replaced: patterns.queues.take_replaced(),
         }
     }

@@ -2,6 +2,7 @@
 
 mod commits;
 mod database;
+mod loss;
 mod preflight;
 mod refusals;
 
@@ -70,6 +71,8 @@ pub struct Folder {
     folded_commits: u64,
     unfolded: Unfolded,
     is_replicated: bool,
+    /// Whether the folder remembers a loss of commits.
+    is_incomplete: bool,
     /// The names in [`REPLICATED`].
     members: Vec<String>,
 }
@@ -102,6 +105,7 @@ impl Folder {
             folded_commits: 0,
             unfolded: Unfolded::default(),
             is_replicated: path.join(REPLICATED).exists(),
+            is_incomplete: false,
             members: members.lines().map(String::from).collect(),
         };
         let data = path.join(DATA);
@@ -138,9 +142,8 @@ impl Folder {
             Ok(Anchor::open(&data)?)
         });
         folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
-        if folder.stamp.commits < commits {
-            rows.note_loss(folder.is_replicated);
-        }
+        let recalled = folder.recall_loss(folder.stamp.commits < commits, &mut rows);
+        recalled.map_err(|error| unusable(&data, &error))?;
         rows.put_in_order();
         Ok((folder, rows))
     }
@@ -245,6 +248,9 @@ impl Folder {
     }
 
     pub(super) fn note_replicas(&mut self, batch: &Batch) -> Result<(), FileError> {
+        if batch.is_loss_settled {
+            self.forget_loss()?;
+        }
         let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
         self.with_reserve(|it| Ok(it.mark_replicated(is_replicated, batch.rows.members())?))
     }

@@ -50,6 +50,17 @@ impl Absences {
         &self.emptied
     }
 
+    /// Whether this node's disk has lost nothing that the mesh may lack, or an operator has
+    /// accepted that loss.
+    pub(crate) fn is_own_loss_settled(&self, mesh: &Mesh) -> bool {
+        let doubts = [&self.awaited, &self.doubted, &self.unmerged, &self.disks];
+        !matches!(self.own.stored(), Stored::Empty | Stored::Lost)
+            || self.has_recalled
+                && !mesh.is_leaving
+                && doubts.iter().all(|it| it.is_empty())
+                && self.has_met_all(mesh)
+    }
+
     /// Updates the list of members whose data is gone, and returns the names that are new in it.
     pub(crate) fn review_emptied(&mut self, mesh: &Mesh) -> Vec<String> {
         let lost = self.processes.values().filter(|it| {
