@@ -1,16 +1,17 @@
 //! Notices that an edge uses the topics of an *aggregate*: a prefix that the hub asks for in place
 //! of many short subscriptions (see `hub::aggregates`).
 //!
-//! Such an edge is told of each subscription again. Otherwise, it would send and store messages that
-//! nobody wants. The edge keeps a marker of each aggregate that it has used, as an entry of the
-//! hub's demand. So other nodes of the hub do not offer that aggregate again.
+//! Such an edge is told of each subscription again. Otherwise, it would send and store messages
+//! that nobody wants. The edge keeps a marker of each aggregate that it has used, as an entry of
+//! the hub's demand. So other nodes of the hub do not offer that aggregate again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-/// In the hub's demand, this tag is followed by an aggregate that the edge has used.
-const MARK: &[u8] = b"$zmesh.used ";
+/// In the hub's demand, these tags are followed by an aggregate that the edge has, or has used.
+const WATCHED: &[u8] = b"$zmesh.aggregate ";
+const USED: &[u8] = b"$zmesh.used ";
 
 /// The most used aggregates that are remembered for one edge. The oldest one goes first.
 const MAX_USED: usize = 64;
@@ -60,16 +61,24 @@ impl Usage {
         self.used.drain(..).collect()
     }
 
-    /// The entries for the hub's demand that name the used aggregates.
+    /// The entries for the hub's demand that name the watched and the used aggregates.
     pub(super) fn markers(&self) -> impl Iterator<Item = Bytes> {
-        self.used.iter().map(|it| [MARK, it].concat().into())
+        let watched = self.watched.iter().map(|it| [WATCHED, it].concat());
+        let used = self.used.iter().map(|it| [USED, it].concat());
+        watched.chain(used).map(Bytes::from)
     }
 
-    /// Reads the markers in the demand that an edge remembers. Returns whether there are any.
+    /// Reads the used aggregates in an edge's stored demand. Returns whether there are any.
     pub(super) fn restore(&mut self, demand: &[Bytes]) -> bool {
-        for aggregate in demand.iter().filter_map(|it| it.strip_prefix(MARK)) {
+        for aggregate in demand.iter().filter_map(|it| it.strip_prefix(USED)) {
             self.note_used(Bytes::copy_from_slice(aggregate));
         }
         !self.used.is_empty()
     }
+}
+
+/// The prefixes in an edge's stored demand that are aggregates.
+pub(super) fn aggregates_in(demand: &[Bytes]) -> BTreeSet<&[u8]> {
+    let names = demand.iter();
+    names.filter_map(|it| it.strip_prefix(WATCHED)).collect()
 }

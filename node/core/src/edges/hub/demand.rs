@@ -116,7 +116,7 @@ impl Hub {
 struct Offer {
     /// The edge is asked for these prefixes, and not told of the short subscriptions under them.
     aggregates: Prefixes,
-    /// The entries of the demand that name the aggregates which the edge has used.
+    /// The entries of the demand that name the aggregates which the edge has, or has used.
     markers: Vec<Bytes>,
 }
 
@@ -134,8 +134,8 @@ struct Demand<'a> {
     marks: BTreeMap<&'a [u8], Bytes>,
     /// The prefixes that the hub's own programs subscribe to, without the subscriptions of edges.
     subscribers: BTreeSet<&'a [u8]>,
-    /// A cache that maps the prefixes wanted from an edge, and its aggregates, to the demand entries
-    /// for the hub's subscribers of those topics. Many edges are asked for the same prefixes.
+    /// A cache that maps the prefixes wanted from an edge, and its aggregates, to the demand
+    /// entries for the hub's subscribers of those topics. Many edges get the same prefixes.
     names: BTreeMap<[Vec<Bytes>; 2], Vec<Bytes>>,
     /// A cache of the prefixes to ask edges for, by the name of their client rule. It has only the
     /// rules for which the hub has too many prefixes, so that they had to be shortened.

@@ -15,6 +15,7 @@ use crate::edges::timers::{
     MAX_OUTBOX_HOLD, MAX_WAIT_STEP, MIN_RECEIVER_WAIT, MIN_WAIT_STEP, SPLIT_RECEIVER_TIMEOUT,
     SUBSCRIBER_STEADY_AFTER,
 };
+use crate::edges::usage::aggregates_in;
 use crate::mesh::Time;
 use crate::names::groups::{self, ABSENCE};
 use crate::names::{Prefixes, is_reserved};
@@ -79,7 +80,10 @@ impl Receivers {
     /// Starts with `told`: the hub's prefixes, groups and subscribers as the edge remembers them.
     /// All count as absent until `set_demand` shows which ones the hub has now.
     pub(super) fn new(node: u64, told: Vec<Bytes>, earlier: &Waited, now: Time) -> Self {
-        let absent = told.iter().map(|name| {
+        // An aggregate stands for no receiver that could return.
+        let aggregates = aggregates_in(&told);
+        let awaited = told.iter().filter(|it| !aggregates.contains(&it[..]));
+        let absent = awaited.map(|name| {
             let key = message_key(&node.to_le_bytes(), name);
             let waited = earlier.0.get(&key).copied().unwrap_or_default();
             (

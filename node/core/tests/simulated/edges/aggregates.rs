@@ -106,6 +106,24 @@ fn the_backlog_of_an_edge_waits_for_a_steady_subscriber_under_the_aggregate() {
 }
 
 #[test]
+fn no_message_waits_for_an_aggregate_that_a_restarted_hub_lacks() {
+    let mut world = aggregated(&[2, 1]);
+    world.subscriber(HUB, &["sale"]);
+    world.pass(3);
+    world.cut(A);
+    assert_eq!(world.receivers(A, "reply.nobody x"), "1");
+    assert_eq!(world.receivers(A, "sale x"), "1");
+
+    let hub = world.restart(HUB);
+    world.pass(5);
+    let books = world.subscriber(hub, &["sale"]);
+    world.connect(A, hub);
+    world.pass(3);
+    assert_eq!(world.receive(books), ["sale x"]);
+    assert_eq!(world.dead_at(A), 1);
+}
+
+#[test]
 fn an_edge_with_a_narrow_permission_gets_no_aggregate() {
     let mut world = World::apart(&[2, 1]);
     world.rule = Some(Arc::new(ClientRule {
