@@ -148,7 +148,8 @@ fn check_data_hosts(args: &InitArgs) -> Result<()> {
     for named in &args.data_hosts {
         ensure!(
             args.hosts.iter().any(|it| it.eq_ignore_ascii_case(named)),
-            "--data-hosts names {named:?}, which is not among the hosts: list it there, too"
+            "--data-hosts names {named:?}, which is not among the hosts: check its spelling, or \
+             list it there, too"
         );
     }
     let storing = args.hosts.iter().filter(|it| args.stores_data(it));
