@@ -183,6 +183,7 @@ test-upgrade: setup build-lab ## Upgrade a mesh from the previous release, at RA
 # Arguments: the version of a release, its commit, and its libraries.
 define OLD_CLIENTS
 git archive --prefix=target/older/$(1)/ $(2) packaging examples | tar -x
+$(if $(filter go,$(3)),go mod tidy -C target/older/$(1)/packaging/go)
 $(LAB) scenarios $(RELEASE) --release $(1) --clients $(3) \
 	--pyzmesh target/older/$(1)/packaging/python/src \
 	$(if $(filter go,$(3)),--go target/older/$(1)/packaging/go)
