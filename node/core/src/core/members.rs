@@ -33,8 +33,9 @@ impl Core {
 
         if has_met_all && !may_lack_groups && !self.base.absences.may_miss_mesh() {
             router.replay().end();
-        } else if has_met_all && !router.replay().is_over() {
-            self.base.absences.note_all_met();
+        } else if !router.replay().is_over() {
+            let has_told = |peer| has_met_all || router.knows_groups_of(peer);
+            self.base.absences.note_met(has_told);
         }
         self.review_acquaintances();
     }

@@ -31,11 +31,12 @@ impl Absences {
         self.lacks_seed && !self.remembers_members && self.live().all(Process::is_blank)
     }
 
-    /// Notes that all live peers have told this node their groups.
-    pub(crate) fn note_all_met(&mut self) {
-        let live = self.processes.values().filter(|it| it.away.is_none());
+    /// Notes the live peers that have told this node their groups.
+    pub(crate) fn note_met(&mut self, has_told: impl Fn(Instance) -> bool) {
+        let met = self.processes.iter();
+        let met = met.filter(|(id, it)| it.away.is_none() && it.is_listed && has_told(**id));
         let room = MAX_REMEMBERED.saturating_sub(self.met.len());
-        let names = live.map(|it| it.record.name().to_owned());
+        let names = met.map(|(_, it)| it.record.name().to_owned());
         self.met.extend(names.take(room));
     }
 

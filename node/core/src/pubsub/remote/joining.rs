@@ -223,6 +223,11 @@ impl Answers {
         self.acked
     }
 
+    /// Whether the peer had joined when it last answered a greeting.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+
     /// Whether this node has joined without the peer's subscriptions, and still lacks them.
     pub(crate) fn is_missing(&self) -> bool {
         self.is_missing

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Router;
-use crate::mesh::{ClientId, Mesh, Time};
+use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::DropReason;
@@ -174,6 +174,12 @@ impl Router {
             missed.messages,
             missed.bytes as usize,
         );
+    }
+
+    /// Whether `peer` has told this node all its groups, including those on its disk.
+    pub(crate) fn knows_groups_of(&self, peer: Instance) -> bool {
+        let traffic = self.context.peers.by_instance(peer).map(|it| &it.traffic);
+        traffic.is_some_and(|it| it.answers.has_joined() && it.interest.is_known())
     }
 
     pub(crate) fn replay(&mut self) -> &mut Replay {

@@ -114,6 +114,24 @@ fn a_group_that_begins_at_a_met_peer_gets_no_earlier_messages_but_reports_them()
 }
 
 #[test]
+fn a_peer_counts_as_met_although_another_has_not_caught_up() {
+    let (mut stored, disks) = Stored::with_outdated_disk();
+    let peer = stored.start_all(vec![Table::new()]);
+    let slow = stored.start_all(vec![disks.outdated]);
+    let node = stored.boot(Table::new());
+    stored.mesh.separated.insert((node, slow));
+    stored.pass(2);
+    stored.mesh.input(node, Input::Joined);
+    stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    stored.pass(1);
+    stored.publish(node, "a", "1");
+    assert!(!stored.mesh.nodes[&node].mesh().is_agreed());
+    assert!(stored.copied_bytes(node) > 0);
+
+    assert_eq!(stored.backlog(peer, "a", "audit"), [""; 0]);
+}
+
+#[test]
 fn unacked_messages_count_as_missed_only_if_a_group_was_unknown() {
     for (is_outdated, missed) in [(true, 2), (false, 0)] {
         let (mut stored, disks) = Stored::with_outdated_disk();
