@@ -326,12 +326,34 @@ fn a_group_without_messages_is_restored_and_can_be_deleted() {
 }
 
 #[test]
-fn a_loss_on_two_disks_outlasts_restarts_until_it_is_accepted() {
+fn a_loss_in_two_logs_outlasts_restarts_until_it_is_accepted() {
+    loss_outlasts_restarts([empty_log, empty_log]);
+}
+
+#[test]
+fn the_loss_of_a_log_and_a_folder_outlasts_restarts_until_it_is_accepted() {
+    loss_outlasts_restarts([empty_log, remove_folder]);
+}
+
+#[test]
+fn the_loss_of_two_folders_outlasts_restarts_until_it_is_accepted() {
+    loss_outlasts_restarts([remove_folder, remove_folder]);
+}
+
+fn empty_log(folder: &Path) {
+    fs::write(folder.join("zmesh.wal"), "").unwrap();
+}
+
+fn remove_folder(folder: &Path) {
+    fs::remove_dir_all(folder).unwrap();
+}
+
+fn loss_outlasts_restarts(damages: [fn(&Path); 2]) {
     let mut stored = StoredMesh::start(3, &["--min-copies=2"]);
     fill(&stored.mesh.nodes[0]);
     stored.kill_all();
-    for node in 0..2 {
-        fs::write(stored.folder(node).join("zmesh.wal"), "").unwrap();
+    for (node, damage) in damages.iter().enumerate() {
+        damage(&stored.folder(node));
     }
     let first = &mut stored.mesh.nodes[0];
     first.restart();
@@ -344,13 +366,15 @@ fn a_loss_on_two_disks_outlasts_restarts_until_it_is_accepted() {
     let backup = |node: &Node| run(node, &["backup", file.to_str().unwrap()]).status.code();
     stored.start_all(0..3);
     assert_eq!(backup(&stored.mesh.nodes[2]), Some(1));
+    wait::until_true("a folder to remember the loss", || {
+        markers.iter().any(|it| it.exists())
+    });
     stored.kill_all();
     stored.start_all(0..3);
     assert_eq!(backup(&stored.mesh.nodes[2]), Some(1));
 
     printed(&stored.mesh.nodes[2], &["accept-loss"]);
     wait::until_true("the folders to forget the loss", || {
-        fill(&stored.mesh.nodes[0]);
         markers.iter().all(|it| !it.exists())
     });
     stored.kill_all();
@@ -374,4 +398,40 @@ fn a_folder_forgets_a_loss_that_its_replicas_have_repaired() {
         !marker.exists()
     });
     wait_for(&stored.mesh.nodes[0], 10, 10);
+}
+
+#[test]
+fn no_backup_replaces_the_earlier_one_while_two_folders_are_outdated() {
+    let mut stored = StoredMesh::start(3, &["--min-copies=2"]);
+    let folder = tempfile::tempdir().unwrap();
+    let copy = |from: &Path, to: &Path| {
+        let status = std::process::Command::new("cp")
+            .arg("-rT")
+            .args([from, to])
+            .status();
+        assert!(status.unwrap().success());
+    };
+    let snapshots = [0, 1].map(|it| folder.path().join(it.to_string()));
+    fill(&stored.mesh.nodes[0]);
+    stored.kill_all();
+    (0..2).for_each(|it| copy(&stored.folder(it), &snapshots[it]));
+    stored.start_all(0..3);
+    printed(&stored.mesh.nodes[0], &["push", "jobs", "later", "--ack"]);
+    let file = folder.path().join("backup");
+    printed(&stored.mesh.nodes[0], &["backup", file.to_str().unwrap()]);
+    let complete = fs::read(&file).unwrap();
+
+    for (node, snapshot) in snapshots.iter().enumerate() {
+        stored.mesh.nodes[node].kill();
+        remove_folder(&stored.folder(node));
+        copy(snapshot, &stored.folder(node));
+    }
+    stored.start_all(0..2);
+    let node = &stored.mesh.nodes[2];
+    wait::until_true("the warning", || {
+        String::from_utf8_lossy(&run(node, &["check"]).stdout).contains("outdated")
+    });
+    let backup = run(node, &["backup", file.to_str().unwrap()]);
+    assert_eq!(backup.status.code(), Some(1), "{backup:?}");
+    assert!(fs::read(&file).unwrap() == complete);
 }

@@ -156,8 +156,8 @@ impl Saved {
             let names = printable(&names);
             text += &format!(
                 "\nIt may be incomplete. Run `zmesh check` to see what is wrong with {names}\n\
-                 If they are gone for good, restore your last complete backup. Then run \
-                 `zmesh accept-loss` and `zmesh forget`"
+                 If their data is gone for good, restore your last complete backup, and run \
+                 `zmesh accept-loss`. Remove a node that will not return with `zmesh forget`"
             );
         }
         text

@@ -26,7 +26,9 @@ use foldhash::HashSet;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
-pub use self::absences::{Absences, Attestation, Copies, Coverage, History, Record, Stored};
+pub use self::absences::{
+    Absences, Attestation, Copies, Coverage, History, OwnLoss, Record, Stored,
+};
 pub(crate) use self::absences::{Acquaintance, Evidence, Holdings};
 use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;

@@ -197,6 +197,7 @@ impl Disk {
         let Some(storage) = &mut self.storage else {
             return;
         };
+        storage.review_loss(absences.own_loss(&context.mesh), now);
         let was_restoring = storage.is_restoring();
         storage.handle_timeout(context, patterns, &self.horizon, absences);
         if was_restoring && !storage.is_restoring() {

@@ -41,9 +41,7 @@ impl Core {
     pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
         self.enter(now);
         let base = &mut self.base;
-        let mut batch = base.disk.take_batch(&base.context, &mut base.patterns)?;
-        batch.is_loss_settled = base.absences.is_own_loss_settled(&base.context.mesh);
-        Some(batch)
+        base.disk.take_batch(&base.context, &mut base.patterns)
     }
 
     /// Reports that the last batch did not fit on the disk, so the driver has written only [its

@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_gossip::{Member, Standby};
 
 pub use self::copies::Copies;
+pub use self::emptied::OwnLoss;
 use self::emptied::{Cut, Succession};
 pub use self::evidence::Attestation;
 pub(crate) use self::evidence::Evidence;

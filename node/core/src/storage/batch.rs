@@ -2,6 +2,7 @@
 //! written first, to free space.
 
 use crate::disk::{Header, PartitionRows, Rows};
+use crate::mesh::OwnLoss;
 use crate::queues::Replaced;
 use crate::values::LastValues;
 
@@ -26,10 +27,8 @@ pub struct Batch {
     /// this flag, to decide at a later start whether it may replace a damaged database. `None`
     /// leaves the stored flag unchanged.
     pub is_replicated: Option<bool>,
-    /// Whether a loss that the disk has had before this start no longer matters: the other members
-    /// have all data, or an operator has accepted the loss. Until then, the driver must report the
-    /// loss at each start.
-    pub is_loss_settled: bool,
+    /// Until this is settled, the driver must report the disk's loss at each start.
+    pub own_loss: OwnLoss,
     pub(super) replaced: Replaced,
 }
 
@@ -49,6 +48,7 @@ impl Batch {
         self.rows.absorb(later.rows);
         self.replaced.absorb(later.replaced);
         self.is_replicated = later.is_replicated.or(self.is_replicated);
+        self.own_loss = later.own_loss;
     }
 
     /// Whether the batch adds tasks or values. If so, it must not use the disk space that is

@@ -13,7 +13,7 @@ use super::start::{Meeting, Start};
 use super::timers::{HEADER_EVERY, LAZY_BATCH_AFTER, SHORTAGE_CHECK_EVERY, WRITE_STUCK_AFTER};
 use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
 use crate::invariants::invariant;
-use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
+use crate::mesh::{Absences, Instance, Mesh, OwnLoss, Time, Topology};
 use crate::output::Output;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
@@ -56,6 +56,8 @@ pub(super) struct Storage {
     /// When the changes that no ack waits for are due, if there are any.
     lazy_at: Option<Time>,
     header_at: Time,
+    /// `None` until the first review.
+    own_loss: Option<OwnLoss>,
 }
 
 #[derive(Debug)]
@@ -91,6 +93,7 @@ impl Storage {
             is_leaving: false,
             lazy_at: None,
             header_at: Time::ZERO,
+            own_loss: None,
         }
     }
 
@@ -213,6 +216,15 @@ impl Storage {
         Some(self.take_changes(context, patterns, horizon))
     }
 
+    /// Writes a batch soon if the disk must remember or forget a loss, because the whole mesh can
+    /// stop at any moment.
+    pub(super) fn review_loss(&mut self, loss: OwnLoss, now: Time) {
+        let before = self.own_loss.replace(loss).unwrap_or(OwnLoss::Settled);
+        if loss != before && (loss != OwnLoss::Undecided || before == OwnLoss::Reported) {
+            self.header_at = now;
+        }
+    }
+
     pub(super) fn handle_progress(&mut self, now: Time) {
         if let Phase::Writing(since) = &mut self.phase {
             *since = now;
@@ -279,7 +291,7 @@ impl Storage {
             rows,
             stale: self.stale.take(),
             is_replicated,
-            is_loss_settled: false,
+            own_loss: self.own_loss.unwrap_or_default(),
             replaced: patterns.queues.take_replaced(),
         }
     }

@@ -58,9 +58,9 @@ pub enum FileError {
     },
     /// Its last commits are in a write-ahead log, which is gone or damaged.
     #[error(
-        "its last commits are in {0}, which is gone, damaged or another one: put the zmesh.wal of \
-         the same folder there. To go without these commits, put an empty file there, and remove \
-         the file `lock` beside it"
+        "its last commits are in {0}, which is gone, damaged or another one: if you have an intact \
+         zmesh.wal of the same folder, put it there. A damaged one cannot be read. To go without \
+         its commits, put an empty file there, and remove the file `lock` beside it"
     )]
     LacksWal(PathBuf),
     /// redb has refused for a reason that is no sign of damage.

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
+use zmesh_core::mesh::OwnLoss;
 
 use self::commits::Unfolded;
 use self::refusals::{check_commits, check_stamp, damaged, unusable, with_bad_sectors};
@@ -71,8 +72,10 @@ pub struct Folder {
     folded_commits: u64,
     unfolded: Unfolded,
     is_replicated: bool,
-    /// Whether the folder remembers a loss of commits.
-    is_incomplete: bool,
+    /// The loss that the folder remembers.
+    loss: OwnLoss,
+    /// Whether this start has found a loss of which other disks may have replicas.
+    has_loss_with_replicas: bool,
     /// The names in [`REPLICATED`].
     members: Vec<String>,
 }
@@ -105,7 +108,8 @@ impl Folder {
             folded_commits: 0,
             unfolded: Unfolded::default(),
             is_replicated: path.join(REPLICATED).exists(),
-            is_incomplete: false,
+            loss: OwnLoss::Settled,
+            has_loss_with_replicas: false,
             members: members.lines().map(String::from).collect(),
         };
         let data = path.join(DATA);
@@ -248,9 +252,7 @@ impl Folder {
     }
 
     pub(super) fn note_replicas(&mut self, batch: &Batch) -> Result<(), FileError> {
-        if batch.is_loss_settled {
-            self.forget_loss()?;
-        }
+        self.note_loss(batch.own_loss)?;
         let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
         self.with_reserve(|it| Ok(it.mark_replicated(is_replicated, batch.rows.members())?))
     }

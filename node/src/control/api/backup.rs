@@ -128,6 +128,7 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
             let absent = Absent::judge(&view, core);
             let mut last = core.absences().disks().clone();
             last.extend(awaited(core).into_iter().chain(absent.with_last_copies));
+            last.extend(core.absences().outdated());
             let waits = absent.is_undecided && last.is_empty() && !partial;
             let size = core.backup_size(now).filter(|_| !waits);
             (size, absent.doubted, Vec::from_iter(last))

@@ -22,6 +22,19 @@ pub(super) enum Cut {
     Lost(Time),
 }
 
+/// What has become of the data that a node's disk has lost before its start. Running nodes forget
+/// a loss when all of them restart, so the disk must remember it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OwnLoss {
+    /// Nothing is lost, the other members have all data, or an operator has accepted the loss.
+    Settled,
+    /// Other disks may still have the data.
+    #[default]
+    Undecided,
+    /// The mesh reports that the data may have had no other copy.
+    Reported,
+}
+
 /// A process cannot have seen its predecessor fall silent, but may own partitions before any other
 /// node has given them new epochs. So the peers tell it of that loss.
 #[derive(Debug, Default)]
@@ -50,15 +63,23 @@ impl Absences {
         &self.emptied
     }
 
-    /// Whether this node's disk has lost nothing that the mesh may lack, or an operator has
-    /// accepted that loss.
-    pub(crate) fn is_own_loss_settled(&self, mesh: &Mesh) -> bool {
+    /// Whether the mesh may lack data that this node's disk has had before this start.
+    pub(crate) fn own_loss(&self, mesh: &Mesh) -> OwnLoss {
+        let name = &self.own.statement().name;
+        let is_open = |it: &Record| it.name() == name && it.is_loss_open();
         let doubts = [&self.awaited, &self.doubted, &self.unmerged, &self.disks];
-        !matches!(self.own.stored(), Stored::Empty | Stored::Lost)
-            || self.has_recalled
+        let knows_all = || {
+            self.has_recalled
                 && !mesh.is_leaving
                 && doubts.iter().all(|it| it.is_empty())
                 && self.has_met_all(mesh)
+        };
+        match self.own.stored() {
+            Stored::NoDisk | Stored::Intact => OwnLoss::Settled,
+            _ if self.disks.contains(name) && self.away().any(is_open) => OwnLoss::Reported,
+            Stored::Empty | Stored::Lost if !knows_all() => OwnLoss::Undecided,
+            Stored::Empty | Stored::Lost | Stored::New => OwnLoss::Settled,
+        }
     }
 
     /// Updates the list of members whose data is gone, and returns the names that are new in it.

@@ -208,8 +208,8 @@ impl Folder {
         tracing::warn!(
             file = %file.display(),
             "a write-ahead log that is damaged, or belongs to another data file, was set aside. \
-             If you still have that data file, put it beside the log as a .redb of the same name, \
-             and pass it to `zmesh restore`. Otherwise, remove the log"
+             If you have that other data file, put it beside the log as a .redb of the same name, \
+             and pass it to `zmesh restore`. A damaged log cannot be read: remove it"
         );
         wal::release_room(&file)
     }

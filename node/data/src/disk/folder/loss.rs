@@ -1,12 +1,14 @@
-//! Remembers that the folder has lost commits, until the mesh knows whether that has cost any data.
+//! Remembers that the folder has lost commits, or replaces a lost folder, until the mesh has all
+//! data or the loss is accepted.
 //!
 //! Other nodes may have lost the second copies, and can return much later. If a restart forgot the
-//! loss before that, this folder would count as the intact copy.
+//! loss, this folder would count as the intact copy.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 
 use zmesh_core::disk::Rows;
+use zmesh_core::mesh::OwnLoss;
 
 use super::Folder;
 use crate::disk::file::{FileError, sync_parent};
@@ -19,8 +21,7 @@ const WITH_REPLICAS: &[u8] = b"replicated\n";
 impl Folder {
     /// Notes in `rows` the loss that this start has found, or one that an earlier start has found.
     pub(super) fn recall_loss(&mut self, is_new: bool, rows: &mut Rows) -> Result<(), FileError> {
-        let path = self.path.join(INCOMPLETE);
-        let earlier = match fs::read(&path) {
+        let earlier = match fs::read(self.path.join(INCOMPLETE)) {
             Ok(content) => Some(content),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(error.into()),
@@ -32,27 +33,42 @@ impl Folder {
         let has_replicas =
             earlier.is_none_or(|it| it == WITH_REPLICAS) && (self.is_replicated || !is_new);
         if is_new {
-            self.with_reserve(|_| {
-                let mut file = File::create(&path)?;
-                file.write_all(if has_replicas { WITH_REPLICAS } else { b"" })?;
-                file.sync_all()?;
-                Ok(sync_parent(&path)?)
-            })?;
+            self.remember_loss(has_replicas)?;
         }
-        self.is_incomplete = true;
+        self.loss = OwnLoss::Undecided;
+        self.has_loss_with_replicas = has_replicas;
         rows.note_loss(has_replicas);
         Ok(())
     }
 
-    pub(super) fn forget_loss(&mut self) -> io::Result<()> {
-        if self.is_incomplete {
-            let path = self.path.join(INCOMPLETE);
-            match fs::remove_file(&path) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => sync_parent(&path)?,
-            }
-            self.is_incomplete = false;
+    /// Stores the mesh's verdict. It can take a report back, if other disks vouch for the data.
+    pub(super) fn note_loss(&mut self, loss: OwnLoss) -> Result<(), FileError> {
+        match loss {
+            _ if loss == self.loss => return Ok(()),
+            OwnLoss::Undecided if self.loss == OwnLoss::Settled => return Ok(()),
+            OwnLoss::Undecided => self.remember_loss(self.has_loss_with_replicas)?,
+            OwnLoss::Reported => self.remember_loss(false)?,
+            OwnLoss::Settled => self.forget_loss()?,
         }
+        self.loss = loss;
         Ok(())
+    }
+
+    fn remember_loss(&mut self, has_replicas: bool) -> Result<(), FileError> {
+        let path = self.path.join(INCOMPLETE);
+        self.with_reserve(|_| {
+            let mut file = File::create(&path)?;
+            file.write_all(if has_replicas { WITH_REPLICAS } else { b"" })?;
+            file.sync_all()?;
+            Ok(sync_parent(&path)?)
+        })
+    }
+
+    fn forget_loss(&self) -> io::Result<()> {
+        let path = self.path.join(INCOMPLETE);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => sync_parent(&path),
+        }
     }
 }
