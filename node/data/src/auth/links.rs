@@ -19,7 +19,7 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, CommonState, DigitallySignedStruct, DistinguishedName, Error,
-    HandshakeKind, ServerConfig, SignatureScheme,
+    HandshakeKind, NamedGroup, ServerConfig, SignatureScheme,
 };
 
 use crate::keys::{KeyPair, PublicKey};
@@ -58,7 +58,7 @@ struct Members {
 impl LinkTls {
     /// Returns `None` for a mesh without a key.
     pub(super) fn new(keys: &[KeyPair]) -> Option<Self> {
-        let provider = Tls::provider();
+        let provider = provider();
         let keys = keys.iter().map(|it| (it.public, derive(it, &provider)));
         let members = Arc::new(Members {
             keys: keys.collect(),
@@ -123,6 +123,16 @@ impl LinkTls {
             _ => Err(Error::NoCertificatesPresented),
         }
     }
+}
+
+/// Has only X25519, which is as strong as the keys of the mesh. Otherwise rustls chooses P-384,
+/// which takes many times as long, and a joining node has two handshakes with each member.
+fn provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(Tls::provider());
+    provider
+        .kx_groups
+        .retain(|it| it.name() == NamedGroup::X25519);
+    Arc::new(provider)
 }
 
 fn derive(key: &KeyPair, provider: &CryptoProvider) -> Arc<CertifiedKey> {
