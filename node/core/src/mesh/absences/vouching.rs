@@ -60,7 +60,13 @@ impl Absences {
         for it in self.live().filter(|it| it.record.statement.version > 0) {
             // Stop vouching that a member's data is on other disks if any peer refuses to vouch for
             // that. The refusal then stays in effect even if that peer disappears.
-            vouched.retain(|name| it.record.has_disk() && it.vouches_for(name) != Some(false));
+            if !it.record.has_disk() {
+                vouched.clear();
+            }
+            let verdicts = it.attestation.iter().flat_map(|it| &it.vouches);
+            for (name, _) in verdicts.filter(|(_, vouches)| !**vouches) {
+                vouched.remove(name);
+            }
         }
         let others = open.iter().filter(|it| **it != self.own.statement().name);
         attestation.vouches = others
