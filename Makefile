@@ -230,7 +230,7 @@ test-csharp: build ## Run the C# examples while their nodes fail, also with a ke
 	$(JOB_EXAMPLES) --key --worker=failover_worker -- $(CURDIR)/target/csharp/bin/NAME/debug/NAME
 
 ##@ Simulation and fuzzing
-.PHONY: sim sim-edges test-planted fuzz fuzz-go
+.PHONY: sim sim-edges sim-fleet test-planted fuzz fuzz-go
 
 SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
@@ -240,6 +240,10 @@ sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed
 
 sim-edges: ## Simulate hubs and their edges with faults, SEEDS=1000 of them
 	$(CARGO) run --locked --release -p chaos-tests -- sim --edges --first $(NEW_SEED) --seeds $(SEEDS)
+
+sim-fleet: ## Simulate meshes of up to 250 members, and SEEDS=1000 of 24 members with faults (hours)
+	$(CARGO) run --locked --release -p chaos-tests -- fleet
+	$(CARGO) run --locked --release -p chaos-tests -- sim --nodes 24 --first $(NEW_SEED) --seeds $(SEEDS)
 
 test-planted: ## Check that the simulation finds each bug in chaos-tests/planted
 	chaos-tests/planted/run

@@ -6,13 +6,20 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use tempfile::TempDir;
+use zmesh_node::auth::http_token;
+use zmesh_node::keys::KeyPair;
 
+use crate::live::keys::write_secret;
 use crate::live::mesh::{new_cluster, settle};
 use crate::live::namespace::Namespace;
-use crate::live::{Node, Options};
+use crate::live::{Node, Options, http};
 
-/// Each measurement lasts at least this long, so that it includes the gossip about a change.
+/// Each measurement lasts at least this long, so that it includes the gossip about a change,
+/// and one ping of each resting link.
 const WINDOW: Duration = Duration::from_secs(10);
+
+const KEY_FILE: &str = "mesh.key_secret";
 
 /// The arguments of `chaos-tests growth`.
 #[derive(Debug, Args)]
@@ -45,6 +52,8 @@ struct Measured {
     namespace: Arc<Namespace>,
     cluster: String,
     started: usize,
+    /// It has the key, and the data folders.
+    folder: TempDir,
 }
 
 /// The traffic during an action and after it.
@@ -55,7 +64,7 @@ struct Window {
 }
 
 fn measure(members: usize) -> Result<[String; 6]> {
-    let mut mesh = Measured::start(members - 1);
+    let mut mesh = Measured::start(members - 1)?;
     mesh.window(|_| {})?;
     let smaller = mesh.window(|_| {})?;
     let join = mesh.window(Measured::add)?;
@@ -89,7 +98,12 @@ fn measure(members: usize) -> Result<[String; 6]> {
 }
 
 impl Measured {
-    fn start(members: usize) -> Self {
+    fn start(members: usize) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let key = KeyPair::generate();
+        write_secret(&folder.path().join(KEY_FILE), &key);
+        http::use_password(&http_token(&key));
+
         let namespace = Arc::new(Namespace::new());
         namespace.run("ip", &["link", "set", "lo", "up"], "");
         let mut mesh = Self {
@@ -97,10 +111,11 @@ impl Measured {
             namespace,
             cluster: new_cluster(),
             started: 0,
+            folder,
         };
         (0..members).for_each(|_| mesh.add());
         settle(&Vec::from_iter(&mesh.nodes));
-        mesh
+        Ok(mesh)
     }
 
     fn add(&mut self) {
@@ -110,8 +125,11 @@ impl Measured {
         options
             .seeds
             .extend(self.nodes.first().map(|it| it.gossip.clone()));
-        self.nodes
-            .push(Node::start(options.flags(&["--topic=STATE.=keep=1"])));
+        let folder = self.folder.path();
+        let key = format!("--key={}", folder.join(KEY_FILE).display());
+        let data = format!("--data-dir={}", folder.join(&options.name).display());
+        let flags = [&key, &data, "--topic=STATE.=keep=1"];
+        self.nodes.push(Node::start(options.flags(&flags)));
     }
 
     /// Questions to the nodes would be counted, so this waits for a time and not for a condition.

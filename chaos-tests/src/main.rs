@@ -59,6 +59,8 @@ enum Verb {
     Performance(PerformanceArgs),
     /// Measure the idle cost, a join, a drain and a death in meshes of real nodes
     Growth(chaos_tests::growth::GrowthArgs),
+    /// Simulate meshes of hundreds of members: their costs, and events that hit many nodes
+    Fleet(chaos_tests::sim::fleet::FleetArgs),
     /// Print docs/metrics.md: all metrics, and the boards that show them
     Metrics,
     /// Rewrite docs/configuration.md, docs/limits.md and docs/http-api.md, from the code
@@ -140,6 +142,7 @@ fn main() -> ExitCode {
         }
         Verb::Performance(args) => ended(performance::run(&args)),
         Verb::Growth(args) => ended(chaos_tests::growth::run(&args)),
+        Verb::Fleet(args) => ended(chaos_tests::sim::fleet::run(&args)),
         Verb::Alerts => ended(chaos_tests::alerts::write()),
         Verb::References => ended(chaos_tests::references::write()),
         Verb::Metrics => ended(read_all().map(|boards| print!("{}", metrics_page::page(&boards)))),

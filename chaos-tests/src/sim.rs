@@ -18,6 +18,7 @@ pub mod dice;
 pub mod disk;
 pub mod edges;
 pub mod faults;
+pub mod fleet;
 pub mod gossiper;
 pub mod keys;
 pub mod library;

@@ -8,6 +8,8 @@ mod backlogs;
 mod disks;
 #[path = "simulation/edges.rs"]
 mod edges;
+#[path = "simulation/fleet.rs"]
+mod fleet;
 #[path = "simulation/half_broken.rs"]
 mod half_broken;
 #[path = "simulation/libraries.rs"]

@@ -324,6 +324,7 @@ impl Gossip {
     /// Sets the lag of this node's data thread, which is sent with every answer.
     pub fn set_lag(&mut self, lag: Duration) {
         self.lag = lag;
+        self.context.note_lag(lag);
     }
 
     /// The next output, to be drained after every input.

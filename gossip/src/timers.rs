@@ -86,6 +86,12 @@ pub(crate) const HELPER_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// How far a burst of searches for a helper may run ahead of [`HELPER_SEARCH_INTERVAL`].
 pub(crate) const HELPER_SEARCH_BURST: Duration = Duration::from_secs(2);
 
+/// A node whose data thread lags by this much counts as overloaded for [`OVERLOAD_LASTS`].
+pub(crate) const OVERLOAD_LAG: Duration = Duration::from_millis(100);
+
+/// In a large mesh, a node asks fewer helpers for this long after it has lagged.
+pub(crate) const OVERLOAD_LASTS: Duration = Duration::from_secs(5);
+
 /// The shortest time between two accusations of one member.
 pub(crate) const ACCUSE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -99,7 +105,7 @@ pub(crate) const RECOVERED_DOUBTED_FOR: Duration = Duration::from_secs(5);
 // Evidence from links
 
 /// A member's reported death is doubtful if its link has delivered data within this time. Links
-/// carry a heartbeat every second, in both directions.
+/// carry a heartbeat every second, in both directions. A resting one wakes for a suspect.
 pub(crate) const LINK_FRESH_FOR: Duration = Duration::from_secs(1);
 
 /// A link counts as working for this long after its last data, which is two heartbeats.

@@ -92,7 +92,7 @@ impl World {
 
     /// The bytes that all hosts have sent.
     pub fn sent_bytes(&self) -> u64 {
-        self.net.written.iter().map(|it| it.0).sum()
+        self.net.traffic.bytes
     }
 
     /// Waits while copies move. No node is asked, so a move that is stuck excuses no loss.

@@ -164,7 +164,7 @@ impl World {
     pub fn restart(&mut self, host: HostId, lost_clock: bool) -> ProcessId {
         let id = self.start(host, lost_clock);
         if let Some(process) = self.processes.get_mut(&id) {
-            process.programs_wait = self.has_programs;
+            process.programs_wait = self.has_programs && self.plan.has_clients(host);
         }
         id
     }

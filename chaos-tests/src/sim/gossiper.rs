@@ -41,6 +41,7 @@ const SWEEP: Time = Time::from_secs(5);
 /// As in the node: maximum and minimum time between two snapshots of the members.
 const PUBLISH: Time = Time::from_secs(1);
 const PUBLISH_SOONEST: Time = Time::from_millis(20);
+const PUBLISH_EACH_MEMBER: Time = Time::from_millis(1);
 /// Duration of a DNS look-up.
 const LOOKUP: Time = Time::from_millis(5);
 
@@ -79,6 +80,7 @@ pub struct Gossiper {
     pub quiet: Quiet,
     publish_at: Time,
     published_at: Time,
+    published_members: u32,
     sweep_at: Time,
     address_check_at: Time,
     /// The latest snapshot, until the data thread takes it.
@@ -114,6 +116,7 @@ impl Gossiper {
             quiet: Quiet::Never,
             publish_at: now,
             published_at: now,
+            published_members: 0,
             sweep_at: now + SWEEP,
             address_check_at: now,
             membership: None,
@@ -323,7 +326,9 @@ impl Gossiper {
                 Output::Resolve { seed } => self.lookups.push_back((now + LOOKUP, seed)),
                 Output::MembersChanged => {
                     outside.watch.check_members(self.process, &self.machine);
-                    self.publish_soon(PUBLISH_SOONEST);
+                    self.publish_soon(
+                        PUBLISH_SOONEST.max(PUBLISH_EACH_MEMBER * self.published_members),
+                    );
                 }
                 Output::View { ids, .. } => {
                     self.view = ids;
@@ -375,6 +380,7 @@ impl Gossiper {
         self.published_at = now;
         self.publish_at = now + PUBLISH;
         let membership = Membership::of(&self.machine, self.view.clone(), self.joined);
+        self.published_members = membership.members.len() as u32;
         self.membership = Some(Arc::new(membership));
     }
 }

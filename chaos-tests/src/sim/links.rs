@@ -12,8 +12,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_core::core::{Core, Input, Urgency};
-use zmesh_core::dialing::{Attempt, Dialing, Failure, Route};
-use zmesh_core::mesh::Instance;
+use zmesh_core::dialing::{Attempt, Dialing, Failure, RestContext, Route};
+use zmesh_core::mesh::{Instance, Side};
 use zmesh_core::wire::{self, Head, Hello};
 use zmesh_gossip::NodeId;
 use zmesh_node::auth::Guard;
@@ -81,10 +81,12 @@ pub struct Links {
     attempts: HashMap<End, Attempt, FixedState>,
     /// The earliest time at which something can be due.
     due_at: Time,
-    /// Whether pings that cannot fail are skipped.
-    pub quiet: bool,
     /// Connection errors that the membership has not handled yet.
     pub errors: Vec<DialError>,
+    /// How many messages have arrived from other nodes, without acks and pings.
+    pub received_messages: u64,
+    /// How many connections this node has begun, directly or through relays.
+    pub dials: u64,
 }
 
 impl Links {
@@ -103,8 +105,9 @@ impl Links {
             current: BTreeMap::new(),
             attempts: HashMap::default(),
             due_at: Time::MAX,
-            quiet: false,
             errors: Vec::new(),
+            received_messages: 0,
+            dials: 0,
         }
     }
 
@@ -147,7 +150,7 @@ impl Links {
         let mut stream = Stream::new(end, LIMITS);
         stream.queue(command(SIGNATURE));
         let accepted = Accepted {
-            carrying: Carrying::new(stream, Input::LinkReceived, now),
+            carrying: Carrying::new(stream, Instance(0), Side::Accepted, now),
             peer: None,
             security: Accepting::Nothing,
             relay_to: None,
@@ -181,7 +184,10 @@ impl Links {
     /// Sends the messages of the core that wait for a dialed link.
     pub fn write(&mut self, peer: Instance, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
         if let Some(dialed) = self.dialed.get_mut(&peer) {
-            dialed.carrying.write(peer, core, now, outside);
+            let dialing = &mut self.dialing;
+            dialed
+                .carrying
+                .write(RestContext { core, dialing, now }, outside);
         }
     }
 
@@ -265,11 +271,13 @@ impl Links {
             carrying.replied_at = now;
             carrying.replies(peer, core, outside);
         }
+        carrying.skip_rest(now);
         if now - carrying.heard >= SILENCE {
             return self.drop_accepted(end, core, now, outside);
         }
         if now >= carrying.next_ping {
-            carrying.ping(peer, core, now, outside);
+            let dialing = &mut self.dialing;
+            carrying.ping(RestContext { core, dialing, now }, outside);
         }
     }
 
@@ -292,8 +300,11 @@ impl Links {
     ) -> Option<()> {
         let accepted = self.accepted.get_mut(&end)?;
         accepted.carrying.stream.flush(outside);
+        let dialing = &mut self.dialing;
         let items = match accepted.peer {
-            Some(peer) => accepted.carrying.read(peer, core, now, outside)?,
+            Some(_) => accepted
+                .carrying
+                .read(RestContext { core, dialing, now }, outside)?,
             None => accepted.secure(&self.guard, outside)?,
         };
         if let Some(target) = accepted.relay_to {
@@ -308,6 +319,7 @@ impl Links {
                 }
                 Some(peer) => {
                     let message = wire::decode(&chunk, &span).ok()?;
+                    self.received_messages += 1;
                     outside.watch.trace_link(self.process, peer, &message);
                     outside.watch.counts.pieces += u64::from(super::backlog::is_piece(&message));
                     if let Err(error) = core.handle_message(peer, message, now) {
@@ -371,8 +383,8 @@ impl Links {
         }
         let accepted = self.accepted.get_mut(&end)?;
         accepted.peer = Some(peer);
+        accepted.carrying.set_peer(peer);
         let (route, carrying) = (Route::of(&hello), &mut accepted.carrying);
-        carrying.quiet = self.quiet && route == Route::Direct;
         (carrying.heard, carrying.received_at) = (now, now);
         self.dialing.handle_accepted(peer, route, now);
         accepted.carrying.stream.queue(own);

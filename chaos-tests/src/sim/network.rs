@@ -23,7 +23,7 @@ use foldhash::fast::FixedState;
 pub use self::hosts::Firewall;
 use self::hosts::Interface;
 use self::parts::{Conn, EndState, Item};
-pub use self::parts::{End, HostId, NetEvent, Path, Service, Status};
+pub use self::parts::{End, HostId, NetEvent, Path, Service, Status, Traffic};
 use super::Time;
 use super::agenda::{Agenda, Event};
 use super::dice::Dice;
@@ -54,8 +54,8 @@ pub struct Network {
     pub window: usize,
     /// Paused processes, with the end of their pause.
     still: Hashed<ProcessId, Time>,
-    /// Bytes written by the processes of each host, and connections that they opened.
-    pub written: Vec<(u64, u64)>,
+    /// What the processes of all hosts have sent.
+    pub traffic: Traffic,
 }
 
 /// A map for fast look-up. Its order is arbitrary, so iterations must sort.
@@ -80,7 +80,7 @@ impl Network {
             accepted: Hashed::default(),
             window,
             still: Hashed::default(),
-            written: vec![(0, 0); hosts],
+            traffic: Traffic::default(),
         }
     }
 
@@ -109,7 +109,7 @@ impl Network {
         agenda: &mut Agenda,
     ) -> End {
         self.opened += 1;
-        self.written[usize::from(hosts[0].0)].1 += 1;
+        self.traffic.connections += 1;
         let conn = Conn {
             hosts,
             service,
@@ -391,7 +391,7 @@ impl Network {
         dice: &mut Dice,
     ) {
         let (from, to) = self.conns[&end.conn].ways(end.side);
-        self.written[usize::from(from.0)].0 += length as u64;
+        self.traffic.note_write(length as u64);
         let path = self.path(from, to);
         let left = now.max(path.busy_until);
         let left = left + Duration::from_nanos(length as u64 * 1_000_000_000 / path.bandwidth);

@@ -39,6 +39,13 @@ use super::watch::Planted;
 /// Default limit of the memory for all subscribers' queues of a node.
 const QUEUE_BUDGET: usize = 16 << 20;
 
+/// In a larger mesh, idle links rest.
+const SMALL_MESH: usize = 20;
+
+/// In a large mesh, only about so many hosts have clients. Most links are then idle, and the load
+/// does not grow with the mesh.
+pub(super) const CLIENT_HOSTS: usize = 6;
+
 /// Capacities of a connection, in bytes.
 const WINDOWS: [usize; 3] = [32 << 10, 256 << 10, 2 << 20];
 
@@ -148,14 +155,6 @@ fn draw_nodes(dice: &mut Dice) -> usize {
     dice.between(least, most) as usize
 }
 
-/// In a large mesh, the total rate does not depend on the number of nodes.
-fn draw_publish_every(dice: &mut Dice, nodes: usize, is_large: bool) -> Time {
-    match is_large {
-        true => Time::from_millis(60) * nodes as u32,
-        false => dice.time(Time::from_millis(20), Time::from_millis(400)),
-    }
-}
-
 impl Plan {
     /// A random run. Without a given number, it has 2 to 16 nodes. Even seeds stay within the
     /// manual's promise.
@@ -164,7 +163,7 @@ impl Plan {
         let drawn = Self::in_memory(seed, nodes).nodes;
         let nodes = drawn.max(if is_even { OWNERS } else { 0 });
         let mut plan = Self::in_memory(seed, Some(nodes));
-        if is_even && nodes <= 20 {
+        if is_even {
             plan.add_acked_data();
         }
         let plan = plan.with_disks().with_bad_nodes().with_shortages();
@@ -184,8 +183,7 @@ impl Plan {
         let policy = dice.pick(&QueuePolicy::ALL.map(|(_, policy)| policy));
         let latency = [(0, 1), (1, 2), (5, 20), (30, 50)].map(|(from, to)| (ms(from), ms(to)));
         let connection_budget = dice.pick(&[2000, 30_000, 1 << 22]).unwrap_or(30_000);
-        let large = nodes > 20;
-        let tasks = match large || dice.chance(0.4) {
+        let tasks = match dice.chance(0.4) {
             true => TaskPlan::none(),
             false => TaskPlan::draw(dice),
         };
@@ -196,7 +194,10 @@ impl Plan {
             min_copies: 1,
             keeps_promise: false,
             rounds: 1,
-            trouble: dice.time(seconds(15), seconds(if large { 40 } else { 90 })),
+            trouble: dice.time(
+                seconds(15),
+                seconds(if nodes > SMALL_MESH { 40 } else { 90 }),
+            ),
             faults,
             last_fault: None,
             longest_fault: seconds(dice.pick(&[2, 8, 30]).unwrap_or(8)),
@@ -207,11 +208,8 @@ impl Plan {
             bandwidth: None,
             backlog: Backlog::default(),
             publishers: dice.between(1, 2) as usize,
-            subscribers: match large {
-                true => 1,
-                false => dice.between(1, 3) as usize,
-            },
-            publish_every: draw_publish_every(dice, nodes, large),
+            subscribers: dice.between(1, 3) as usize,
+            publish_every: dice.time(ms(20), ms(400)),
             burst: dice.between(1, 12) as usize,
             slow_subscribers: dice.pick(&[0.0, 0.1, 0.4]).unwrap_or(0.0),
             queue: QueueConfig {
@@ -223,7 +221,7 @@ impl Plan {
             connection_budget,
             node_budget: connection_budget * 3,
             tasks,
-            requests: RequestPlan::draw(dice, large),
+            requests: RequestPlan::draw(dice),
             groups: GroupPlan::none(),
             acked: AckedPlan::none(),
             values: ValuePlan::none(),
@@ -248,10 +246,10 @@ impl Plan {
     fn with_groups(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0x6701_7b5a);
         // With little memory, a queue would need minutes for the messages of all publishers.
-        if self.nodes <= 20 && !self.tasks.is_small && dice.chance(0.5) {
+        if !self.tasks.is_small && dice.chance(0.5) {
             self.groups = GroupPlan::draw(dice);
         }
-        if self.nodes <= 20 && dice.chance(0.5) {
+        if dice.chance(0.5) {
             self.acked = AckedPlan::draw(dice);
         }
         self.with_limits()
@@ -286,7 +284,7 @@ impl Plan {
     fn with_values(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0x7a1e_5000);
         let has_room = self.queue.bytes > 1 << 20 && self.queue_budget == QUEUE_BUDGET;
-        if has_room && self.nodes <= 20 && dice.chance(0.4) {
+        if has_room && dice.chance(0.4) {
             self.values = ValuePlan::draw(dice);
         }
         self.with_state()
@@ -295,9 +293,6 @@ impl Plan {
     /// Adds acked values, and the circumstances in which values and tasks are most at risk.
     fn with_state(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0x57a7_e000);
-        if self.nodes > 20 {
-            return self;
-        }
         if dice.chance(0.5) {
             self.writes = WritePlan::draw(dice);
         }
@@ -356,7 +351,7 @@ impl Plan {
         let share = dice.pick(&[0.0, 0.0, 0.0, 0.0, 0.3, 0.7]).unwrap_or(0.0);
         let hosts = (0..self.hosts as u16).map(HostId);
         self.site.weightless = hosts.filter(|_| dice.chance(share)).collect();
-        let may_fail = !self.is_orderly() && self.nodes <= 20;
+        let may_fail = !self.is_orderly();
         for (fault, share, is_possible) in [
             (Fault::FailDisk, 0.3, !self.disks.hosts.is_empty()),
             (Fault::ClosePort, 0.2, true),
@@ -389,6 +384,16 @@ impl Plan {
             }
         }
         self
+    }
+
+    /// Whether the mesh has so many nodes that idle links rest.
+    pub fn is_large(&self) -> bool {
+        self.nodes > SMALL_MESH
+    }
+
+    /// Whether clients connect to the node of this host whenever it starts.
+    pub fn has_clients(&self, host: HostId) -> bool {
+        !self.is_large() || usize::from(host.0).is_multiple_of(self.nodes / CLIENT_HOSTS)
     }
 
     /// The longest time that a packet needs on a path without faults.

@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Starts the nodes that the mesh needs. Returns why it is not whole yet.
-    fn mend(&mut self) -> Option<String> {
+    pub(super) fn mend(&mut self) -> Option<String> {
         for host in self.free_hosts() {
             let running = || self.processes.values().map(|it| it.host);
             let is_seed = |it: HostId| usize::from(it.0) < self.plan.seeds.min(self.plan.nodes);

@@ -8,7 +8,7 @@ use zmesh_gossip::{NodeId, Standby, State};
 use super::Time;
 use super::clients::TOPICS;
 use super::network::HostId;
-use super::plan::Plan;
+use super::plan::{CLIENT_HOSTS, Plan};
 use super::process::{Ended, Process, ProcessId};
 use super::rounds::REPAIR;
 use super::tables::Tables;
@@ -77,7 +77,7 @@ impl World {
     /// Starts all nodes. Returns whether they form one mesh in time.
     pub fn start_mesh(&mut self) -> bool {
         for host in 0..self.plan.nodes as u16 {
-            let most = if self.plan.nodes > 20 { 50 } else { 500 };
+            let most = if self.plan.is_large() { 50 } else { 500 };
             let pause = self.dice.time(Time::ZERO, Duration::from_millis(most));
             self.run(pause);
             self.start(HostId(host), false);
@@ -99,15 +99,26 @@ impl World {
         if !self.start_mesh() {
             return false;
         }
+        self.open_all_programs();
+        true
+    }
+
+    pub(super) fn open_all_programs(&mut self) {
         self.fill_backlog();
         for id in self.ids() {
-            self.open_programs(id);
-            self.open_jobs(id);
+            if self.has_clients(id) {
+                self.open_programs(id);
+                self.open_jobs(id);
+            }
         }
         self.open_acked_publishers();
         self.open_writers();
         self.open_applications();
-        true
+    }
+
+    /// Whether the host of a process runs clients from the start.
+    pub(super) fn has_clients(&self, id: ProcessId) -> bool {
+        self.plan.has_clients(self.processes[&id].host)
     }
 
     /// Returns the longest recovery. A run that gets stuck is not judged.
@@ -191,7 +202,11 @@ impl World {
                 }
             });
         }
-        for id in self.ready() {
+        let mut ready = self.ready();
+        if self.plan.is_large() {
+            ready.truncate(CLIENT_HOSTS);
+        }
+        for id in ready {
             self.open_finishers(id);
         }
     }

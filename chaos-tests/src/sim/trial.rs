@@ -42,7 +42,8 @@ const FIRST_WRITE: Time = Time::from_secs(5);
 fn plan_of(run: &Plan, defect: Defect) -> Plan {
     let dice = &mut Dice::new(run.seed ^ 0x0071_21a1);
     let least = if defect == Defect::LostRelay { 4 } else { 3 };
-    let mut plan = Plan::calm(run.seed, run.nodes.clamp(least, 10));
+    let most = if run.is_large() { run.nodes } else { 10 };
+    let mut plan = Plan::calm(run.seed, run.nodes.clamp(least, most));
     (plan.latency, plan.window, plan.seeds) = (run.latency, run.window, SEEDS);
     (plan.connection_budget, plan.node_budget) = (1 << 22, 1 << 24);
     (plan.is_traced, plan.traces_links) = (run.is_traced, run.traces_links);
@@ -103,7 +104,9 @@ impl<'a> Trial<'a> {
         healthy.retain(|it| Some(*it) != bad);
         // The clients of a node that keeps returning would take part in the operations.
         let bystander = bad.filter(|_| !matches!(defect, Defect::Flaps(_)));
-        let probes = Probes::connect(world, &healthy, bystander);
+        let mut probed = healthy.clone();
+        probed.retain(|it| world.has_clients(*it) || world.processes[it].host == host);
+        let probes = Probes::connect(world, &probed, bystander);
         Self {
             world,
             defect,

@@ -210,13 +210,11 @@ impl World {
         };
         self.note(&("start", id, host));
         self.watch.trace(|| format!("{id:?} starts on {host:?}"));
-        // In a large mesh, most events are heartbeats. Skipping them saves time.
-        let large = self.plan.nodes > 20;
         let mut process = Process::new(start, &mut self.outside().0);
         self.mount(&mut process);
-        if large && let Some(data) = &mut process.data {
+        // In a large mesh, many events are heartbeats of gossip. Skipping them saves time.
+        if self.plan.is_large() {
             process.gossiper.quiet = Quiet::Lossless;
-            data.links.quiet = true;
         }
         self.processes.insert(id, process);
         self.watch.began(id, Instance(nonce));

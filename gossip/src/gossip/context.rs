@@ -57,6 +57,8 @@ pub(super) struct Context {
     last_helper: Option<NodeId>,
     /// Each search for a helper adds to this time, which limits their rate.
     searched_until: Duration,
+    /// Until when this node counts as overloaded, because its data thread has lagged.
+    overloaded_until: Duration,
     pub(super) stats: Stats,
     last_seq: u32,
     outputs: VecDeque<Output>,
@@ -96,6 +98,7 @@ impl Context {
             isolated_until: now,
             last_helper: None,
             searched_until: now,
+            overloaded_until: Duration::ZERO,
             stats: Stats::default(),
             last_seq: 0,
             outputs: VecDeque::new(),

@@ -11,9 +11,12 @@ mod attempts;
 mod dial;
 mod probation;
 mod refusal;
+mod rest;
 mod search;
 mod self_test;
+mod slots;
 mod timers;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +25,13 @@ use zmesh_gossip::{Member, NodeId, State};
 use self::attempts::Outputs;
 pub use self::attempts::{Attempt, Failure, Output, Route};
 use self::dial::Dial;
+pub use self::rest::{Beat, Rest, RestContext};
 use self::search::Relays;
 use self::self_test::SelfTest;
+use self::slots::{Load, Need};
 pub use self::timers::{FIRST_REDIAL_PAUSE as FIRST_PAUSE, MAX_REDIAL_PAUSE as LAST_PAUSE};
+use self::watch::Watch;
+use crate::core::Core;
 use crate::life::Reach;
 use crate::mesh::{Instance, Mesh, Standing, Time};
 use crate::wire::Hello;
@@ -68,6 +75,13 @@ pub struct Dialing {
     /// The member that most recently became the relay of a link to any peer. Later searches for a
     /// relay try it first.
     proven: Option<Instance>,
+    load: Load,
+    watch: Watch,
+    /// The peers whose links must stay awake as a sign of life, because they or this node receive
+    /// no gossip.
+    deaf: BTreeSet<Instance>,
+    /// The peers whose resting links must be pinged now.
+    doubted: BTreeSet<Instance>,
     outputs: Outputs,
     due_at: Time,
 }
@@ -82,6 +96,10 @@ impl Dialing {
             unlinked: BTreeSet::new(),
             test: None,
             proven: None,
+            load: Load::default(),
+            watch: Watch::default(),
+            deaf: BTreeSet::new(),
+            doubted: BTreeSet::new(),
             outputs: Outputs::default(),
             due_at: Time::MAX,
         }
@@ -108,6 +126,10 @@ impl Dialing {
                 dial.restart(dial.target().clone(), &mut self.outputs, now);
             }
         }
+        let is_deaf = own.is_some_and(Member::is_deaf);
+        let deaf = members.clone().filter(|it| is_deaf || it.is_deaf());
+        self.deaf = deaf.map(|it| Instance(it.nonce)).collect();
+
         let mut listed = BTreeSet::new();
         for member in members.filter(|it| it.id != self.me) {
             let peer = Instance(member.nonce);
@@ -135,15 +157,22 @@ impl Dialing {
             }
             true
         });
+        let names = BTreeSet::from_iter(self.dials.values().map(|it| &it.target().name));
+        self.load.set_nodes(names.len());
+        self.outputs.set_limits(self.load.limits(now));
         for peer in Vec::from_iter(self.peers()) {
             self.change(peer, now, |_, _| {});
         }
     }
 
     /// Runs the self-test while the link to any peer is missing, and returns the result so far.
-    /// Call it several times a second. `unlinked` has the instance ids of the peers whose gossip
+    /// Call it on each tick of the core. `unlinked` has the instance ids of the peers whose gossip
     /// arrives although their links are broken.
     pub fn review(&mut self, mesh: &Mesh, unlinked: BTreeSet<u64>, now: Time) -> Reach {
+        self.load.note_tick(now);
+        self.outputs.set_limits(self.load.limits(now));
+        self.review_rests(mesh.me(), now);
+
         self.unlinked = unlinked;
         let unlinked = BTreeSet::from_iter(self.unlinked.iter().copied().map(Instance));
         let is_dead = |it: &Instance| mesh.state_of(*it).standing() == Standing::Dead;
@@ -155,8 +184,10 @@ impl Dialing {
             .iter()
             .filter(|it| it.1.route() == Some(Route::Direct));
         let relays = lacks_link.then(|| direct.map(|it| *it.0).collect());
+        let is_starved = self.load.is_starved(now);
         let failing_since = self.test.as_mut().and_then(|test| {
-            match relays {
+            let may_run = !is_starved || test.failing_since().is_some();
+            match relays.filter(|_| may_run) {
                 Some(relays) => test.run(relays, &mut self.outputs, now),
                 None => test.stop(&mut self.outputs),
             }
@@ -166,6 +197,51 @@ impl Dialing {
             unlinked,
             failing_since,
         }
+    }
+
+    /// Notes for which peers messages wait, so that their attempts get slots first. Call it on each
+    /// tick of the core.
+    pub fn note_backlogs(&mut self, has_backlog: impl Fn(Instance) -> bool) {
+        let need = |(peer, dial): (&Instance, &Dial)| match dial.is_dead() {
+            true => (*peer, Need::Doubtful),
+            false if has_backlog(*peer) => (*peer, Need::Backlog),
+            false => (*peer, Need::Idle),
+        };
+        self.outputs.set_needs(self.dials.iter().map(need));
+    }
+
+    fn review_rests(&mut self, me: Instance, now: Time) {
+        if self.watch.review(me, &self.dials, now) {
+            self.doubted = self.peers().collect();
+        }
+        let is_resting = |peer: &Instance| self.dials.get(peer).is_some_and(Dial::is_resting);
+        self.doubted.retain(is_resting);
+    }
+
+    /// The peers whose dialed links should not wait for their next [`Rest::handle_tick`], unless
+    /// they are awake. Call it after [`Dialing::review`].
+    pub fn links_to_wake(&self, core: &Core) -> impl Iterator<Item = Instance> {
+        let resting = self.dials.iter().filter(|(_, dial)| dial.is_resting());
+        let peers = resting.map(|(peer, _)| *peer);
+        peers.filter(|peer| self.must_ping(*peer) || !self.may_rest(*peer, core))
+    }
+
+    /// Whether the link to `peer` has no unacked data, and nothing needs its pings.
+    fn may_rest(&self, peer: Instance, core: &Core) -> bool {
+        self.watch.may_rest(peer)
+            && !self.deaf.contains(&peer)
+            && self.dials.get(&peer).is_some_and(Dial::may_rest)
+            && core.is_idle_with(peer)
+    }
+
+    fn must_ping(&self, peer: Instance) -> bool {
+        self.doubted.contains(&peer)
+    }
+
+    /// Notes that the link dialed to `peer` rests, or `until` when it has rested.
+    fn handle_rest(&mut self, peer: Instance, until: Option<Time>, now: Time) {
+        self.doubted.remove(&peer);
+        self.change(peer, now, |dial, _| dial.set_rest(until));
     }
 
     /// The instance ids of the peers whose gossip arrives although their links are broken, as last
@@ -198,6 +274,7 @@ impl Dialing {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_opened(attempt, &mut self.outputs, now);
         }
+        self.outputs.note_opened(attempt);
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_opened(attempt, outputs, now);
         });
@@ -220,6 +297,7 @@ impl Dialing {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
             return test.handle_failed(attempt, failure);
         }
+        self.outputs.note_failed(attempt);
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_failed(attempt, failure, outputs, now);
         });
@@ -257,12 +335,17 @@ impl Dialing {
             self.change(peer, now, |_, _| {});
         }
         let deadlines = self.dials.values().map(Dial::deadline);
-        self.due_at = deadlines.min().unwrap_or(Time::MAX);
+        self.due_at = deadlines.fold(self.outputs.admit(self.proven, now), Time::min);
     }
 
     /// When [`Dialing::handle_timeout`] is due.
     pub fn next_deadline(&self) -> Time {
         self.due_at
+    }
+
+    /// Whether an instruction for the driver waits.
+    pub fn has_output(&self) -> bool {
+        !self.outputs.is_empty()
     }
 
     /// Takes the next instruction for the driver, which must execute it before it takes another.
@@ -312,7 +395,8 @@ impl Dialing {
             offset: usize::from(self.me.0[0] ^ peer.0 as u8),
         };
         dial.advance(relays, &mut self.outputs, now);
-        self.due_at = self.due_at.min(dial.deadline());
+        let next_slot_at = self.outputs.admit(self.proven, now);
+        self.due_at = self.due_at.min(dial.deadline()).min(next_slot_at);
         self.dials.insert(peer, dial);
     }
 }

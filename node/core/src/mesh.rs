@@ -14,6 +14,7 @@ mod mix;
 mod news;
 mod placement;
 mod recovery;
+mod size;
 mod state;
 mod time;
 mod timers;
@@ -31,16 +32,18 @@ pub use self::absences::{
 };
 pub(crate) use self::absences::{Acquaintance, Evidence, Holdings};
 use self::contact::Contact;
+pub use self::contact::Side;
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance};
 pub(crate) use self::mix::mix;
 use self::news::News;
 use self::placement::Sites;
 use self::recovery::Recovery;
+pub(crate) use self::size::SMALL_MESH;
 pub(crate) use self::state::{PeerState, Standing};
 pub(crate) use self::time::Awake;
 pub use self::time::Time;
-pub(crate) use self::timers::{AGREEMENT_TIMEOUT, PAUSE, TRANSIT};
+pub(crate) use self::timers::{AGREEMENT_TIMEOUT, LINK_STALLED_AFTER, PAUSE, TRANSIT};
 pub use self::topology::{Peer, Ring, Topology};
 use crate::invariants::invariant;
 
@@ -234,6 +237,22 @@ impl Mesh {
             self.review(now);
         }
         is_changed
+    }
+
+    /// Notes that a link between this node and `peer` rests, or `until` when it has rested.
+    pub(crate) fn handle_rest(&mut self, peer: Instance, side: Side, until: Option<Time>) {
+        let until = until.map(|it| self.awake_time(it));
+        if let Some(contact) = self.contacts.get_mut(&peer) {
+            contact.set_rest(side, until);
+        }
+    }
+
+    /// Notes that the link from `peer` has been silent until `time` only because it has rested.
+    pub(crate) fn excuse_silence(&mut self, peer: Instance, time: Time) {
+        let time = self.awake_time(time);
+        if let Some(contact) = self.contacts.get_mut(&peer) {
+            contact.excuse_silence(time);
+        }
     }
 
     /// Detects whether this node was paused, and if so, starts to catch up with the peers. The core

@@ -291,6 +291,11 @@ impl Sessions {
         Some((member.epoch(), self.accepted_from(instance).0))
     }
 
+    /// Whether a peer has yet to ack any message.
+    pub fn has_unacked(&self, instance: Instance) -> bool {
+        self.unacked_by(instance).next().is_some()
+    }
+
     /// The messages that a peer has not acked.
     pub(crate) fn unacked_by(&self, instance: Instance) -> impl Iterator<Item = &Carried> {
         let peer = self.by_instance(instance);

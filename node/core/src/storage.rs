@@ -191,8 +191,8 @@ impl Disk {
         if self.horizon.take_news(now) {
             self.announce(context, patterns);
         }
-        if self.horizon.take_clock_due(context.mesh.pause(), now) {
-            self.repeat_status(context);
+        for peer in self.horizon.take_clock_due(&context.mesh, now) {
+            self.repeat_status(context, peer);
         }
         let Some(storage) = &mut self.storage else {
             return;
@@ -275,12 +275,14 @@ impl Disk {
     /// Schedules another `DiskStatus` for the live peers, to keep the clock that they share in
     /// step. Leaves out the `DiskNews` that usually precedes it, because that message grows with
     /// the mesh.
-    fn repeat_status(&mut self, context: &mut Context) {
-        for (peer, told) in &mut self.peers {
-            if told.due == Due::Nothing && context.mesh.is_live(*peer) {
-                told.due = Due::Status;
-                context.outputs.push_back(Output::Link(*peer));
-            }
+    fn repeat_status(&mut self, context: &mut Context, peer: Instance) {
+        if let Some(told) = self
+            .peers
+            .get_mut(&peer)
+            .filter(|it| it.due == Due::Nothing)
+        {
+            told.due = Due::Status;
+            context.outputs.push_back(Output::Link(peer));
         }
     }
 

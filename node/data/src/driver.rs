@@ -43,6 +43,7 @@ use zmesh_core::connection::EarlyEnds;
 use zmesh_core::core::{Core, Input};
 use zmesh_core::dialing::Dialing;
 use zmesh_core::life::Life;
+pub(crate) use zmesh_core::mesh::Side;
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Hop;
 use zmesh_core::pubsub::Stats;
@@ -96,15 +97,6 @@ const LOG_AGAIN: Time = Time::from_secs(10);
 /// observed, and how many connections may wait for this.
 pub const HTTP_PERMITS: usize = 64;
 const MOST_EXCESS: usize = 512;
-
-/// One of the two connections between two nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Side {
-    /// This node dialed it: messages go out, and acks come in.
-    Dialed,
-    /// The peer dialed it: messages come in, and acks go out.
-    Accepted,
-}
 
 /// Shared state of the core and the task of a connection.
 #[derive(Debug, Default)]

@@ -133,8 +133,7 @@ pub fn false_deaths(mesh: &mut Mesh, time: Time) -> usize {
 /// Measures the traffic of this period, while `during` runs.
 pub fn traffic(mesh: &mut Mesh, time: Time, during: impl FnOnce(&mut Mesh, Time)) -> Traffic {
     let sum = |mesh: &Mesh| {
-        let written = mesh.net.written.iter();
-        let written = written.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+        let written = (mesh.net.traffic.bytes, mesh.net.traffic.connections);
         (mesh.sent_bytes(), written)
     };
     let before = sum(mesh);

@@ -24,6 +24,9 @@ const FIRST_PAUSE: Time = Time::from_millis(100);
 const LAST_PAUSE: Time = Time::from_secs(1);
 const HEARTBEAT: Time = Time::from_secs(2);
 const HEARTBEAT_TIMEOUT: Time = Time::from_secs(6);
+/// As in the node: a connection that is opened beside so many others has rare heartbeats.
+const MANY_CONNECTIONS: usize = 24;
+const RARE_HEARTBEAT: Time = Time::from_secs(20);
 
 #[derive(Debug)]
 enum Wire {
@@ -57,6 +60,7 @@ pub(super) struct Peer {
     pub(super) to: Arc<str>,
     wire: Wire,
     pause: Time,
+    heartbeat: Time,
     waiting: VecDeque<(Time, Vec<u8>)>,
     pub(super) used_at: Time,
     /// The keys of its current entries in the indexes.
@@ -104,11 +108,16 @@ impl Peers {
             Slot(self.slots.len() - 1)
         });
         let to: Arc<str> = to.into();
+        let heartbeat = match self.len() < MANY_CONNECTIONS {
+            true => HEARTBEAT,
+            false => RARE_HEARTBEAT,
+        };
         self.by_address.insert(Arc::clone(&to), slot);
         self.slots[slot.0] = Some(Peer {
             to,
             wire: Wire::Connecting(end, now),
             pause: FIRST_PAUSE,
+            heartbeat,
             waiting: VecDeque::new(),
             used_at: now,
             entered: (None, Time::MAX),
@@ -193,9 +202,14 @@ impl Peer {
             Wire::Connecting(_, since) => *since + CONNECT_TIMEOUT,
             Wire::Up {
                 heard, next_ping, ..
-            } => (*heard + HEARTBEAT_TIMEOUT).min(*next_ping),
+            } => (*heard + self.timeout()).min(*next_ping),
             Wire::Pause(until) => *until,
         }
+    }
+
+    /// After this long without an answer, the connection counts as lost.
+    fn timeout(&self) -> Time {
+        self.heartbeat - HEARTBEAT + HEARTBEAT_TIMEOUT
     }
 
     /// Does what is due. If it is called early, together with another connection, it may send the
@@ -204,13 +218,14 @@ impl Peer {
         if now < self.deadline() && !matches!(self.wire, Wire::Up { .. }) {
             return Due::Done;
         }
+        let timeout = self.timeout();
         match &mut self.wire {
             Wire::Pause(_) => return Due::Connect,
             Wire::Connecting(end, _) => {
                 outside.close(*end);
                 self.fail(now);
             }
-            Wire::Up { stream, heard, .. } if now - *heard >= HEARTBEAT_TIMEOUT => {
+            Wire::Up { stream, heard, .. } if now - *heard >= timeout => {
                 outside.close(stream.end);
                 self.lose(now);
                 return Due::Lost;
@@ -231,7 +246,7 @@ impl Peer {
                     stream.queue(ping);
                     stream.flush(outside);
                 }
-                *next_ping = now + HEARTBEAT;
+                *next_ping = now + self.heartbeat;
             }
         }
         Due::Done
@@ -248,7 +263,7 @@ impl Peer {
             self.wire = Wire::Up {
                 stream: Stream::new(end, LIMITS),
                 heard: now,
-                next_ping: now + HEARTBEAT,
+                next_ping: now + self.heartbeat,
             };
         }
         if let Wire::Up { stream, heard, .. } = &mut self.wire

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use zmesh_core::core::{Core, Input, Turn};
-use zmesh_core::mesh::Instance;
+use zmesh_core::dialing::{Beat, PADDING_BYTES, Rest, RestContext};
+use zmesh_core::mesh::{Instance, Side};
 use zmesh_core::wire;
 use zmesh_node::link::timing::{PING_EVERY, SILENCE};
 use zmesh_node::zmtp::frames::{Span, command_parts};
@@ -24,22 +25,20 @@ pub(super) struct Carrying {
     pub(super) reply_at: Option<Time>,
     /// When the last reply was sent.
     pub(super) replied_at: Time,
-    /// Whether pings that cannot fail are skipped.
-    pub(super) quiet: bool,
     /// Whether a message or a PONG has arrived since this was last asked.
     is_answered: bool,
-    /// What the core is told when bytes arrive.
-    input: Arrival,
+    peer: Instance,
+    side: Side,
+    pub(super) rest: Rest,
 }
 
-type Arrival = fn(Instance) -> Input<'static>;
-
 impl Carrying {
-    pub(super) fn new(stream: Stream, input: Arrival, now: Time) -> Self {
+    pub(super) fn new(stream: Stream, peer: Instance, side: Side, now: Time) -> Self {
         Self {
-            quiet: false,
             is_answered: false,
-            input,
+            peer,
+            side,
+            rest: Rest::new(peer, side),
             stream,
             heard: now,
             received_at: now,
@@ -50,6 +49,12 @@ impl Carrying {
         }
     }
 
+    /// Notes who has dialed an accepted connection.
+    pub(super) fn set_peer(&mut self, peer: Instance) {
+        self.peer = peer;
+        self.rest = Rest::new(peer, self.side);
+    }
+
     pub(super) fn take_answered(&mut self) -> bool {
         std::mem::take(&mut self.is_answered)
     }
@@ -57,34 +62,34 @@ impl Carrying {
     /// Reads what has arrived.
     pub(super) fn read(
         &mut self,
-        peer: Instance,
-        core: &mut Core,
-        now: Time,
+        context: RestContext<'_>,
         outside: &mut Outside<'_>,
     ) -> Option<Vec<(Bytes, Span)>> {
+        let RestContext { core, dialing, now } = context;
         let before = self.stream.taken;
-        let items = self.messages(outside)?;
+        let items = self.messages(RestContext { core, dialing, now }, outside)?;
         let taken = self.stream.taken - before;
         if taken > 0 {
-            (self.heard, self.received_at) = (now, now);
             self.unreplied += taken;
-            core.handle((self.input)(peer), now);
+            self.note_received(core, now);
         }
         Some(items)
     }
 
-    pub(super) fn write(
-        &mut self,
-        peer: Instance,
-        core: &mut Core,
-        now: Time,
-        outside: &mut Outside<'_>,
-    ) {
+    pub(super) fn write(&mut self, context: RestContext<'_>, outside: &mut Outside<'_>) {
+        let RestContext { core, dialing, now } = context;
+        let peer = self.peer;
         loop {
             let (mut any, mut turn) = (false, Turn::default());
             while self.stream.has_room()
                 && let Some(message) = core.take_message(peer, &mut turn)
             {
+                if !self.rest.is_awake() {
+                    self.skip_rest(now);
+                    let wake = self.rest.wake(RestContext { core, dialing, now });
+                    self.stream.queue(wake);
+                }
+                self.rest.keep_awake();
                 wire::encode_carried(&message, |bytes| self.stream.queue(bytes));
                 any = true;
             }
@@ -107,46 +112,74 @@ impl Carrying {
         self.stream.flush(outside);
     }
 
-    pub(super) fn ping(
-        &mut self,
-        peer: Instance,
-        core: &mut Core,
-        now: Time,
-        outside: &mut Outside<'_>,
-    ) {
-        self.next_ping = now + PING_EVERY;
-        let ping = heartbeat::ping(SILENCE);
-        let bytes = [ping.len() as u64, heartbeat::pong(&[]).len() as u64];
-        if self.quiet
-            && self.stream.unwritten() == 0
-            && outside.exchange(self.stream.end, bytes, false)
-        {
-            (self.heard, self.received_at) = (now, now);
-            self.is_answered = true;
-            return core.handle((self.input)(peer), now);
+    /// The silence of a resting link is no reason to close it.
+    pub(super) fn skip_rest(&mut self, now: Time) {
+        if self.rest.is_resting() {
+            self.heard = now;
         }
-        if self.stream.has_room() {
-            self.stream.queue(ping);
-        }
-        self.stream.flush(outside);
     }
 
-    /// Returns all complete messages and answers pings, or `None` if the input is not valid ZMTP.
-    fn messages(&mut self, outside: &mut Outside<'_>) -> Option<Vec<(Bytes, Span)>> {
-        let (stream, mut found) = (&mut self.stream, Vec::new());
-        for item in stream.read(outside).ok()? {
+    /// Does what is due every second.
+    pub(super) fn ping(&mut self, context: RestContext<'_>, outside: &mut Outside<'_>) {
+        let RestContext { core, dialing, now } = context;
+        self.next_ping = now + PING_EVERY;
+        let beat = match self.stream.has_room() {
+            true => self.rest.handle_tick(RestContext { core, dialing, now }),
+            false => Beat::Skip,
+        };
+        if let Beat::Ping(mut bytes) = beat {
+            if self.side == Side::Dialed && dialing.doubts_links() {
+                bytes.extend(heartbeat::padded_ping(PADDING_BYTES));
+            }
+            bytes.extend(heartbeat::ping(SILENCE));
+            self.stream.queue(bytes);
+        }
+        self.stream.flush(outside);
+
+        // In the node, all links tick together. With hundreds of them, that saves much time.
+        if !self.rest.is_awake() {
+            self.next_ping = Time::from_secs(self.next_ping.as_secs());
+        }
+    }
+
+    fn note_received(&mut self, core: &mut Core, now: Time) {
+        self.heard = now;
+        self.received_at = now;
+        let input = match self.side {
+            Side::Dialed => Input::LinkHeard(self.peer),
+            Side::Accepted => Input::LinkReceived(self.peer),
+        };
+        core.handle(input, now);
+    }
+
+    /// Returns all complete messages and answers commands, or `None` if the input is not valid ZMTP.
+    fn messages(
+        &mut self,
+        context: RestContext<'_>,
+        outside: &mut Outside<'_>,
+    ) -> Option<Vec<(Bytes, Span)>> {
+        let RestContext { core, dialing, now } = context;
+        let mut found = Vec::new();
+        let mut answers = Vec::new();
+        for item in self.stream.read(outside).ok()? {
             match item {
                 Incoming::Message(chunk, span) => found.push((chunk, span)),
                 Incoming::Command(body) => match command_parts(&body) {
-                    Some((b"PING", data)) if stream.has_room() => {
-                        stream.queue(heartbeat::pong(data))
-                    }
+                    Some((b"PING", data)) => answers.extend(heartbeat::pong(data)),
                     Some((b"PONG", _)) => self.is_answered = true,
-                    _ => {}
+                    Some((name, data)) => {
+                        let context = RestContext { core, dialing, now };
+                        answers.extend(self.rest.handle_command(name, data, context));
+                    }
+                    None => {}
                 },
             }
         }
-        stream.flush(outside);
+
+        if !answers.is_empty() && self.stream.has_room() {
+            self.stream.queue(answers);
+        }
+        self.stream.flush(outside);
         self.is_answered |= !found.is_empty();
         Some(found)
     }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use zmesh_core::core::{Core, Input};
-use zmesh_core::dialing::{Attempt, Failure, Output, PADDING_BYTES, Route};
+use zmesh_core::dialing::{Attempt, Failure, Output, RestContext};
 use zmesh_core::life::Reach;
-use zmesh_core::mesh::Instance;
+use zmesh_core::mesh::{Instance, Side};
 use zmesh_core::wire;
 use zmesh_node::keys::PublicKey;
 use zmesh_node::link::timing::{PING_EVERY, SILENCE};
-use zmesh_node::zmtp::heartbeat::padded_ping;
 
 use super::attempt::{Connecting, Step};
 use super::carrying::Carrying;
@@ -27,15 +26,22 @@ pub(super) struct Dialed {
 }
 
 impl Links {
-    /// Whether both links to a peer are up, and have carried its last ping. After packet loss, one
-    /// direction of a connection can stall for seconds.
+    /// Whether both links to a peer are up, and rest or have carried its last ping. After packet
+    /// loss, one direction of a connection can stall for seconds.
     pub fn works(&self, peer: Instance, now: Time) -> bool {
-        let is_recent = |it: &Carrying| now <= it.received_at + PING_EVERY * 3 / 2;
+        let is_recent =
+            |it: &Carrying| it.rest.is_resting() || now <= it.received_at + PING_EVERY * 3 / 2;
         let accepted = self.current.get(&peer).and_then(|it| self.accepted.get(it));
         self.dialed
             .get(&peer)
             .is_some_and(|it| is_recent(&it.carrying))
             && accepted.is_some_and(|it| is_recent(&it.carrying))
+    }
+
+    /// Whether the link that this node has dialed to a peer rests.
+    pub fn rests(&self, peer: Instance) -> bool {
+        let dialed = self.dialed.get(&peer);
+        dialed.is_some_and(|it| it.carrying.rest.is_resting())
     }
 
     /// Whether there is nobody to dial.
@@ -51,7 +57,15 @@ impl Links {
         now: Time,
         outside: &mut Outside<'_>,
     ) -> Reach {
+        self.dialing
+            .note_backlogs(|peer| core.sessions().has_unacked(peer));
         let reach = self.dialing.review(core.mesh(), unlinked, now);
+        for peer in self.dialing.links_to_wake(core) {
+            if let Some(dialed) = self.dialed.get_mut(&peer) {
+                dialed.carrying.next_ping = now;
+                self.due_at = now;
+            }
+        }
         self.dial(core, now, outside);
         reach
     }
@@ -88,6 +102,7 @@ impl Links {
     }
 
     fn start(&mut self, attempt: Attempt, now: Time, outside: &mut Outside<'_>) {
+        self.dials += 1;
         let first = attempt.route().relay().unwrap_or(attempt.peer());
         let Some(end) = self.connect(first, outside) else {
             return self.dialing.handle_failed(attempt, Failure::Other, now);
@@ -102,8 +117,7 @@ impl Links {
         let Some(Connecting { stream, key, .. }) = self.connecting.remove(&attempt) else {
             return;
         };
-        let mut carrying = Carrying::new(stream, Input::LinkHeard, now);
-        carrying.quiet = self.quiet && attempt.route() == Route::Direct;
+        let carrying = Carrying::new(stream, attempt.peer(), Side::Dialed, now);
         self.dialed.insert(
             attempt.peer(),
             Dialed {
@@ -158,6 +172,7 @@ impl Links {
             attempt, carrying, ..
         } in due
         {
+            carrying.skip_rest(now);
             let (peer, silence) = (attempt.peer(), now - carrying.heard);
             if silence >= SILENCE {
                 late.push(*attempt);
@@ -166,14 +181,9 @@ impl Links {
             if silence <= PING_EVERY {
                 core.handle(Input::LinkAlive(peer), now);
             }
-            if self.dialing.doubts_links() && carrying.stream.has_room() {
-                carrying.stream.queue(padded_ping(PADDING_BYTES));
-            }
-            carrying.ping(peer, core, now, outside);
-            carrying.write(peer, core, now, outside);
-            if carrying.take_answered() {
-                self.dialing.handle_answer(peer, now);
-            }
+            let dialing = &mut self.dialing;
+            carrying.ping(RestContext { core, dialing, now }, outside);
+            carrying.write(RestContext { core, dialing, now }, outside);
         }
         for attempt in late {
             self.fail(attempt, Failure::Other, core, now, outside);
@@ -219,7 +229,8 @@ impl Links {
         outside: &mut Outside<'_>,
     ) -> Option<()> {
         let carrying = &mut self.dialed.get_mut(&peer)?.carrying;
-        for (chunk, span) in carrying.read(peer, core, now, outside)? {
+        let dialing = &mut self.dialing;
+        for (chunk, span) in carrying.read(RestContext { core, dialing, now }, outside)? {
             let message = wire::decode(&chunk, &span).ok()?;
             if let Err(error) = core.handle_reply(peer, message, now) {
                 outside.watch.rejected_message(peer, error);
@@ -227,9 +238,9 @@ impl Links {
             }
         }
         if carrying.take_answered() {
-            self.dialing.handle_answer(peer, now);
+            dialing.handle_answer(peer, now);
         }
-        carrying.write(peer, core, now, outside);
+        carrying.write(RestContext { core, dialing, now }, outside);
         Some(())
     }
 }

@@ -152,3 +152,33 @@ impl Path {
         }
     }
 }
+
+/// What a small write costs beside its content: the headers of IP and TCP, those of encryption, and
+/// its share of the acks. Like the next constant, it is fitted to `chaos-tests growth`.
+const WRITE_BYTES: u64 = 100;
+
+/// What it costs to open and close a connection with a ZMTP handshake.
+const CONNECTION_BYTES: u64 = 1100;
+
+/// The traffic of a network since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    /// The bytes that processes have written to sockets.
+    pub bytes: u64,
+    /// The number of writes.
+    pub writes: u64,
+    /// The connections that processes have opened.
+    pub connections: u64,
+}
+
+impl Traffic {
+    pub(super) fn note_write(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        self.writes += 1;
+    }
+
+    /// An estimate of the bytes in all IP packets. It holds for small writes.
+    pub fn ip_bytes(self) -> u64 {
+        self.bytes + self.writes * WRITE_BYTES + self.connections * CONNECTION_BYTES
+    }
+}

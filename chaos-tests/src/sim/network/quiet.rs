@@ -44,8 +44,8 @@ impl Network {
         if !self.carries(conn, 0) || !self.carries(conn, 1) || loses(from, to) || loses(to, from) {
             return false;
         }
-        self.written[usize::from(from.0)].0 += question;
-        self.written[usize::from(to.0)].0 += answer;
+        self.traffic.note_write(question);
+        self.traffic.note_write(answer);
         true
     }
 }

@@ -55,9 +55,9 @@ pub struct RequestPlan {
 
 impl RequestPlan {
     /// Random parameters. Only some runs have requests, and no `large` ones.
-    pub fn draw(dice: &mut Dice, large: bool) -> Self {
+    pub fn draw(dice: &mut Dice) -> Self {
         let ms = Duration::from_millis;
-        if large || dice.chance(0.4) {
+        if dice.chance(0.4) {
             return Self {
                 requesters: 0,
                 workers: 0,

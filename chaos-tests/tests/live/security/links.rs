@@ -4,7 +4,7 @@ use std::process::Command;
 
 use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::language::compile_c;
-use chaos_tests::live::{Mesh, wait};
+use chaos_tests::live::{Mesh, socket, wait};
 use chaos_tests::root;
 use zmesh_node::keys::{KeyPair, public_key};
 use zmesh_node::zmtp::handshake::{self, connect};
@@ -29,6 +29,52 @@ fn only_the_secret_key_of_the_mesh_opens_the_link_port() {
     let (client, stranger) = (pair("clients/trader.key_secret"), Some(KeyPair::generate()));
     let opened = [pair("mesh.key_secret"), client, stranger, None].map(opens);
     assert_eq!(opened, [true, false, false, false]);
+}
+
+#[test]
+fn alone_a_task_of_many_packets_wakes_a_resting_link_and_gets_no_mark() {
+    let keys = Keys::new();
+    let key = keys.path("mesh.key_secret");
+    let log = "--log=info,zmesh_node::link::session=debug";
+    let mesh = Mesh::start_with(21, &["--key", &key, "--plain-clients=loopback", log]);
+    let pusher = &mesh.nodes[0];
+    let rests = |peer: &str| {
+        let log = pusher.log();
+        let lines = log.lines().filter(|it| it.contains("link rests"));
+        lines
+            .filter(|it| it.ends_with(&format!("peer=\"{peer}\"")))
+            .count()
+    };
+    let owner = wait::until("a resting link", || {
+        mesh.nodes.iter().position(|it| rests(&it.options.name) > 0)
+    });
+    let queue = mesh.topic_owned_by(owner, "jobs");
+    let context = zmq::Context::new();
+    let worker = socket::connect(&context, zmq::DEALER, &[mesh.nodes[owner].endpoint()]);
+    worker
+        .send_multipart(["$zmesh.work", &queue, "1"], 0)
+        .unwrap();
+
+    // The line comes one tick after the link's last ping. With eight probes of gossip, the
+    // silence is longer than a stall.
+    let name = &mesh.nodes[owner].options.name;
+    let before = rests(name);
+    wait::until_true("another rest", || rests(name) > before);
+    let probes = || pusher.metric("zmesh_gossip_probes_total", "");
+    let since = probes();
+    wait::until_true("a long silence", || probes() >= since + 8);
+    let client = socket::connect(&context, zmq::DEALER, &[pusher.endpoint()]);
+    let body = "x".repeat(200_000);
+    client
+        .send_multipart(["$zmesh.push", "1", &queue, &body], 0)
+        .unwrap();
+
+    let task = socket::receive(&worker, wait::TIMEOUT).unwrap();
+    assert!(task[1] == body.as_bytes());
+    let id = String::from_utf8_lossy(&task[0]);
+    assert!(!id.contains('.'), "{id} has a redelivery mark");
+    let ack = socket::receive(&client, wait::TIMEOUT).unwrap();
+    assert_eq!(ack[0], b"$zmesh.pushed");
 }
 
 fn runtime() -> tokio::runtime::Runtime {

@@ -2,16 +2,21 @@
 //! a random choice would miss the only member that reaches both sides of a cut.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use rand::seq::SliceRandom;
 
 use super::Context;
 use crate::id::NodeId;
 use crate::path::Path;
-use crate::timers::{HELPER_SEARCH_BURST, HELPER_SEARCH_INTERVAL};
+use crate::timers::{HELPER_SEARCH_BURST, HELPER_SEARCH_INTERVAL, OVERLOAD_LAG, OVERLOAD_LASTS};
 
 /// How many members a search for a helper asks: half of the connections that a driver keeps.
 const SEARCH_WIDTH: usize = 64;
+/// An overloaded node among more members than the first number asks only the second. Its probes
+/// probably fail because of the load, and each helper would add four packets to that.
+const SMALL_MESH: usize = 20;
+const OVERLOADED_SEARCH_WIDTH: usize = 4;
 /// How many members search as soon as an address refuses connections.
 const FIRST_SEARCHERS: usize = 8;
 
@@ -74,9 +79,19 @@ impl Context {
         next.any(|&id| id == target)
     }
 
+    pub(crate) fn note_lag(&mut self, lag: Duration) {
+        if lag >= OVERLOAD_LAG {
+            self.overloaded_until = self.now + OVERLOAD_LASTS;
+        }
+    }
+
     /// Picks the members for a search, or `None` if there were too many searches recently.
     pub(crate) fn pick_for_search(&mut self, except: &[NodeId]) -> Option<Vec<NodeId>> {
-        let chosen = self.pick(SEARCH_WIDTH, except);
+        let width = match self.now < self.overloaded_until && self.table.live().len() > SMALL_MESH {
+            true => OVERLOADED_SEARCH_WIDTH,
+            false => SEARCH_WIDTH,
+        };
+        let chosen = self.pick(width, except);
         if !chosen.is_empty() {
             if self.searched_until > self.now + HELPER_SEARCH_BURST {
                 return None;

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use super::{Core, Turn};
-use crate::mesh::{Coverage, Instance, LinkEvent, Time};
+use crate::mesh::{Coverage, Instance, LinkEvent, Side, Time};
 use crate::peers::{Arrival, Sessions};
 use crate::wire::mesh::Message;
 use crate::wire::{BadMessage, Carried, values};
@@ -13,6 +13,34 @@ impl Core {
     /// The sessions with other nodes, read-only.
     pub fn sessions(&self) -> &Sessions {
         &self.base.context.sessions
+    }
+
+    /// Whether both links to `peer` are up, and it has acked all messages of this node.
+    pub(crate) fn is_idle_with(&self, peer: Instance) -> bool {
+        let sessions = self.sessions();
+        self.mesh().is_reachable(peer)
+            && self.mesh().is_answering(peer)
+            && sessions.is_linked(peer)
+            && !sessions.has_unacked(peer)
+    }
+
+    /// Notes that a link between this node and `peer` rests, or `until` when it has rested.
+    pub(crate) fn handle_rest(
+        &mut self,
+        peer: Instance,
+        side: Side,
+        until: Option<Time>,
+        now: Time,
+    ) {
+        self.enter(now);
+        self.base.context.mesh.handle_rest(peer, side, until);
+    }
+
+    /// Notes that the resting link from `peer` delivers bytes, which were held up for `delay`.
+    pub(crate) fn excuse_silence(&mut self, peer: Instance, delay: Time, now: Time) {
+        self.enter(now);
+        let mesh = &mut self.base.context.mesh;
+        mesh.excuse_silence(peer, now.saturating_sub(delay));
     }
 
     /// Takes the next message to send on the link that this node has dialed to `peer`. After a

@@ -1,8 +1,9 @@
 //! Attempts to link to a peer, and what the driver is to do with them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use crate::mesh::Instance;
+use super::slots::{Limits, Need, Slots};
+use crate::mesh::{Instance, Time};
 use crate::wire::Hello;
 
 /// The number of the optional field in a `Hello` that names the relay through which the sender has
@@ -113,31 +114,101 @@ pub enum Output {
 
 /// The queue of dialing instructions that wait for the driver, and the counter that numbers
 /// connection attempts.
+///
+/// Invariant: the driver learns of an attempt only when it may begin.
 #[derive(Debug, Default)]
 pub(super) struct Outputs {
     waiting: VecDeque<Output>,
     attempts: u64,
+    /// Whether new attempts need a slot.
+    is_limited: bool,
+    direct: Slots,
+    relayed: Slots,
+    needs: BTreeMap<Instance, Need>,
 }
 
 impl Outputs {
+    pub(super) fn set_limits(&mut self, limits: Option<Limits>) {
+        self.is_limited = limits.is_some();
+        self.direct
+            .set_limit(limits.map_or(usize::MAX, |it| it.direct));
+        self.relayed
+            .set_limit(limits.map_or(usize::MAX, |it| it.relayed));
+    }
+
+    pub(super) fn set_needs(&mut self, needs: impl Iterator<Item = (Instance, Need)>) {
+        self.needs = needs.filter(|it| it.1 != Need::default()).collect();
+    }
+
     pub(super) fn connect(&mut self, peer: Instance, route: Route) -> Attempt {
-        self.attempts += 1;
-        let number = self.attempts;
-        let attempt = Attempt {
-            number,
-            peer,
-            route,
-        };
+        if !self.is_limited {
+            return self.connect_at_once(peer, route);
+        }
+        let attempt = self.next_attempt(peer, route);
+        match route {
+            Route::Direct => self.direct.add(attempt),
+            Route::Through(_) => self.relayed.add(attempt),
+        }
+        attempt
+    }
+
+    pub(super) fn connect_at_once(&mut self, peer: Instance, route: Route) -> Attempt {
+        let attempt = self.next_attempt(peer, route);
         self.push(Output::Connect(attempt));
         attempt
     }
 
+    fn next_attempt(&mut self, peer: Instance, route: Route) -> Attempt {
+        self.attempts += 1;
+        Attempt {
+            number: self.attempts,
+            peer,
+            route,
+        }
+    }
+
+    pub(super) fn awaits_slot(&self, attempt: Attempt) -> bool {
+        self.direct.is_waiting(attempt) || self.relayed.is_waiting(attempt)
+    }
+
+    /// Begins the attempts for which slots are free, first those for urgent links and through the
+    /// `proven` relay. Returns when the next one may begin.
+    pub(super) fn admit(&mut self, proven: Option<Instance>, now: Time) -> Time {
+        let rank = |it: Attempt| {
+            let need = self.needs.get(&it.peer).copied().unwrap_or_default();
+            (need, it.route.relay() != proven)
+        };
+        for slots in [&mut self.direct, &mut self.relayed] {
+            let admitted = std::iter::from_fn(|| slots.admit(rank, now));
+            self.waiting.extend(admitted.map(Output::Connect));
+        }
+        self.direct.deadline().min(self.relayed.deadline())
+    }
+
+    pub(super) fn note_opened(&mut self, attempt: Attempt) {
+        self.direct.release(attempt);
+        self.relayed.release(attempt);
+    }
+
+    pub(super) fn note_failed(&mut self, attempt: Attempt) {
+        self.direct.release(attempt);
+    }
+
     pub(super) fn close(&mut self, attempts: impl IntoIterator<Item = Attempt>) {
-        self.waiting.extend(attempts.into_iter().map(Output::Close));
+        for attempt in attempts {
+            self.note_failed(attempt);
+            if !self.direct.cancel(attempt) && !self.relayed.cancel(attempt) {
+                self.push(Output::Close(attempt));
+            }
+        }
     }
 
     pub(super) fn push(&mut self, output: Output) {
         self.waiting.push_back(output);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
     }
 
     pub(super) fn pop(&mut self) -> Option<Output> {

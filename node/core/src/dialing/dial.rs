@@ -20,13 +20,15 @@ const MOST_FAILED_HANDSHAKES: u8 = 2;
 struct Link {
     attempt: Attempt,
     overdue_at: Time,
+    /// A resting link is never overdue.
+    is_resting: bool,
 }
 
 #[derive(Debug)]
 enum Phase {
     /// No search for a route to the peer is running. Either the link works, or this node pauses
     /// before it redials after a failure.
-    Resting,
+    Idle,
     /// This node searches for a route to the peer, because it has no link, or no ack or PONG has
     /// arrived on the link for too long.
     Searching(Search),
@@ -71,7 +73,7 @@ impl Dial {
             target,
             state: State::Alive,
             link: None,
-            phase: Phase::Resting,
+            phase: Phase::Idle,
             racing: Vec::new(),
             retry_at: now,
             pause: FIRST_REDIAL_PAUSE,
@@ -92,7 +94,39 @@ impl Dial {
     }
 
     pub(super) fn works_directly(&self, now: Time) -> bool {
-        self.route() == Some(Route::Direct) && now < self.search_at()
+        self.route() == Some(Route::Direct) && self.works(now)
+    }
+
+    pub(super) fn works(&self, now: Time) -> bool {
+        self.link.is_some() && now < self.search_at()
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        self.state == State::Alive
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        matches!(self.state, State::Dead | State::Left)
+    }
+
+    pub(super) fn is_resting(&self) -> bool {
+        self.link.is_some_and(|it| it.is_resting)
+    }
+
+    /// Whether neither gossip nor this node has a doubt about the peer or the direct route to it.
+    pub(super) fn may_rest(&self) -> bool {
+        self.is_alive() && self.route() == Some(Route::Direct) && matches!(self.phase, Phase::Idle)
+    }
+
+    /// Notes that the link rests, or `until` when it has rested.
+    pub(super) fn set_rest(&mut self, until: Option<Time>) {
+        let Some(link) = &mut self.link else {
+            return;
+        };
+        if let Some(until) = until.filter(|_| link.is_resting) {
+            link.overdue_at = until + LINK_OVERDUE_AFTER;
+        }
+        link.is_resting = until.is_none();
     }
 
     pub(super) fn set_state(&mut self, state: State, now: Time) {
@@ -103,6 +137,10 @@ impl Dial {
 
     pub(super) fn prefer(&mut self, relay: Instance, now: Time) {
         self.preferred = Some(relay);
+        // The peer has found the direct route broken. A resting link would not notice that.
+        if self.is_resting() && matches!(self.phase, Phase::Idle) {
+            self.phase = Phase::Searching(Search::new(now));
+        }
         self.hurry(now);
     }
 
@@ -126,7 +164,7 @@ impl Dial {
     pub(super) fn end_search(&mut self, outputs: &mut Outputs) {
         outputs.close(self.racing.drain(..));
         outputs.close(self.chosen());
-        self.phase = Phase::Resting;
+        self.phase = Phase::Idle;
     }
 
     pub(super) fn restart(&mut self, target: Target, outputs: &mut Outputs, now: Time) {
@@ -152,7 +190,7 @@ impl Dial {
                 self.note_answer(now);
                 self.end_search(outputs);
             }
-            (Route::Direct, Phase::Resting) if self.link.is_some() => {
+            (Route::Direct, Phase::Idle) if self.link.is_some() => {
                 self.retry_at = now + MAX_REDIAL_PAUSE;
                 match self.probation.note_answer(now) {
                     true => self.open(attempt, outputs),
@@ -180,6 +218,7 @@ impl Dial {
         let old = self.link.replace(Link {
             attempt,
             overdue_at,
+            is_resting: false,
         });
         outputs.close(old.map(|it| it.attempt));
         outputs.push(Output::Carry(attempt));
@@ -188,7 +227,7 @@ impl Dial {
             (true, Route::Direct) => self.probation.end(now),
             _ => {}
         }
-        (self.phase, self.refusal) = (Phase::Resting, Refusal::after_link(route));
+        (self.phase, self.refusal) = (Phase::Idle, Refusal::after_link(route));
         (self.retry_at, self.pause) = (now + MAX_REDIAL_PAUSE, MAX_REDIAL_PAUSE);
         (self.preferred, self.tries_plain) = (route.relay(), false);
         self.failed_handshakes = 0;
@@ -234,7 +273,7 @@ impl Dial {
     /// a relay. Without this, a direct route that connects but completes no handshake would always
     /// win the race against the relays.
     fn note_failed_handshake(&mut self, route: Route, failure: Failure, now: Time) {
-        (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
+        (self.phase, self.tries_plain) = (Phase::Idle, !self.tries_plain);
         self.back_off(now);
         let counts = route == Route::Direct && failure != Failure::OtherProcess;
         self.failed_handshakes = self.failed_handshakes.saturating_add(counts.into());
@@ -271,13 +310,13 @@ impl Dial {
             !matches!(self.phase, Phase::Opening(_)) || self.racing.is_empty()
         });
         match self.phase {
-            Phase::Resting if now >= self.search_at() => {
+            Phase::Idle if now >= self.search_at() => {
                 self.phase = Phase::Searching(Search::new(now));
                 self.race(self.usual_route(), outputs);
             }
             Phase::Searching(_) => self.search(relays, outputs, now),
             Phase::Found(attempt, at) if now >= at || !self.is_racing(self.usual_route()) => {
-                self.phase = Phase::Resting;
+                self.phase = Phase::Idle;
                 self.open(attempt, outputs);
             }
             _ => {}
@@ -289,7 +328,7 @@ impl Dial {
 
     pub(super) fn deadline(&self) -> Time {
         self.direct_at().min(match &self.phase {
-            Phase::Resting => self.search_at(),
+            Phase::Idle => self.search_at(),
             Phase::Searching(search) => search.deadline(self.state),
             Phase::Found(_, at) => *at,
             Phase::Opening(_) => Time::MAX,
@@ -301,10 +340,14 @@ impl Dial {
             return;
         };
         relays.proven = self.preferred.or(relays.proven);
-        for relay in search.take_round(self.state, relays, now) {
+        let chosen = match self.racing.iter().any(|it| outputs.awaits_slot(*it)) {
+            true => search.postpone(self.state, relays, now),
+            false => search.take_round(self.state, relays, now),
+        };
+        for relay in chosen {
             self.race(Route::Through(relay), outputs);
         }
-        if self.refusal.counts() && self.has_no_relay(&(relays.usable)()) {
+        if self.refusal.counts() && self.has_no_relay(&(relays.usable)(), outputs) {
             self.refusal.note_reported();
             outputs.push(Output::Gone(self.peer));
         }
@@ -316,18 +359,32 @@ impl Dial {
     /// If gossip considers it alive, all `usable` members must have failed. This node must also
     /// have had a link to the peer before, because the members may just not have linked to a new
     /// peer yet.
-    fn has_no_relay(&self, usable: &[Instance]) -> bool {
+    ///
+    /// For a peer that is reported dead, attempts without a slot count as failed. Gossip has asked
+    /// helpers for it, and after many deaths, the slots would take many seconds.
+    fn has_no_relay(&self, usable: &[Instance], outputs: &Outputs) -> bool {
         let Phase::Searching(search) = &self.phase else {
             return false;
         };
         let is_complete = self.refusal.had_link() && search.has_asked_all(usable);
+        let is_open = |attempt: &Attempt| {
+            attempt
+                .route()
+                .relay()
+                .is_some_and(|it| usable.contains(&it))
+                && !(self.is_dead() && outputs.awaits_slot(*attempt))
+        };
         search.has_asked()
             && (is_complete || self.state != State::Alive)
-            && !usable.iter().any(|it| self.is_racing(Route::Through(*it)))
+            && !self.racing.iter().any(is_open)
     }
 
     fn search_at(&self) -> Time {
-        self.link.map_or(self.retry_at, |it| it.overdue_at)
+        match self.link {
+            Some(link) if link.is_resting => Time::MAX,
+            Some(link) => link.overdue_at,
+            None => self.retry_at,
+        }
     }
 
     /// When to dial the peer directly next. `Time::MAX` if a direct link or attempt exists, or if
@@ -347,7 +404,7 @@ impl Dial {
     fn chosen(&self) -> Option<Attempt> {
         match self.phase {
             Phase::Found(attempt, _) | Phase::Opening(attempt) => Some(attempt),
-            Phase::Resting | Phase::Searching(_) => None,
+            Phase::Idle | Phase::Searching(_) => None,
         }
     }
 

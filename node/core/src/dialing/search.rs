@@ -9,6 +9,9 @@ use crate::mesh::{Instance, Time};
 /// the peer becomes the relay.
 const ROUND: usize = 3;
 
+/// Later rounds grow to this size. So one search leaves slots for the others.
+const LARGEST_ROUND: usize = 24;
+
 /// How many rounds the search for a relay has if gossip reports the peer as dead. More are not
 /// needed: if any member could reach the peer, the peer would refute its death through that member,
 /// and the search would resume.
@@ -38,6 +41,8 @@ pub(super) struct Search {
     pause: Time,
     rounds: u32,
     asked: usize,
+    /// The proven relay that this search has last tried.
+    proven: Option<Instance>,
 }
 
 impl Search {
@@ -47,6 +52,7 @@ impl Search {
             pause: FIRST_RELAY_PAUSE,
             rounds: 0,
             asked: 0,
+            proven: None,
         }
     }
 
@@ -78,6 +84,18 @@ impl Search {
         (self.next_at, self.pause) = (self.next_at.min(now + FIRST_RELAY_PAUSE), FIRST_RELAY_PAUSE);
     }
 
+    /// Delays a round that is due, because earlier attempts have not begun yet. Returns only a relay
+    /// that has proven itself since the last round, which may spare those attempts.
+    pub(super) fn postpone(&mut self, peer: State, relays: Relays<'_>, now: Time) -> Vec<Instance> {
+        if now < self.deadline(peer) {
+            return Vec::new();
+        }
+        self.next_at = now + FIRST_RELAY_PAUSE;
+        let is_new = std::mem::replace(&mut self.proven, relays.proven) != relays.proven;
+        let proven = relays.proven.filter(|_| is_new && self.has_asked());
+        Vec::from_iter(proven.filter(|it| (relays.usable)().contains(it)))
+    }
+
     pub(super) fn deadline(&self, peer: State) -> Time {
         match peer {
             State::Dead | State::Left if self.rounds >= ROUNDS_IF_DEAD => Time::MAX,
@@ -100,7 +118,7 @@ impl Search {
         // While gossip considers the peer alive, try ever more relays per round, until all members
         // were tried. Some member must be able to reach a peer that is alive.
         let size = match peer == State::Alive && self.asked < usable.len() {
-            true => ROUND.max(self.asked),
+            true => self.asked.clamp(ROUND, LARGEST_ROUND),
             false => ROUND,
         };
         let size = size.min(usable.len());
@@ -108,6 +126,7 @@ impl Search {
         let turns = (first..first + size).map(|it| usable[it % usable.len()]);
         (self.asked, self.rounds) = (self.asked + size, self.rounds.saturating_add(1));
         (self.next_at, self.pause) = (now + self.pause, MAX_RELAY_PAUSE.min(2 * self.pause));
+        self.proven = relays.proven;
         let proven = relays.proven.filter(|it| usable.contains(it));
         proven.into_iter().chain(turns).collect()
     }

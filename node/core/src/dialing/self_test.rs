@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use super::Target;
 use super::attempts::{Attempt, Failure, Output, Outputs, Route};
 use super::timers::SELF_TEST_PAUSE;
-use crate::mesh::{Instance, Time, mix};
+use crate::mesh::{Instance, SMALL_MESH, Time, mix};
 
 /// How many members the self-test tries as relays at first, before it tries all others. One
 /// successful connection passes the test.
@@ -16,7 +16,8 @@ const FIRST: usize = 3;
 /// This node's attempts to connect to itself through other members.
 ///
 /// Invariant: the test fails only if this node has no direct link to any member, or if the attempts
-/// through all linked members have failed. So a route that is merely slow passes the test.
+/// through all linked members have failed, or through as many as a small mesh has. So a route that
+/// is merely slow passes the test.
 #[derive(Debug)]
 pub(super) struct SelfTest {
     pub(super) me: Instance,
@@ -65,6 +66,11 @@ impl SelfTest {
             return;
         }
         relays.retain(|it| !self.asked.contains(it));
+        let room = SMALL_MESH - self.asked.len();
+        if relays.len() > room {
+            self.shuffle(&mut relays);
+            relays.truncate(room);
+        }
         if relays.is_empty() && self.racing.is_empty() {
             // End this round, because no member has connected this node to itself. Do not fail the
             // test if they all just declined to relay: members also decline while their link to
@@ -73,17 +79,20 @@ impl SelfTest {
             return self.asked.clear();
         }
         if self.asked.is_empty() {
-            // Shuffle the relays by this node's id, so that different nodes ask different relays
-            // first.
-            relays.sort_by_key(|it| mix(it.0 ^ self.me.0));
+            self.shuffle(&mut relays);
             relays.truncate(FIRST);
             (self.next_at, self.has_evidence) = (now + SELF_TEST_PAUSE, false);
         }
         for relay in relays {
             self.asked.insert(relay);
-            let attempt = outputs.connect(self.me, Route::Through(relay));
+            let attempt = outputs.connect_at_once(self.me, Route::Through(relay));
             self.racing.push(attempt);
         }
+    }
+
+    /// Orders the relays by this node's id, so that different nodes ask different relays first.
+    fn shuffle(&self, relays: &mut [Instance]) {
+        relays.sort_by_key(|it| mix(it.0 ^ self.me.0));
     }
 
     /// Ends the test, and forgets its result.

@@ -2,7 +2,7 @@
 //!
 //! Dialing has no tick: each peer has its own deadline. Only the self-test runs when the driver
 //! calls `Dialing::review`. The driver also limits each step of an attempt, and pings each link
-//! every second. None of the times here is a setting.
+//! every second, unless it rests. None of the times here is a setting.
 
 use crate::mesh::Time;
 
@@ -19,6 +19,36 @@ pub const MAX_REDIAL_PAUSE: Time = Time::from_secs(1);
 /// When a link has brought no ack or PONG for this long, the node tries other routes. So a relay
 /// takes over before 2 s of silence make the two nodes count as cut off.
 pub(super) const LINK_OVERDUE_AFTER: Time = Time::from_millis(1300);
+
+/// In a large mesh, an attempt counts towards the limit of attempts for at most this long after it
+/// has begun. Then a waiting one may begin.
+pub(super) const SLOT_TAKEN_FOR: Time = Time::from_secs(1);
+
+/// If the driver's review comes this much later than a tick after the last one, this node lags. In
+/// a large mesh, it then counts as overloaded for [`OVERLOAD_LASTS`].
+pub(super) const OVERLOAD_LAG: Time = Time::from_millis(100);
+
+/// A node in a large mesh that lags by this much also stops its self-test for [`OVERLOAD_LASTS`].
+/// The test could fail although no path is broken.
+pub(super) const STARVATION_LAG: Time = Time::from_millis(500);
+
+/// For this long after it has lagged, a node in a large mesh makes few attempts. Its links probably
+/// look broken because of its load.
+pub(super) const OVERLOAD_LASTS: Time = Time::from_secs(5);
+
+// Timers for resting links
+
+/// The dialer of a resting link pings it this long after its last ping. That is well below the time
+/// after which firewalls forget a connection, and a session ends.
+pub(super) const REST_PING_EVERY: Time = Time::from_secs(10);
+
+/// If no further ping has arrived this long after the last one, the acceptor of a resting link
+/// begins to count the silence as a fault.
+pub(super) const REST_OVERDUE_AFTER: Time = Time::from_secs(12);
+
+/// After a rest, a link's silence counts as a fault only when its last round trip has passed once
+/// more. A longer round trip counts as this time, because it is due to a stall.
+pub(super) const MAX_REST_ROUND_TRIP: Time = Time::from_secs(2);
 
 // Timers for the search for a relay
 

@@ -8,6 +8,34 @@ use super::timers::{
 };
 use super::{Awake, LinkEvent};
 
+/// One of the two links between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Side {
+    /// This node dialed it: messages go out, and acks come in.
+    Dialed,
+    /// The peer dialed it: messages come in, and acks go out.
+    Accepted,
+}
+
+/// Until when the silence of a link is agreed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rested {
+    Never,
+    Until(Awake),
+    Still,
+}
+
+impl Rested {
+    /// Since when a link or peer counts as silent, if its last bytes came at `heard_at`.
+    fn silent_since(self, heard_at: Awake, now: Awake) -> Awake {
+        match self {
+            Self::Never => heard_at,
+            Self::Until(until) => heard_at.max(until),
+            Self::Still => now,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     pub(super) has_disk: bool,
@@ -29,6 +57,8 @@ pub(super) struct Contact {
     /// When each link last opened or delivered bytes: first the link that this node dials, then the
     /// link that the peer dials.
     carried_at: [Awake; 2],
+    /// The rests of both links, in the same order.
+    rested: [Rested; 2],
 }
 
 impl Contact {
@@ -44,6 +74,7 @@ impl Contact {
             heard_at: None,
             received_at: now,
             carried_at: [now; 2],
+            rested: [Rested::Never; 2],
         }
     }
 
@@ -62,9 +93,34 @@ impl Contact {
     /// Whether either link to the peer has delivered no bytes for `LINK_SILENT_AFTER`. A link that
     /// is merely slow does not count, because it still delivers some.
     pub(super) fn lacks_link(&self, now: Awake) -> bool {
-        self.carried_at
-            .iter()
-            .any(|it| now >= *it + LINK_SILENT_AFTER)
+        let mut links = self.carried_at.into_iter().zip(self.rested);
+        links.any(|(at, rested)| now >= rested.silent_since(at, now) + LINK_SILENT_AFTER)
+    }
+
+    /// Whether this node only presumes that it reaches the peer: both links rest, or nothing has
+    /// arrived since they did.
+    pub(super) fn is_presumed(&self) -> bool {
+        let heard = self.heard_at.map_or(Rested::Never, Rested::Until);
+        self.both_rested() > heard && !self.state.is_lost()
+    }
+
+    /// While one link is awake, the peer must answer its pings.
+    fn both_rested(&self) -> Rested {
+        self.rested[0].min(self.rested[1])
+    }
+
+    pub(super) fn set_rest(&mut self, side: Side, until: Option<Awake>) {
+        self.rested[side as usize] = until.map_or(Rested::Still, Rested::Until);
+    }
+
+    fn end_rest(&mut self, side: Side, now: Awake) {
+        if self.rested[side as usize] == Rested::Still {
+            self.set_rest(side, Some(now));
+        }
+    }
+
+    pub(super) fn excuse_silence(&mut self, until: Awake) {
+        self.received_at = self.received_at.max(until);
     }
 
     /// Notes gossip's report about the peer. Returns whether the patterns must learn of a change.
@@ -78,6 +134,11 @@ impl Contact {
             LinkEvent::Up | LinkEvent::Heard => self.carried_at[0] = now,
             LinkEvent::Accepted | LinkEvent::Received => self.carried_at[1] = now,
             LinkEvent::Down | LinkEvent::Refused | LinkEvent::Closed => {}
+        }
+        match event {
+            LinkEvent::Up | LinkEvent::Down => self.end_rest(Side::Dialed, now),
+            LinkEvent::Accepted | LinkEvent::Closed => self.end_rest(Side::Accepted, now),
+            LinkEvent::Refused | LinkEvent::Heard | LinkEvent::Received => {}
         }
         self.change(now, |it| match event {
             LinkEvent::Heard => it.heard_at = Some(now),
@@ -101,10 +162,12 @@ impl Contact {
         let is_down = !self.state.is_up() || !self.state.is_accepted();
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
         let has_lasted = |since: Option<Awake>, time| since.is_some_and(|it| now >= it + time);
-        let bad_since = [self.down_since, self.heard_at];
+        let rested = self.both_rested();
+        let silent_since = self.heard_at.map(|at| rested.silent_since(at, now));
+        let bad_since = [self.down_since, silent_since];
         self.dialing_since = (!self.state.is_up()).then(|| self.dialing_since.unwrap_or(now));
         self.state.set_health(Health {
-            hearing: match self.heard_at {
+            hearing: match silent_since {
                 None => Hearing::Never,
                 at if has_lasted(at, LINK_SILENT_AFTER) => Hearing::Silent,
                 Some(_) => Hearing::Recent,

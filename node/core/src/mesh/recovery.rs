@@ -179,7 +179,9 @@ impl Mesh {
             live.clone()
                 .filter(|it| it.state().standing() == Standing::Alive)
         };
-        let all = |is: fn(&Contact) -> bool| !self.live.is_empty() && live().all(is);
+        // Resting links would show only seconds later that this node is cut off.
+        let watched = || live().filter(|it| !it.is_presumed());
+        let all = |is: fn(&Contact) -> bool| watched().next().is_some() && watched().all(is);
         let is_isolated = all(|it| it.state().is_lost());
         let was_isolated = all(|it| it.state().is_lost() || it.barrier.gap() >= Some(Gap::Cut));
         let has_dissent = live().any(|it| !it.barrier.is_agreed());

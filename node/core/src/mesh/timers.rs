@@ -22,8 +22,9 @@ pub(crate) const PAUSE: Time = Time::from_secs(1);
 // The timers for links that are silent or down
 
 /// If the link from a peer has carried nothing for this long, the peer's next messages count as old
-/// until it answers a barrier. Links carry a ping every second, so that ping is well overdue.
-pub(super) const LINK_STALLED_AFTER: Time = Time::from_millis(1400);
+/// until it answers a barrier. Links carry a ping every second, so that ping is well overdue. The
+/// time for which a link has rested does not count.
+pub(crate) const LINK_STALLED_AFTER: Time = Time::from_millis(1400);
 
 /// A link that has carried nothing for this long is reported to gossip as broken. If both links to
 /// a peer are that silent, this node counts as cut off from the peer, which may have declared this

@@ -19,7 +19,7 @@
 //! peer that is reported dead if its messages exceed a quarter of `node-budget` or delay a drain,
 //! or if only gossip had reported the peer's return. `pubsub/remote/members.rs` decides this.
 //!
-//! An idle session never expires, because links carry a ping every second. Waits for a peer count
+//! An idle session never expires, because its links carry pings, or rest. Waits for a peer count
 //! `Awake` time, so a pause of this node does not make them expire. But the peers keep counting,
 //! and end their sessions to a node that is paused for 20 s. The timers in `mesh/timers.rs` route
 //! new messages around a silent peer, but end no session.

@@ -5,12 +5,12 @@
 //! Horizons do not use the wall clock, but the mesh's *running time*: a shared uptime clock that
 //! advances while any member runs. Each node adopts the highest reading that it hears of.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::clock::MeshTime;
 use super::timers::{DISK_NEWS_EVERY, NEVER_STALE_WITHIN};
 use crate::disk::{Rows, Scope, millis};
-use crate::mesh::{Pause, Time};
+use crate::mesh::{Instance, Mesh, Time};
 
 /// For how many queues and partitions a node records separately up to which time their finished ids
 /// are forgotten. This suffices for all partitions, and three times as many queues.
@@ -174,16 +174,21 @@ impl Horizon {
         is_due
     }
 
-    /// Whether it is time to send the peers this node's reading of the shared uptime clock:
+    /// The peers that must be sent this node's reading of the shared uptime clock now:
     /// periodically, because readings drift apart, and after a pause, in which it can jump. A peer
     /// that restarts with an outdated reading could mistake the difference for its own downtime.
-    pub(super) fn take_clock_due(&mut self, pause: Option<Pause>, now: Time) -> bool {
-        let may_have_jumped = pause.is_some_and(|it| it.resumed_at > self.clock_told_at);
-        let is_due = may_have_jumped || now >= self.clock_told_at + DISK_NEWS_EVERY;
-        if is_due {
-            self.clock_told_at = now;
+    pub(super) fn take_clock_due(&mut self, mesh: &Mesh, now: Time) -> BTreeSet<Instance> {
+        let may_have_jumped = mesh
+            .pause()
+            .is_some_and(|it| it.resumed_at > self.clock_told_at);
+        if !may_have_jumped && now < self.clock_told_at + DISK_NEWS_EVERY {
+            return BTreeSet::new();
         }
-        is_due
+        self.clock_told_at = now;
+        match may_have_jumped {
+            true => mesh.live().iter().copied().collect(),
+            false => mesh.clock_followers(),
+        }
     }
 
     /// Lists queues and partitions for a peer, each with the time up to which its finished ids are

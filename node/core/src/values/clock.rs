@@ -71,15 +71,17 @@ impl StampClock {
 #[derive(Debug, Default)]
 pub(super) struct Readings {
     due: BTreeSet<Instance>,
-    /// When this node next sends the time of its stamp clock to all peers.
+    /// When this node next sends the time of its stamp clock.
     next_at: Option<Time>,
-    /// The stamp clock's offset from the monotonic time when its time was last sent to all peers.
-    /// It serves to detect a jump of the clock.
+    /// Whether it has sent the time before. The first reading goes to all peers, as does a jump.
+    has_begun: bool,
+    /// The stamp clock's offset from the monotonic time when its time was last sent. It serves to
+    /// detect a jump of the clock.
     start: Stamp,
 }
 
 impl Readings {
-    /// Sends all peers the time of the stamp clock, if that is due. Call it only once this node has
+    /// Sends the peers the time of the stamp clock, if that is due. Call it only once this node has
     /// joined, or has working links from all peers.
     pub(super) fn check(&mut self, context: &mut Context, clock: &mut StampClock) {
         let next_at = *self
@@ -89,8 +91,12 @@ impl Readings {
         if next_at <= context.now || has_stepped {
             clock.is_set = true;
             (self.next_at, self.start) = (Some(context.now + READING_EVERY), clock.start());
-            self.due.clear();
-            for peer in BTreeSet::from_iter(context.mesh.live().clone()) {
+            self.due.retain(|it| context.mesh.is_live(*it));
+            let peers = match std::mem::replace(&mut self.has_begun, true) && !has_stepped {
+                true => context.mesh.clock_followers(),
+                false => BTreeSet::from_iter(context.mesh.live().clone()),
+            };
+            for peer in peers {
                 self.send(context, clock, peer);
             }
         }

@@ -152,7 +152,7 @@ pub(super) const ASK_SKIPPED_VALUES_EVERY: Time = Time::from_secs(5);
 pub(super) const FIRST_READING_AFTER: Time = Time::from_secs(1);
 
 /// How often a node sends its peers its reading of the shared clock that stamps values. The nodes'
-/// clocks drift apart by about a millisecond in this time.
+/// clocks drift apart by about a millisecond in this time, and by a few in a large mesh.
 pub(super) const READING_EVERY: Time = Time::from_secs(10);
 
 /// If this node's clock for stamps jumps forward by more than this, the node sends its peers the

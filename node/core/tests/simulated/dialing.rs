@@ -31,6 +31,8 @@ struct Node {
     paths: BTreeMap<Instance, Path>,
     /// The members that have a link to the peer.
     bridges: BTreeSet<Instance>,
+    /// Whether they also have links to all other members.
+    bridges_to_all: bool,
     /// Attempts with their start, and links with their last answer.
     racing: BTreeMap<Attempt, Time>,
     links: BTreeMap<Attempt, Time>,
@@ -47,6 +49,7 @@ impl Node {
             now: Time::ZERO,
             paths: BTreeMap::new(),
             bridges: (3..=count).map(Instance).collect(),
+            bridges_to_all: false,
             racing: BTreeMap::new(),
             links: BTreeMap::new(),
             outputs: Vec::new(),
@@ -140,7 +143,8 @@ impl Node {
 
     fn is_bridged(&self, attempt: Attempt) -> bool {
         let relay = attempt.route().relay();
-        relay.is_none_or(|it| attempt.peer() == PEER && self.bridges.contains(&it))
+        let is_reached = attempt.peer() == PEER || self.bridges_to_all;
+        relay.is_none_or(|it| is_reached && self.bridges.contains(&it))
     }
 
     fn link(&self) -> Option<Attempt> {
@@ -203,6 +207,79 @@ fn the_only_bridge_among_fifty_members_is_found() {
             .handle_accepted(PEER, Route::Through(bridge), node.now);
         assert_eq!(node.relay_after(1800), Some(bridge), "the peer's own relay");
     }
+}
+
+#[test]
+fn a_node_among_250_members_limits_its_attempts_and_silent_hosts_hold_no_link_up() {
+    let mut node = Node::new(250);
+    node.paths
+        .extend((2..=150).map(|it| (Instance(it), Path::Drops)));
+    node.bridges.clear();
+    for _ in 0..20 {
+        node.outputs.clear();
+        node.pass(1000);
+        assert!(node.asked() <= 2 * 32, "{}", node.asked());
+        let new = node
+            .racing
+            .iter()
+            .filter(|it| *it.1 + Time::from_secs(1) > node.now + STEP);
+        assert!(new.filter(|it| it.0.route() == Route::Direct).count() <= 64);
+        if node.now >= Time::from_secs(3) {
+            let direct = node.links.keys().filter(|it| it.route() == Route::Direct);
+            assert_eq!(direct.count(), 100);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_lags_asks_hardly_any_relay_in_a_large_mesh() {
+    let asked = |members, tick_ms| {
+        let mut node = Node::with(members, Path::Drops);
+        node.bridges.clear();
+        for _ in 0..3000 / tick_ms {
+            node.pass(tick_ms);
+            node.dialing.review(&node.mesh, BTreeSet::new(), node.now);
+        }
+        node.asked()
+    };
+    assert!(asked(21, 500) <= 4 && asked(21, 250) > 10);
+    assert_eq!(asked(20, 500), asked(20, 250));
+}
+
+#[test]
+fn a_link_with_a_backlog_takes_a_relay_first_when_many_links_fail() {
+    let last = Instance(150);
+    let relayed_after = |has_backlog: bool| {
+        let mut node = Node::with(250, Path::Drops);
+        node.paths
+            .extend((3..=last.0).map(|it| (Instance(it), Path::Drops)));
+        node.bridges = (151..=250).map(Instance).collect();
+        node.bridges_to_all = true;
+        node.dialing
+            .note_backlogs(|peer| has_backlog && peer == last);
+        while node.dialing.relay_of(last).is_none() {
+            assert!(node.now < Time::from_secs(7));
+            node.pass(10);
+        }
+        node.now - Time::from_secs(1)
+    };
+    let [urgent, idle] = [true, false].map(relayed_after);
+    assert!(
+        urgent < Time::from_secs(3) && urgent < idle,
+        "{urgent:?} {idle:?}"
+    );
+}
+
+#[test]
+fn many_killed_processes_are_all_reported_without_waiting_for_slots() {
+    let mut node = Node::with(250, Path::Refuses);
+    node.bridges.clear();
+    for peer in 2..=84 {
+        node.paths.insert(Instance(peer), Path::Refuses);
+        node.members[peer as usize - 1].state = State::Dead;
+    }
+    node.pass(1000);
+    assert!((2..=84).all(|it| node.outputs.contains(&Output::Gone(Instance(it)))));
 }
 
 #[test]

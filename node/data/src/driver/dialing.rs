@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use zmesh_core::dialing::{Dialing, Output};
+use zmesh_core::dialing::{Dialing, Output, RestContext};
 use zmesh_core::mesh::{Instance, Time};
 
 use super::{Driver, Side};
@@ -22,6 +22,19 @@ impl Driver {
     pub(crate) fn dial(&self, input: impl FnOnce(&mut Dialing, Time)) {
         input(&mut self.dialing.borrow_mut(), self.now());
         self.dialing_due.notify_one();
+    }
+
+    /// Passes an input to the [`Rest`](zmesh_core::dialing::Rest) of a link.
+    pub(crate) fn rest<T>(&self, input: impl FnOnce(RestContext<'_>) -> T) -> T {
+        self.input(|core, now| {
+            let dialing = &mut *self.dialing.borrow_mut();
+            let deadline = dialing.next_deadline();
+            let result = input(RestContext { core, dialing, now });
+            if dialing.next_deadline() < deadline || dialing.has_output() {
+                self.dialing_due.notify_one();
+            }
+            result
+        })
     }
 
     /// Keeps links to the members of a view.
@@ -50,12 +63,17 @@ impl Driver {
                  between the hosts, the firewall for the link port, and the peer's load"
             );
         }
+        self.read(|core| dialing.note_backlogs(|peer| core.sessions().has_unacked(peer)));
         let was_testing = dialing.doubts_links();
         let reach = self.read(|core| dialing.review(core.mesh(), unlinked, now));
         self.life.borrow_mut().handle_reach(reach);
         if was_testing || dialing.doubts_links() {
             self.dialing_due.notify_one();
         }
+        self.read(|core| {
+            let peers = dialing.links_to_wake(core);
+            peers.for_each(|peer| self.ping_now(peer));
+        });
     }
 
     /// This happens for each ack, so the task is only woken if it has something to do.

@@ -19,6 +19,13 @@ impl Driver {
         }
     }
 
+    pub(super) fn ping_now(&self, peer: Instance) {
+        if let Some(handle) = self.links.borrow().get(&(peer, Side::Dialed)) {
+            handle.is_ping_due.set(true);
+            handle.wake.notify_one();
+        }
+    }
+
     /// The round-trip time of the last ping, by peer, on links that this node dialed.
     pub fn link_rtts(&self) -> BTreeMap<Instance, Time> {
         let links = self.links.borrow();

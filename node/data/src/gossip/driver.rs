@@ -27,8 +27,10 @@ use crate::metrics::{GOSSIP_LAG, JOINS_REFUSED};
 const PACKETS_A_WAKE: usize = 1000;
 /// Counters are published at least this often.
 const PUBLISH: Duration = Duration::from_secs(1);
-/// Changes of members that nothing waits for are published together after this time.
+/// Changes of members that nothing waits for are published together after the first time, or after
+/// the second one for each member, if that is longer. The data thread reads all members each time.
 const PUBLISH_SOONEST: Duration = Duration::from_millis(20);
+const PUBLISH_EACH_MEMBER: Duration = Duration::from_millis(1);
 /// How long the announcement that this node leaves may take.
 const GOODBYE: Duration = Duration::from_millis(500);
 
@@ -181,9 +183,7 @@ impl Driver {
         let wait = until.saturating_sub(self.now()).as_micros().div_ceil(1000);
         let wait = i64::try_from(wait).unwrap_or(i64::MAX).min(1000);
         let wait = if self.departed || self.more { 0 } else { wait };
-        let own = std::iter::once(self.inputs.wake.as_poll_item(zmq::POLLIN));
-        let mut items: Vec<_> = own.chain(self.peers.poll_items()).collect();
-        if let Err(error) = zmq::poll(&mut items, wait) {
+        if let Err(error) = self.peers.wait(&self.inputs.wake, wait) {
             tracing::debug!(%error, "waiting for gossip was interrupted");
         }
     }
@@ -295,7 +295,10 @@ impl Driver {
                         tracing::debug!(seed, "too many names wait to be looked up");
                     }
                 }
-                Output::MembersChanged => self.publish_soon(PUBLISH_SOONEST),
+                Output::MembersChanged => {
+                    let members = self.publish.borrow().members.len() as u32;
+                    self.publish_soon(PUBLISH_SOONEST.max(PUBLISH_EACH_MEMBER * members));
+                }
                 Output::View { hash, ids } => {
                     let size = ids.len();
                     tracing::debug!(hash = format_args!("{hash:016x}"), size, "view is stable");

@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use zmq::Context;
+use zmq::{Context, Socket};
 
 use super::lookup::{Lookup, REFUSAL};
 use super::socket::{Dealer, Noticed};
@@ -133,7 +133,7 @@ impl Peers {
     pub(super) fn notice(&mut self, now: Duration) -> Vec<String> {
         let mut lost = Vec::new();
         for (address, peer) in &mut self.peers {
-            while let Some(noticed) = peer.dealer.as_ref().and_then(Dealer::noticed) {
+            while let Some(noticed) = peer.dealer.as_mut().and_then(Dealer::noticed) {
                 if noticed == Noticed::Lost {
                     lost.push(address.clone());
                 }
@@ -165,16 +165,22 @@ impl Peers {
         self.peers.clear();
     }
 
-    /// Sockets to poll: all monitors, and connections with waiting packets.
-    pub(super) fn poll_items(&self) -> impl Iterator<Item = zmq::PollItem<'_>> {
-        self.peers.values().flat_map(|peer| {
-            let dealer = peer.dealer.as_ref();
-            let monitor = dealer.map(|o| o.monitor().as_poll_item(zmq::POLLIN));
-            let waiting = dealer.filter(|_| !peer.waiting.is_empty());
-            monitor
-                .into_iter()
-                .chain(waiting.map(|o| o.socket().as_poll_item(zmq::POLLOUT)))
-        })
+    /// Waits until `wake` is readable, a connection has an event, or a waiting packet can be sent.
+    pub(super) fn wait(&mut self, wake: &Socket, timeout_ms: i64) -> Result<(), zmq::Error> {
+        let dealers = self.peers.values().filter_map(|it| it.dealer.as_ref());
+        let mut items = Vec::from_iter(dealers.map(Dealer::events));
+        let waiting = self.peers.values().filter(|it| !it.waiting.is_empty());
+        let waiting = waiting.filter_map(|it| it.dealer.as_ref());
+        items.extend(waiting.map(|it| it.socket().as_poll_item(zmq::POLLOUT)));
+        items.push(wake.as_poll_item(zmq::POLLIN));
+        zmq::poll(&mut items, timeout_ms)?;
+
+        let signals = Vec::from_iter(items.iter().map(zmq::PollItem::is_readable));
+        let dealers = self.peers.values_mut().filter_map(|it| it.dealer.as_mut());
+        for (dealer, _) in dealers.zip(signals).filter(|it| it.1) {
+            dealer.note_signal();
+        }
+        Ok(())
     }
 
     fn add(&mut self, to: &str, now: Duration) {
@@ -203,7 +209,7 @@ impl Peers {
 
     fn open(&mut self, to: SocketAddr) -> Option<Dealer> {
         self.opened += 1;
-        match Dealer::open(&self.context, to, self.opened) {
+        match Dealer::open(&self.context, to, self.opened, self.peers.len()) {
             Ok(dealer) => Some(dealer),
             Err(error) => {
                 let system = io::Error::from_raw_os_error(error.to_raw());
@@ -304,8 +310,7 @@ mod tests {
             if peers.peers["name.test:1"].looked_up {
                 peers.resolved("name.test:1", &[refuses, works], now);
             }
-            let mut items: Vec<_> = peers.poll_items().collect();
-            zmq::poll(&mut items, 20).unwrap();
+            peers.wait(&inbox, 20).unwrap();
             peers.notice(now);
         };
         assert_eq!(&packet[1], b"packet");

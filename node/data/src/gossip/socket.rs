@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use zmq::{Context, Error, Socket};
+use zmq::{Context, Error, PollItem, Socket};
 
 /// How many packets may wait for one connection. A packet that finds the queue full is dropped,
 /// because the next one replaces it.
@@ -20,6 +20,10 @@ const MAX_MESSAGE_IN: i64 = 1 << 10;
 /// life, because libzmq answers them even if the program hangs.
 const HEARTBEAT_MS: i32 = 2000;
 const HEARTBEAT_TIMEOUT_MS: i32 = 6000;
+/// A connection that is opened beside so many others gets a heartbeat only at this interval. Such a
+/// connection carries a few packets a minute, so heartbeats would be most of its traffic.
+const MANY_CONNECTIONS: usize = 24;
+const RARE_HEARTBEAT_MS: i32 = 20_000;
 
 const WAKE: &str = "inproc://wake";
 
@@ -39,12 +43,20 @@ pub(super) struct Dealer {
     socket: Socket,
     monitor: Socket,
     number: u64,
+    /// Whether the monitor may have events. If not, its descriptor announces the next one. Asking
+    /// libzmq instead would take a system call for each connection, after each packet.
+    may_have_events: bool,
 }
 
 impl Dealer {
     /// Connects in the background. The address must be numeric, because libzmq would look up a name
-    /// on the thread that serves all sockets.
-    pub(super) fn open(context: &Context, to: SocketAddr, number: u64) -> Result<Self, Error> {
+    /// on the thread that serves all sockets. `others` is the number of this node's other sockets.
+    pub(super) fn open(
+        context: &Context,
+        to: SocketAddr,
+        number: u64,
+        others: usize,
+    ) -> Result<Self, Error> {
         let socket = context.socket(zmq::DEALER)?;
         // Packets that still wait when the socket is closed are useless.
         socket.set_linger(0)?;
@@ -55,7 +67,10 @@ impl Dealer {
         // Peers only send commands back.
         socket.set_rcvhwm(QUEUE)?;
         socket.set_maxmsgsize(MAX_MESSAGE_IN)?;
-        socket.set_heartbeat_ivl(HEARTBEAT_MS)?;
+        socket.set_heartbeat_ivl(match others < MANY_CONNECTIONS {
+            true => HEARTBEAT_MS,
+            false => RARE_HEARTBEAT_MS,
+        })?;
         socket.set_heartbeat_timeout(HEARTBEAT_TIMEOUT_MS)?;
         // Packets are not queued before the connection is open, because old ones are useless.
         socket.set_immediate(true)?;
@@ -75,6 +90,7 @@ impl Dealer {
             socket,
             monitor,
             number,
+            may_have_events: true,
         })
     }
 
@@ -82,8 +98,16 @@ impl Dealer {
         &self.socket
     }
 
-    pub(super) fn monitor(&self) -> &Socket {
-        &self.monitor
+    /// What to poll for the next event. Call [`Dealer::note_signal`] if it is readable.
+    pub(super) fn events(&self) -> PollItem<'_> {
+        match self.monitor.get_fd() {
+            Ok(descriptor) if !self.may_have_events => PollItem::from_fd(descriptor, zmq::POLLIN),
+            _ => self.monitor.as_poll_item(zmq::POLLIN),
+        }
+    }
+
+    pub(super) fn note_signal(&mut self) {
+        self.may_have_events = true;
     }
 
     /// Sends a packet. Returns `false` if there is no connection or no room.
@@ -96,9 +120,11 @@ impl Dealer {
     }
 
     /// The next event of the connection, if any.
-    pub(super) fn noticed(&self) -> Option<Noticed> {
-        loop {
-            let event = self.monitor.recv_multipart(zmq::DONTWAIT).ok()?;
+    pub(super) fn noticed(&mut self) -> Option<Noticed> {
+        while self.may_have_events {
+            let event = self.monitor.recv_multipart(zmq::DONTWAIT);
+            self.may_have_events = event != Err(Error::EAGAIN);
+            let event = event.ok()?;
             let number = event
                 .first()?
                 .first_chunk::<2>()
@@ -113,6 +139,7 @@ impl Dealer {
                 return Some(Noticed::Failed);
             }
         }
+        None
     }
 }
 
@@ -168,20 +195,22 @@ mod tests {
 
     /// Many at once, so that libzmq is not through with one when the next is closed.
     fn close_while_trying(context: &Context, to: SocketAddr, numbers: std::ops::Range<u64>) {
-        let tried: Vec<_> = numbers
-            .map(|number| Dealer::open(context, to, number).unwrap())
+        let mut tried: Vec<_> = numbers
+            .map(|number| Dealer::open(context, to, number, 0).unwrap())
             .collect();
         let start = Instant::now();
-        for dealer in &tried {
+        for dealer in &mut tried {
             while dealer.noticed() != Some(Noticed::Trying) {
                 assert!(start.elapsed() < TIMEOUT, "nothing is tried any more");
-                zmq::poll(&mut [dealer.monitor().as_poll_item(zmq::POLLIN)], 1000).unwrap();
+                if zmq::poll(&mut [dealer.events()], 1000).unwrap() > 0 {
+                    dealer.note_signal();
+                }
             }
         }
         // Until they have been quiet for longer than libzmq goes without looking.
         let mut items: Vec<_> = tried
             .iter()
-            .map(|dealer| dealer.monitor().as_poll_item(zmq::POLLIN))
+            .map(|dealer| dealer.monitor.as_poll_item(zmq::POLLIN))
             .collect();
         zmq::poll(&mut items, 20).unwrap();
     }
@@ -204,7 +233,7 @@ mod tests {
         let bound = inbox.get_last_endpoint().unwrap().unwrap();
         let works = bound.strip_prefix("tcp://").unwrap().parse().unwrap();
         close_while_trying(&context, silent, 0..100);
-        let other = Dealer::open(&context, works, 100).unwrap();
+        let other = Dealer::open(&context, works, 100, 0).unwrap();
         let start = Instant::now();
         while !other.send(b"packet").unwrap() {
             assert!(start.elapsed() < TIMEOUT, "nothing is sent any more");

@@ -23,7 +23,8 @@ pub(super) const RELAY: &str = "RELAY";
 const TARGET: &str = "X-Target";
 const PORT: &str = "X-Port";
 
-/// Enough for the only member that reaches 50 others, and leaves room for its own links.
+/// Enough for the only member that reaches 50 others, and leaves room for its own links. A larger
+/// mesh needs several relays for such a cut.
 const MAX_RELAYED: usize = 3072;
 
 /// The most that a relay holds of one direction. An idle connection holds nothing.

@@ -1,5 +1,7 @@
 //! A link after the handshake, on either side: carries messages to and from the core.
 
+mod keep_alive;
+
 use std::future::pending;
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -9,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use zmesh_core::core::{Core, Input, Turn, Urgency};
-use zmesh_core::dialing::{Dialing, PADDING_BYTES, Route};
+use zmesh_core::dialing::{PADDING_BYTES, Rest, Route};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::stats::Amount;
 use zmesh_core::wire::{self, Carried, Head, Hello, MARGIN_BYTES};
@@ -18,7 +20,7 @@ use super::compressor::{Compressor, Filled};
 use super::error::LinkError;
 use super::pieces::{PIECE_BYTES, Packer, Unpacker, block_of};
 use super::pings::Pings;
-use super::timing::{PING_EVERY, REPLY_DELAY, SILENCE};
+use super::timing::REPLY_DELAY;
 use crate::auth::Secured;
 use crate::driver::{Driver, Handle, ReadTurn, Side, Taken, after_woken_tasks};
 use crate::zmtp::curve::cipher::Cipher;
@@ -50,6 +52,8 @@ pub(super) struct Link<'a> {
     unreplied: usize,
     replied_at: Instant,
     pings: Pings,
+    /// `None` until the link carries messages.
+    rest: Option<Rest>,
     /// Set if this node has dialed.
     compressor: Option<Compressor>,
     unpacker: Unpacker,
@@ -76,6 +80,7 @@ impl<'a> Link<'a> {
             unreplied: 0,
             replied_at: Instant::now(),
             pings: Pings::default(),
+            rest: None,
             compressor: None,
             unpacker: Unpacker::default(),
             packet_bytes: 0,
@@ -201,6 +206,7 @@ impl<'a> Link<'a> {
         side: Side,
         handle: &Rc<Handle>,
     ) -> Result<LinkError, LinkError> {
+        self.rest = Some(Rest::new(peer, side));
         // Messages that arrived together with the hello.
         self.hand_over(peer, side)?;
         self.keep_alive(peer, side)?;
@@ -270,6 +276,17 @@ impl<'a> Link<'a> {
         if side == Side::Accepted {
             (self.unreplied, self.replied_at) = (0, Instant::now());
         }
+        let taken = match side == Side::Dialed && !self.is_awake() {
+            true => self.wake_for_message(peer),
+            false => self.take(peer, side),
+        };
+        if let Some(rest) = self.rest.as_mut().filter(|_| taken.is_any) {
+            rest.keep_awake();
+        }
+        taken
+    }
+
+    fn take(&mut self, peer: Instance, side: Side) -> Taken {
         let Self { driver, pipe, .. } = self;
         let filled = self.compressor.as_mut().map(|it| {
             it.fill(driver, pipe, |packer| {
@@ -297,7 +314,10 @@ impl<'a> Link<'a> {
                 Read::Closed => return Err(LinkError::Closed),
                 Read::More => {
                     self.note_received(handle);
-                    self.hand_over(peer, side)?;
+                    // The record may begin with WAKE, which the core must learn of first.
+                    if side == Side::Dialed || self.is_awake() {
+                        self.hand_over(peer, side)?;
+                    }
                 }
                 Read::Data(data) => {
                     self.note_received(handle);
@@ -337,6 +357,7 @@ impl<'a> Link<'a> {
             scanned,
             limits,
             pings,
+            rest,
             compressor,
             driver,
             ..
@@ -350,7 +371,12 @@ impl<'a> Link<'a> {
             match command_parts(body) {
                 Some((b"PING", data)) => pongs.extend_from_slice(&heartbeat::pong(data)),
                 Some((b"PONG", _)) => pings.note_pong(Instant::now()),
-                _ => {}
+                Some((name, data)) => {
+                    let answer =
+                        |rest: &mut Rest| driver.rest(|it| rest.handle_command(name, data, it));
+                    pongs.extend(rest.as_mut().map(answer).unwrap_or_default());
+                }
+                None => {}
             }
             ControlFlow::Continue(())
         })?;
@@ -384,25 +410,6 @@ impl<'a> Link<'a> {
         })?;
         self.scanned.spans = spans;
         self.scanned.spans.clear();
-        Ok(())
-    }
-
-    fn keep_alive(&mut self, peer: Instance, side: Side) -> Result<(), LinkError> {
-        let silence = self.received_at.elapsed();
-        if silence >= SILENCE {
-            return Err(LinkError::Silent);
-        }
-        if side == Side::Dialed && silence <= PING_EVERY {
-            self.driver.handle(Input::LinkAlive(peer));
-        }
-        if self.pipe.has_room() {
-            self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));
-            self.pings
-                .note_ping(self.pipe.packets().unwrap_or_default(), Instant::now());
-            if self.driver.read_dialing(Dialing::doubts_links) {
-                self.pad(self.packet_bytes);
-            }
-        }
         Ok(())
     }
 }

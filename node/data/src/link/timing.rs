@@ -6,7 +6,7 @@ use std::time::Duration;
 pub use zmesh_core::dialing::{FIRST_PAUSE, LAST_PAUSE};
 pub use zmesh_core::life::JOIN_TIMEOUT;
 
-/// How often each side sends a PING.
+/// How often each side sends a PING, unless the link rests.
 pub const PING_EVERY: Duration = Duration::from_secs(1);
 
 /// A link is closed if nothing arrives for this long. This is longer than gossip needs to find a
