@@ -152,7 +152,7 @@ impl Carrying {
         core.handle(input, now);
     }
 
-    /// Returns all complete messages and answers commands, or `None` if the input is not valid ZMTP.
+    /// Answers commands, and returns all complete messages. `None` means invalid ZMTP.
     fn messages(
         &mut self,
         context: RestContext<'_>,

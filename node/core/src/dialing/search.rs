@@ -84,8 +84,8 @@ impl Search {
         (self.next_at, self.pause) = (self.next_at.min(now + FIRST_RELAY_PAUSE), FIRST_RELAY_PAUSE);
     }
 
-    /// Delays a round that is due, because earlier attempts have not begun yet. Returns only a relay
-    /// that has proven itself since the last round, which may spare those attempts.
+    /// Delays a round that is due, because earlier attempts have not begun yet. Returns only a
+    /// relay that has proven itself since the last round, which may spare those attempts.
     pub(super) fn postpone(&mut self, peer: State, relays: Relays<'_>, now: Time) -> Vec<Instance> {
         if now < self.deadline(peer) {
             return Vec::new();

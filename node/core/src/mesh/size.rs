@@ -9,9 +9,9 @@ use super::{Instance, Mesh};
 pub(crate) const SMALL_MESH: usize = 20;
 
 impl Mesh {
-    /// The live peers that get this node's periodic clock readings. In a large mesh, these are 1, 2,
-    /// 4 and so on places ahead in the order of instances. Each node adopts the highest reading, so
-    /// that reaches all of 250 members in seven steps at most, and the other links can rest.
+    /// The live peers that get this node's periodic clock readings. In a large mesh, these are
+    /// 1, 2, 4 and so on places ahead in the order of instances. Each node adopts the highest
+    /// reading, so it reaches all of 250 members within seven steps, and the other links can rest.
     pub(crate) fn clock_followers(&self) -> BTreeSet<Instance> {
         let live = BTreeSet::from_iter(self.live.iter().copied());
         if live.len() < SMALL_MESH {

@@ -66,8 +66,8 @@ impl Pings {
         self.last = took.or(self.last);
     }
 
-    /// Forgets the losses, which a resting link no longer measures. Returns whether there has been a
-    /// PING since the last call.
+    /// Forgets the losses, which a resting link no longer measures. Returns whether there has been
+    /// a PING since the last call.
     pub(super) fn forget(&mut self) -> bool {
         self.losses = Losses::default();
         !std::mem::take(&mut self.recent).is_empty()
