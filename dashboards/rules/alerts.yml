@@ -420,6 +420,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A member does not answer probes{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: look at its host and its network.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmembersuspect'
+      - alert: ZmeshMeshTooLarge
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="mesh_too_large"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 15m
+        labels: { severity: ticket, finding: mesh_too_large }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The mesh has more members than zmesh supports{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: drain some nodes, and connect their hosts as edges.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmeshtoolarge'
       - alert: ZmeshStandby
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_unreachable"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m

@@ -205,6 +205,9 @@ groups:
         labels: { finding: members_too_many, runbook: zmeshmembersmissing, title: 'The mesh has more members than expected', remedy: 'look for an unknown node in `zmesh members`, or correct --members' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: mesh_too_large, runbook: zmeshmeshtoolarge, title: 'The mesh has more members than zmesh supports', remedy: 'drain some nodes, and connect their hosts as edges' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: member_unreachable, runbook: zmeshstandby, title: 'The links of a member fail', remedy: 'open the gossip and link ports in the firewall, and check its --bind, --advertise and MTU' }
       - record: zmesh:finding_info
         expr: vector(1)

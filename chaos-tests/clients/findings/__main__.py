@@ -46,7 +46,7 @@ class Runner:
         self.lab.run("key", "mesh")
 
     def compare_with_catalogue(self) -> None:
-        tested = {name for it in SCENES for name in it.findings}
+        tested = {name for it in SCENES for name in it.findings} | expected.WITHOUT_SCENE
         for name in sorted(tested ^ self.catalogue.keys()):
             self.failures.append(f"{name} needs both a scene and an entry in the catalogue")
         for name, entry in self.catalogue.items():

@@ -64,6 +64,8 @@ PAGES = {
 NEVER_PAGES = {"service_unknown"}
 # Prometheus does not know the number in `--members`.
 WITHOUT_ALERT = {"members_too_many"}
+# This takes 251 nodes. A test in node/src/findings has its rule.
+WITHOUT_SCENE = {"mesh_too_large"}
 # A busy machine or a change of members causes these at any time, and they are then true.
 OF_LOAD = {"data_moving", "member_suspect"}
 ALERTS_OF_LOAD = {"ZmeshGossipStarved", "ZmeshMemberSuspect"}

@@ -15,8 +15,7 @@ use super::{constants, head, read};
 
 const TEMPLATE: &str = "chaos-tests/src/references/limits.template";
 
-/// The largest mesh and the longest round trip that are tested. No node enforces them.
-const SUPPORTED_MEMBERS: u64 = 50;
+/// The longest round trip that is tested. No node enforces it.
 const SUPPORTED_ROUND_TRIP_MS: u64 = 2000;
 
 /// Everything that a placeholder can name, except for constants.
@@ -131,7 +130,6 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
     let id_rate =
         of("core::copies::keys::MOST_KEYS")? * 1000 / of("core::copies::timers::KEY_LIFETIME")?;
     let derived = [
-        ("members", SUPPORTED_MEMBERS),
         ("round_trip", SUPPORTED_ROUND_TRIP_MS),
         ("worker_silence", worker_silence),
         ("uplink_silence", uplink_silence),

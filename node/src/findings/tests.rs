@@ -55,6 +55,23 @@ fn one(members: Option<u32>, change: impl Fn(&mut Mesh)) -> (Level, String) {
 }
 
 #[test]
+fn more_than_250_live_members_are_one_warning() {
+    let names = Vec::from_iter((0..252).map(|it| format!("n{it}")));
+    let found_with = |live: usize| {
+        let mut mesh = snapshot(&Vec::from_iter(names.iter().map(String::as_str)));
+        mesh.nodes.truncate(live);
+        for member in &mut mesh.members[live..] {
+            member.state = "left".into();
+        }
+        let found = lasting(&mesh, &mesh, None).into_iter();
+        Vec::from_iter(found.map(|it| (it.level, it.text)))
+    };
+    assert_eq!(found_with(250), []);
+    let text = "the mesh has 251 members, and zmesh supports 250";
+    assert_eq!(found_with(251), [(Level::Warning, text.into())]);
+}
+
+#[test]
 fn a_healthy_mesh_has_no_findings() {
     assert!(found(None, |_| {}).is_empty());
     assert!(found(Some(2), |_| {}).is_empty());

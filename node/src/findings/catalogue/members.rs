@@ -76,6 +76,13 @@ pub const MEMBERS_TOO_MANY: Kind = Kind::new("members_too_many", Warning, "membe
         "look for an unknown node in `zmesh members`, or correct --members",
     )
     .in_promql("ZmeshMembersMissing");
+pub const MESH_TOO_LARGE: Kind = Kind::new("mesh_too_large", Warning, "members")
+    .about(About::Mesh)
+    .says(
+        "The mesh has more members than zmesh supports",
+        "drain some nodes, and connect their hosts as edges",
+    )
+    .ticket("ZmeshMeshTooLarge", 900);
 pub const MEMBER_UNREACHABLE: Kind = Kind::new("member_unreachable", Critical, "members")
     .about(About::Member)
     .says(

@@ -7,6 +7,9 @@ use crate::findings::words::some_of;
 use crate::findings::{Facts, Finding, standby};
 use crate::report::current::{Drain, Member};
 
+/// The largest mesh that is tested. Each further member adds to the work of all others.
+const SUPPORTED_MEMBERS: usize = 250;
+
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let mut found = Vec::from_iter(facts.members.iter().filter_map(of_member));
@@ -17,9 +20,17 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.push(NODE_JOINING.found(name, format!("{name} is joining")));
     }
     found.extend(alone(facts).or_else(|| seeds_gone(facts)));
+    found.extend(too_large(facts));
     found.extend(awaited(facts));
     found.extend(facts.local.drain.as_ref().and_then(slow_drain));
     found
+}
+
+fn too_large(facts: Facts) -> Option<Finding> {
+    let is_live = |it: &&Member| matches!(it.state.as_str(), "alive" | "suspect");
+    let live = facts.members.iter().filter(is_live).count();
+    let text = || format!("the mesh has {live} members, and zmesh supports {SUPPORTED_MEMBERS}");
+    (live > SUPPORTED_MEMBERS).then(|| MESH_TOO_LARGE.found("", text()))
 }
 
 fn awaited(facts: Facts) -> Vec<Finding> {
