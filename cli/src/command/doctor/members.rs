@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use zmesh_node::findings::standby;
+use zmesh_node::report::current::Member;
 
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
@@ -12,11 +13,7 @@ const APART: i64 = 3;
 
 pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     diagnosis.notes.extend(wrong_mesh(survey));
-    let explained = survey.mesh.members.iter().filter_map(standby::explain);
-    for it in explained.filter(|it| it.kind.is_none()) {
-        let remedy = "if it should own data, start it with a higher --weight";
-        diagnosis.notes.push(Finding::new(it.text, remedy));
-    }
+    diagnosis.notes.extend(on_standby(survey));
     diagnosis.notes.extend(versions(survey));
     // The hashes of the settings only add something if no named difference explains them.
     let mut differences = survey.mesh.differences.iter();
@@ -25,6 +22,29 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     }
     diagnosis.notes.extend(clocks(survey));
     diagnosis.notes.extend(refused(survey));
+}
+
+/// The members that are on standby without a fault. With `zmesh init --data-hosts`, these are most
+/// of a fleet, so several with weight 0 share one note.
+fn on_standby(survey: &Survey) -> Vec<Finding> {
+    let is_weightless = |it: &&Member| !it.in_view && it.standby.as_deref() == Some("weight_0");
+    let members = survey.mesh.members.iter();
+    let (weightless, mut single): (Vec<_>, Vec<_>) = members.partition(is_weightless);
+
+    let mut notes = Vec::new();
+    match weightless.len() {
+        0 | 1 => single.extend(weightless),
+        count => notes.push(Finding::new(
+            format!("{count} members are on standby: their weight is 0"),
+            "`zmesh members` names them. If one should own data, start it with a higher --weight",
+        )),
+    }
+    let explained = single.into_iter().filter_map(standby::explain);
+    for it in explained.filter(|it| it.kind.is_none()) {
+        let remedy = "if it should own data, start it with a higher --weight";
+        notes.push(Finding::new(it.text, remedy));
+    }
+    notes
 }
 
 /// The names grouped by value, as `a b: VALUE / c: VALUE`; `None` if all values are equal.
@@ -198,6 +218,21 @@ mod tests {
         assert_eq!(notes, ["versions differ: a: x / b c: y"]);
         let (problems, notes) = texts(&survey(Vec::new(), &[("a", "x"), ("b", "x")]));
         assert!(problems.is_empty() && notes.is_empty());
+    }
+
+    #[test]
+    fn several_members_with_weight_0_share_one_note() {
+        let mut survey = survey(Vec::new(), &[]);
+        let member = |name: &str| Member {
+            name: name.into(),
+            standby: Some("weight_0".into()),
+            ..Member::default()
+        };
+        survey.mesh.members.push(member("a"));
+        assert_eq!(texts(&survey).1, ["a is on standby: its weight is 0"]);
+        survey.mesh.members.push(member("b"));
+        let note = "2 members are on standby: their weight is 0";
+        assert_eq!(texts(&survey).1, [note]);
     }
 
     #[test]
