@@ -383,16 +383,31 @@ fn loss_outlasts_restarts(damages: [fn(&Path); 2]) {
 }
 
 #[test]
-fn a_folder_forgets_a_loss_that_its_replicas_have_repaired() {
+fn a_folder_forgets_a_loss_only_when_its_replicas_have_repaired_it() {
     let mut stored = StoredMesh::start(3, &["--min-copies=2"]);
+    stored.kill_all();
+    (0..3).for_each(|it| remove_folder(&stored.folder(it)));
+    // The first node learns of the others after it has opened its log, so it forgets them, too.
+    stored.mesh.nodes[0].restart();
+    wait::until_true("a log", || stored.folder(0).join("zmesh.wal").exists());
+    stored.start_all(1..3);
     fill(&stored.mesh.nodes[0]);
     stored.kill_all();
-    fs::write(stored.folder(0).join("zmesh.wal"), "").unwrap();
-    stored.mesh.nodes[0].restart();
+    empty_log(&stored.folder(0));
+    let commits = stored.folder(0).join("lock");
+    let first = &mut stored.mesh.nodes[0];
+    first.restart();
+    let before = fs::read(&commits).unwrap();
+    wait::until_true("a commit while it is alone", || {
+        run(first, &["pub", "STATE.0", "alone"]);
+        fs::read(&commits).unwrap() != before
+    });
+    first.signal("TERM");
+    first.wait_end();
     let marker = stored.folder(0).join("incomplete");
     assert!(marker.exists());
 
-    stored.start_all(1..3);
+    stored.start_all(0..3);
     wait::until_true("the folder to forget the loss", || {
         printed(&stored.mesh.nodes[0], &["pub", "STATE.0", "y", "--ack"]);
         !marker.exists()

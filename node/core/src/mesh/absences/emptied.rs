@@ -69,7 +69,9 @@ impl Absences {
         let is_open = |it: &Record| it.name() == name && it.is_loss_open();
         let doubts = [&self.awaited, &self.doubted, &self.unmerged, &self.disks];
         let knows_all = || {
+            // The lost commits may include the list of members, so being alone proves nothing.
             self.has_recalled
+                && self.live().any(|it| it.record.name() != name)
                 && !mesh.is_leaving
                 && doubts.iter().all(|it| it.is_empty())
                 && self.has_met_all(mesh)
