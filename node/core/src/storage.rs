@@ -272,9 +272,8 @@ impl Disk {
         }
     }
 
-    /// Schedules another `DiskStatus` for the live peers, to keep the clock that they share in
-    /// step. Leaves out the `DiskNews` that usually precedes it, because that message grows with
-    /// the mesh.
+    /// Schedules another `DiskStatus` for `peer`, to keep the shared clock in step. Leaves out the
+    /// `DiskNews` that usually precedes it, because that message grows with the mesh.
     fn repeat_status(&mut self, context: &mut Context, peer: Instance) {
         if let Some(told) = self
             .peers

@@ -54,7 +54,7 @@ pub struct RequestPlan {
 }
 
 impl RequestPlan {
-    /// Random parameters. Only some runs have requests, and no `large` ones.
+    /// Random parameters. Only some runs have requests.
     pub fn draw(dice: &mut Dice) -> Self {
         let ms = Duration::from_millis;
         if dice.chance(0.4) {
