@@ -43,6 +43,7 @@ mod jobs;
 mod languages;
 mod last_values;
 mod local_requests;
+mod lost_folders;
 mod majordomo;
 mod manual;
 mod members;
