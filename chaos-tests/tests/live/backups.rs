@@ -6,7 +6,7 @@ use std::path::Path;
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::stored::StoredMesh;
 use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, Options, wait};
+use chaos_tests::live::{Mesh, Node, Options};
 use serde_json::{Value, json};
 
 use crate::cleaning::errors;
