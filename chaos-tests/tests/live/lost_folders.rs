@@ -57,11 +57,13 @@ fn loss_outlasts_restarts(damages: [fn(&Path); 2]) {
     stored.start_all(0..3);
     assert_eq!(backup(&stored.mesh.nodes[2]), Some(1));
 
-    printed(&stored.mesh.nodes[2], &["accept-loss"]);
-    wait::until_true("the folders to forget the loss", || {
-        markers.iter().all(|it| !it.exists())
+    wait::until_true("all nodes to confirm", || {
+        run(&stored.mesh.nodes[2], &["accept-loss"])
+            .status
+            .success()
     });
     stored.kill_all();
+    assert!(markers.iter().all(|it| !it.exists()));
     stored.start_all(0..3);
     wait::until_true("a backup", || backup(&stored.mesh.nodes[2]) == Some(0));
 }

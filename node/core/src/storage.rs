@@ -21,7 +21,7 @@ use self::horizon::Horizon;
 pub use self::timers::START_WAIT;
 use self::writer::Storage;
 use crate::disk::{Rows, Scope, millis};
-use crate::mesh::{Absences, Instance, Time, Topology};
+use crate::mesh::{Absences, Instance, OwnLoss, Time, Topology};
 use crate::output::Output;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
@@ -228,7 +228,13 @@ impl Disk {
     }
 
     pub(crate) fn is_forgetting(&self) -> bool {
-        (self.storage.as_ref()).is_some_and(|it| it.members().is_forgetting())
+        (self.storage.as_ref()).is_some_and(|it| it.is_forgetting())
+    }
+
+    pub(crate) fn accept_loss(&mut self, now: Time) {
+        if let Some(storage) = &mut self.storage {
+            storage.review_loss(OwnLoss::Settled, now);
+        }
     }
 
     pub(crate) fn forget_member(&mut self, name: &str, now: Time) {

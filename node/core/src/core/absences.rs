@@ -32,6 +32,7 @@ impl Core {
         let mut names = self.base.absences.accept_loss(&self.base.context.mesh);
         names.extend(self.edges.accept_loss(&mut self.base));
         self.base.patterns.values.accept_loss();
+        self.base.disk.accept_loss(now);
         self.review_absences();
         names
     }
@@ -63,7 +64,8 @@ impl Core {
         self.review_absences();
     }
 
-    /// Whether this node's disk may still list a member that an operator has removed.
+    /// Whether this node's disk may still list a member that an operator has removed, or remember
+    /// a loss that an operator has accepted.
     pub fn is_forgetting(&self) -> bool {
         self.base.disk.is_forgetting()
     }

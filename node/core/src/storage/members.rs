@@ -30,16 +30,6 @@ pub(super) struct Members {
     /// The members whose acked data is all on other nodes' disks, too, according to the last batch
     /// for this node's disk.
     vouched: BTreeSet<String>,
-    erasure: Erasure,
-}
-
-/// The progress of erasing a member's name from the list on this node's disk, after
-/// `Members::forget`.
-#[derive(Debug, PartialEq, Eq)]
-enum Erasure {
-    Due,
-    InBatch,
-    Synced,
 }
 
 impl Members {
@@ -59,7 +49,6 @@ impl Members {
             met: BTreeMap::new(),
             evidence: Evidence::default(),
             vouched: BTreeSet::new(),
-            erasure: Erasure::Synced,
         }
     }
 
@@ -74,27 +63,7 @@ impl Members {
     /// Removes a member from the list on the disk, so that the next start does not wait for it.
     /// Returns `false` and does nothing if the member is live or not listed.
     pub(super) fn forget(&mut self, name: &str) -> bool {
-        let is_forgotten = !self.is_live(name) && self.remembered.remove(name).is_some();
-        if is_forgotten {
-            self.erasure = Erasure::Due;
-        }
-        is_forgotten
-    }
-
-    pub(super) fn is_forgetting(&self) -> bool {
-        self.erasure != Erasure::Synced
-    }
-
-    pub(super) fn note_batch(&mut self) {
-        if self.erasure == Erasure::Due {
-            self.erasure = Erasure::InBatch;
-        }
-    }
-
-    pub(super) fn handle_synced(&mut self) {
-        if self.erasure == Erasure::InBatch {
-            self.erasure = Erasure::Synced;
-        }
+        !self.is_live(name) && self.remembered.remove(name).is_some()
     }
 
     /// Updates the set of live peers from `topology`. Returns whether it has changed.

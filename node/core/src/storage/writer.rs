@@ -58,6 +58,15 @@ pub(super) struct Storage {
     header_at: Time,
     /// `None` until the first review.
     own_loss: Option<OwnLoss>,
+    erasure: Erasure,
+}
+
+/// The progress of erasing a forgotten member or a settled loss from the disk.
+#[derive(Debug, PartialEq, Eq)]
+enum Erasure {
+    Due,
+    InBatch,
+    Synced,
 }
 
 #[derive(Debug)]
@@ -94,6 +103,7 @@ impl Storage {
             lazy_at: None,
             header_at: Time::ZERO,
             own_loss: None,
+            erasure: Erasure::Synced,
         }
     }
 
@@ -188,7 +198,9 @@ impl Storage {
         // An ack must not overtake the groups that existed before it.
         self.groups.update(&mut patterns.router, self.is_leaving);
         let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
-        self.members.note_batch();
+        if self.erasure == Erasure::Due {
+            self.erasure = Erasure::InBatch;
+        }
         patterns.queues.note_batch();
         patterns.values.note_batch();
         self.phase = Phase::Writing(now);
@@ -222,6 +234,9 @@ impl Storage {
         let before = self.own_loss.replace(loss).unwrap_or(OwnLoss::Settled);
         if loss != before && (loss != OwnLoss::Undecided || before == OwnLoss::Reported) {
             self.header_at = now;
+            if loss == OwnLoss::Settled {
+                self.erasure = Erasure::Due;
+            }
         }
     }
 
@@ -306,7 +321,9 @@ impl Storage {
             if self.lacks_room() {
                 self.header_at = self.header_at.min(now + SHORTAGE_CHECK_EVERY);
             }
-            self.members.handle_synced();
+            if self.erasure == Erasure::InBatch {
+                self.erasure = Erasure::Synced;
+            }
             patterns.queues.handle_synced(now);
             patterns.values.handle_synced(now);
         }
@@ -327,11 +344,15 @@ impl Storage {
 
     pub(super) fn forget_member(&mut self, name: &str, now: Time) {
         if self.members.forget(name) {
-            self.header_at = now;
+            (self.erasure, self.header_at) = (Erasure::Due, now);
             if let Phase::Starting(start) = &mut self.phase {
                 start.forget_member(name, now);
             }
         }
+    }
+
+    pub(super) fn is_forgetting(&self) -> bool {
+        self.erasure != Erasure::Synced
     }
 
     pub(super) fn note_evidence(&mut self, absences: &mut Absences, now: Time) {

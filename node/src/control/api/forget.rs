@@ -128,12 +128,21 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
     };
     shared.data.ask(forget).await.ok_or(Stopping)?;
     tracing::info!(member = name, "an operator has forgotten a member");
+    let is_unlisted = || {
+        let view = shared.view.borrow();
+        let mut members = view.membership.members.iter();
+        members.all(|it| it.member.name != name)
+    };
+    confirm(shared, is_unlisted).await
+}
+
+/// Waits until the disk has an operator's decisions, and `is_done` holds. Returns `false` if that
+/// takes too long.
+pub(super) async fn confirm(shared: &Shared, is_done: impl Fn() -> bool) -> Result<bool, Stopping> {
     let start = Instant::now();
     while start.elapsed() < CONFIRM_TIMEOUT {
-        let view = Arc::clone(&shared.view.borrow());
-        let is_listed = (view.membership.members.iter()).any(|it| it.member.name == name);
         let is_syncing = |driver: &Driver| driver.read(|core| core.is_forgetting());
-        if !is_listed && !shared.data.ask(is_syncing).await.ok_or(Stopping)? {
+        if is_done() && !shared.data.ask(is_syncing).await.ok_or(Stopping)? {
             return Ok(true);
         }
         tokio::time::sleep(POLL_INTERVAL).await;

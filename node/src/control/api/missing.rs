@@ -17,6 +17,7 @@ use zmesh_core::pubsub::READ_TICK;
 
 use super::backup::MAX_BYTES;
 use super::elsewhere::ask_all;
+use super::forget::confirm;
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
 use crate::driver::Driver;
@@ -95,7 +96,10 @@ pub(super) async fn accept_loss(State(shared): Asked) -> Answer {
     let mut all = own?;
     for (name, answer) in others {
         match answer {
-            Ok(answer) => all.members.extend(answer.members),
+            Ok(answer) => {
+                all.members.extend(answer.members);
+                all.silent.extend(answer.silent);
+            }
             Err(_) => all.silent.push(name),
         }
     }
@@ -110,7 +114,7 @@ pub(super) async fn accept_loss_here(State(shared): Asked) -> Answer {
 
 async fn accept_at(shared: &Shared) -> Result<report::AcceptedLoss, Stopping> {
     let accept = |driver: &Driver| driver.input(|core, now| core.accept_loss(now));
-    let (members, silent) = (shared.data.ask(accept).await.ok_or(Stopping)?, Vec::new());
+    let members = shared.data.ask(accept).await.ok_or(Stopping)?;
     if !members.is_empty() {
         let members = members.join(", ");
         tracing::warn!(
@@ -118,5 +122,7 @@ async fn accept_at(shared: &Shared) -> Result<report::AcceptedLoss, Stopping> {
             "an operator has accepted the loss of absent members' data"
         );
     }
+    let is_confirmed = confirm(shared, || true).await?;
+    let silent = Vec::from_iter((!is_confirmed).then(|| shared.name.clone()));
     Ok(report::AcceptedLoss { members, silent })
 }
