@@ -11,9 +11,10 @@ use crate::pubsub::{DropReason, Guarded, Storing, Unreceived, system};
 use crate::wire::Stamp;
 
 impl Router {
-    /// A counter that changes whenever the subscriptions of any node in the mesh change.
+    /// A counter that changes whenever the subscriptions of any node in the mesh change, and
+    /// when those of this node have reached all others.
     pub(crate) fn interest_version(&self) -> u64 {
-        self.context.nodes.changes()
+        self.context.nodes.changes() + self.subscriptions.interest().ready()
     }
 
     /// The positions in a subscriber's queue, from its oldest waiting entry to its end. Positions
@@ -53,7 +54,8 @@ impl Router {
 
     /// At a hub: the prefixes of the local subscribers that edges wait for before they send the
     /// messages in their outboxes. Internal clients are left out, and so are clients that opt out
-    /// by subscribing to [`CASUAL_TOPIC`].
+    /// by subscribing to [`CASUAL_TOPIC`]. A prefix counts only when all nodes know it, because the
+    /// messages of an ordered topic pass through its owner.
     pub(crate) fn awaited_subscriptions(&self) -> impl Iterator<Item = &[u8]> {
         let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
         let sets = programs.map(|it| it.1.subscribed().prefixes());
@@ -61,7 +63,7 @@ impl Router {
         awaited
             .flatten()
             .map(Vec::as_slice)
-            .filter(|it| !is_reserved(it))
+            .filter(|it| !is_reserved(it) && self.subscriptions.interest().is_ready(it))
     }
 
     /// The stamp of the last value of the topic `name`, if `message` is the value that this node's

@@ -1,11 +1,13 @@
 //! The outbox of acked messages waits for plain subscribers of the hub.
 
-use zmesh_core::core::Input;
+use zmesh_core::core::{Input, Rules};
 use zmesh_core::pubsub::DropReason;
+use zmesh_core::settings::{TopicOrder, TopicRule};
 
 use super::messages::{join, sales, sell};
 use super::topics::GAP;
 use super::{A, Client, HUB, STEP, World};
+use crate::support::{plain_rules, wide_limits};
 
 /// A hub of two nodes. Its edge is at the first, and knows this subscriber.
 fn with_books_at(node: u64) -> (World, Client) {
@@ -110,6 +112,40 @@ fn one_that_leaves_during_a_backlog_gets_the_rest() {
         assert!(got == all, "{} after {steps} steps", got.len());
     }
     assert!(was_interrupted);
+}
+
+#[test]
+fn one_that_returns_is_awaited_until_the_owner_of_an_ordered_topic_knows_it() {
+    let topics = &[TopicRule {
+        order: TopicOrder::Topic,
+        ..TopicRule::new("sale")
+    }];
+    let nodes = [HUB, HUB + 1, HUB + 2];
+    // One of the late nodes owns the topic.
+    for (uplink, node, late) in [(0, 1, 2), (1, 2, 0), (2, 0, 1)] {
+        let [uplink, node, late] = [uplink, node, late].map(|it| nodes[it]);
+        let mut world = World::apart(&[3, 1]);
+        world.connect(A, uplink);
+        for it in nodes {
+            let rules = Rules {
+                topics,
+                ..plain_rules(&wide_limits())
+            };
+            world.mesh(HUB).input(it, Input::Rules(rules));
+        }
+        let books = world.subscriber(node, &["sale"]);
+        world.subscriber(uplink, &[""]);
+        world.pass(4);
+        world.close(books);
+        world.pass(1);
+        sell(&mut world, A, "a");
+
+        world.mesh(HUB).separated.insert((node, late));
+        let books = world.subscriber(node, &["sale"]);
+        (0..6).for_each(|_| world.step(STEP));
+        world.mesh(HUB).separated.clear();
+        assert_eq!(world.receive(books), ["sale a"], "{node} to {late}");
+    }
 }
 
 #[test]
