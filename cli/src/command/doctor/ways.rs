@@ -349,7 +349,7 @@ mod tests {
     fn one_port_or_one_host_points_to_the_firewall() {
         let one_port = vec![
             attempt("c", "client", None),
-            attempt("c", "link", Some("no answer within 1500 ms")),
+            attempt("c", "link", Some("no answer in time")),
         ];
         let found = diagnosis(&survey(vec![("a", one_port)]));
         let remedy = &found.problems[0].remedy;
