@@ -87,6 +87,8 @@ pub struct Links {
     pub received_messages: u64,
     /// How many connections this node has begun, directly or through relays.
     pub dials: u64,
+    /// A node up to 0.2.2 ignores the commands REST and WAKE, and sends none.
+    pub(super) knows_rest: bool,
 }
 
 impl Links {
@@ -108,6 +110,7 @@ impl Links {
             errors: Vec::new(),
             received_messages: 0,
             dials: 0,
+            knows_rest: true,
         }
     }
 
@@ -150,7 +153,7 @@ impl Links {
         let mut stream = Stream::new(end, LIMITS);
         stream.queue(command(SIGNATURE));
         let accepted = Accepted {
-            carrying: Carrying::new(stream, Instance(0), Side::Accepted, now),
+            carrying: Carrying::new(stream, Instance(0), Side::Accepted, self.knows_rest, now),
             peer: None,
             security: Accepting::Nothing,
             relay_to: None,

@@ -145,6 +145,7 @@ impl Process {
             hello.protocol = version;
             let wall = wall + outside.now;
             let mut data = Data::new((id, host), hello, Arc::clone(&start.guard), &plan, wall);
+            data.links.knows_rest = !is_older;
             data.life = Life::new(plan.site.weightless.contains(&host));
             data
         });

@@ -116,6 +116,26 @@ fn no_link_rests_up_to_twenty_members_and_most_do_above() {
 }
 
 #[test]
+fn the_links_of_older_nodes_stay_awake_and_unbroken() {
+    let older = Vec::from_iter((0..MEMBERS as u16).step_by(3).map(HostId));
+    let mut mesh = Mesh::start_with(MEMBERS, |plan| {
+        plan.seeds = 3;
+        plan.site.older = older.clone();
+    });
+    let ids = mesh.0.ids();
+    let dials = |mesh: &Mesh| Vec::from_iter(ids.iter().map(|it| mesh.node(*it).links.dials));
+    let before = dials(&mesh);
+    mesh.run(30.0);
+    assert_eq!(dials(&mesh), before, "no link has counted as broken");
+    assert_ne!(mesh.resting_pairs(), []);
+    for old in ids.iter().filter(|it| older.contains(&mesh.host(**it))) {
+        for other in &ids {
+            assert!(!mesh.rests(*old, *other) && !mesh.rests(*other, *old));
+        }
+    }
+}
+
+#[test]
 fn twice_the_members_add_little_idle_traffic_and_at_most_double_the_cost_of_a_change() {
     let [small, large] = [30, 60].map(|it| Costs::measure(first_seed(), it).unwrap());
     // An awake link costs 450 bytes a second.

@@ -72,6 +72,26 @@ fn a_member_that_only_one_other_reaches_stays_alive() {
 }
 
 #[test]
+fn only_an_overloaded_node_in_a_large_mesh_asks_fewer_helpers() {
+    // The requests for help that a node sends when nobody answers it.
+    let requests = |count, lag| {
+        let mut net = Network::started(1, count);
+        net.run(secs(2));
+        net.cut(|from, _, _| from == host(1));
+        let before = net.with(1, |machine, _| {
+            machine.set_lag(lag);
+            machine.stats()
+        });
+        net.run(secs(2));
+        let after = net.with(1, |machine, _| machine.stats());
+        after.sent[Kind::PingReq as usize] - before.sent[Kind::PingReq as usize]
+    };
+    assert_eq!(requests(20, secs(1)), requests(20, ms(0)));
+    let (overloaded, idle) = (requests(60, secs(1)), requests(60, ms(0)));
+    assert!(2 * overloaded < idle, "{overloaded} and {idle}");
+}
+
+#[test]
 fn a_node_joins_although_it_reaches_only_its_seed() {
     let cuts: [Cut; 2] = [|from, to| from == 20 || to == 20, |_, _| true];
     for (cut, rejects) in cuts.into_iter().flat_map(|it| [(it, false), (it, true)]) {

@@ -30,15 +30,23 @@ pub(super) struct Carrying {
     peer: Instance,
     side: Side,
     pub(super) rest: Rest,
+    knows_rest: bool,
 }
 
 impl Carrying {
-    pub(super) fn new(stream: Stream, peer: Instance, side: Side, now: Time) -> Self {
+    pub(super) fn new(
+        stream: Stream,
+        peer: Instance,
+        side: Side,
+        knows_rest: bool,
+        now: Time,
+    ) -> Self {
         Self {
             is_answered: false,
             peer,
             side,
             rest: Rest::new(peer, side),
+            knows_rest,
             stream,
             heard: now,
             received_at: now,
@@ -123,6 +131,9 @@ impl Carrying {
     pub(super) fn ping(&mut self, context: RestContext<'_>, outside: &mut Outside<'_>) {
         let RestContext { core, dialing, now } = context;
         self.next_ping = now + PING_EVERY;
+        if !self.knows_rest {
+            self.rest.keep_awake();
+        }
         let beat = match self.stream.has_room() {
             true => self.rest.handle_tick(RestContext { core, dialing, now }),
             false => Beat::Skip,
@@ -167,11 +178,11 @@ impl Carrying {
                 Incoming::Command(body) => match command_parts(&body) {
                     Some((b"PING", data)) => answers.extend(heartbeat::pong(data)),
                     Some((b"PONG", _)) => self.is_answered = true,
-                    Some((name, data)) => {
+                    Some((name, data)) if self.knows_rest => {
                         let context = RestContext { core, dialing, now };
                         answers.extend(self.rest.handle_command(name, data, context));
                     }
-                    None => {}
+                    _ => {}
                 },
             }
         }

@@ -117,7 +117,7 @@ impl Links {
         let Some(Connecting { stream, key, .. }) = self.connecting.remove(&attempt) else {
             return;
         };
-        let carrying = Carrying::new(stream, attempt.peer(), Side::Dialed, now);
+        let carrying = Carrying::new(stream, attempt.peer(), Side::Dialed, self.knows_rest, now);
         self.dialed.insert(
             attempt.peer(),
             Dialed {
