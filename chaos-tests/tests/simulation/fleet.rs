@@ -10,7 +10,7 @@ use chaos_tests::sim::process::ProcessId;
 use chaos_tests::sim::watch::ClientAt;
 
 use super::first_seed;
-use super::scripts::Mesh;
+use super::scripts::{Mesh, NAMES};
 
 const MEMBERS: usize = 24;
 
@@ -220,6 +220,40 @@ fn a_node_that_is_cut_off_knows_it_as_soon_as_in_a_small_mesh() {
     let others = Vec::from_iter(mesh.0.ids().into_iter().filter(|it| *it != id));
     let rests = |mesh: &mut Mesh| others.iter().any(|it| mesh.rests(id, *it));
     assert!(!rests(&mut mesh), "it has pinged all its links");
+}
+
+#[test]
+fn data_hosts_answer_gets_while_all_other_hosts_are_reset() {
+    const HOSTS: u16 = 30;
+    let others = Vec::from_iter((3..HOSTS).map(HostId));
+    let mut mesh = Mesh::start_with(HOSTS.into(), |plan| {
+        *plan = plan.clone().with_init();
+        plan.seeds = 3;
+        plan.site.weightless = others.clone();
+    });
+    mesh.0.has_programs = false;
+    mesh.send_to_all("$zmesh.publish", "value");
+    mesh.run(5.0);
+    let (data_hosts, reset): (Vec<_>, Vec<_>) =
+        (mesh.0.ids().into_iter()).partition(|it| !others.contains(&mesh.host(*it)));
+    reset.into_iter().for_each(|it| mesh.0.lose_host(it));
+
+    // Gets would keep the links between the data hosts awake.
+    for step in 0..80 {
+        mesh.run(0.05);
+        let is_away = |it: &ProcessId| mesh.node(*it).core.mesh().was_away();
+        assert!(!data_hosts.iter().any(is_away), "{step}");
+    }
+    for step in 0..20 {
+        if step == 12 {
+            others.iter().for_each(|it| _ = mesh.0.restart(*it, false));
+        }
+        let at = data_hosts[step % data_hosts.len()];
+        let client = mesh.command(at, &[b"$zmesh.get", b"v."]);
+        let answers = mesh.0.receive(client);
+        assert_eq!(answers.len(), NAMES + 1, "{step}: {:?}", answers.last());
+        assert_eq!(answers[NAMES][0], "$zmesh.end", "{step}");
+    }
 }
 
 #[test]

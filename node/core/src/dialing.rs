@@ -216,6 +216,7 @@ impl Dialing {
         }
         let is_resting = |peer: &Instance| self.dials.get(peer).is_some_and(Dial::is_resting);
         self.doubted.retain(is_resting);
+        self.watch.substitute(me, &self.dials, &self.doubted, now);
     }
 
     /// The peers whose dialed links should not wait for their next [`Rest::handle_tick`], unless

@@ -1,7 +1,7 @@
 //! Chooses the few links of a large mesh that never rest. They tell this node as quickly as in a
 //! small mesh when it is cut off.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::dial::Dial;
 use crate::mesh::{Instance, SMALL_MESH, Time};
@@ -17,6 +17,9 @@ pub(super) struct Watch {
     peers: Vec<Instance>,
     /// Whether most of their links have failed at the last review.
     is_alarmed: bool,
+    /// The peers that have answered during the alarm. Their links stay awake, too. Otherwise, this
+    /// node would count as cut off although only the watched hosts have failed.
+    substitutes: Vec<Instance>,
 }
 
 impl Watch {
@@ -41,7 +44,29 @@ impl Watch {
         self.is_alarmed && !was_alarmed
     }
 
+    /// Chooses substitutes while the alarm lasts. The links to the `doubted` peers have not been
+    /// pinged since it began.
+    pub(super) fn substitute(
+        &mut self,
+        me: Instance,
+        dials: &BTreeMap<Instance, Dial>,
+        doubted: &BTreeSet<Instance>,
+        now: Time,
+    ) {
+        if !self.is_alarmed {
+            return self.substitutes.clear();
+        }
+        let works = |peer: &Instance| dials.get(peer).is_some_and(|it| it.works(now));
+        self.substitutes.retain(works);
+        for (peer, dial) in dials.range(me..).chain(dials.range(..me)) {
+            let is_needed = self.substitutes.len() < WATCHED && self.may_rest(*peer);
+            if is_needed && dial.is_resting() && !doubted.contains(peer) {
+                self.substitutes.push(*peer);
+            }
+        }
+    }
+
     pub(super) fn may_rest(&self, peer: Instance) -> bool {
-        !self.peers.is_empty() && !self.peers.contains(&peer)
+        !self.peers.is_empty() && !self.peers.contains(&peer) && !self.substitutes.contains(&peer)
     }
 }
