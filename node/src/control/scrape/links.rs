@@ -18,10 +18,11 @@ const ALL_SHOWN_UP_TO: usize = 50;
 /// How many links have their series in a larger mesh.
 const WORST_SHOWN: usize = 10;
 
-/// A backlog or a round trip counts in steps of this size. Smaller changes would keep replacing the
-/// chosen links, and each new series costs Prometheus memory.
+/// A backlog, a round trip and the new connections count in steps of this size. Smaller changes
+/// would keep replacing the chosen links, and each new series costs Prometheus memory.
 const BACKLOG_STEP: usize = 1 << 20;
-const ROUND_TRIP_STEP: Duration = Duration::from_millis(250);
+const ROUND_TRIP_STEP: Duration = Duration::from_millis(50);
+const CONNECTIONS_STEP: u64 = 4;
 
 #[derive(Default)]
 struct Link<'a> {
@@ -30,6 +31,7 @@ struct Link<'a> {
     is_relayed: bool,
     pending_bytes: usize,
     round_trip: Option<Duration>,
+    connections: u64,
     sent_bytes: u64,
 }
 
@@ -65,6 +67,7 @@ pub(super) fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
             is_relayed: snapshot.relayed.contains_key(*name),
             pending_bytes: peer.pending_bytes,
             round_trip: snapshot.rtts.get(&peer.instance).copied(),
+            connections: peer.sessions,
             sent_bytes: peer.bytes,
         }));
     }
@@ -96,11 +99,13 @@ fn choose<'a>(links: &[Link<'a>]) -> Option<BTreeSet<&'a str>> {
     }
     let mut ranked = Vec::from_iter(links);
     ranked.sort_by_key(|it| {
+        let round_trip = it.round_trip.unwrap_or_default();
         let badness = (
             it.is_down,
             it.is_relayed,
             it.pending_bytes / BACKLOG_STEP,
-            it.round_trip.unwrap_or_default().as_millis() / ROUND_TRIP_STEP.as_millis(),
+            (it.connections / CONNECTIONS_STEP).checked_ilog2(),
+            (round_trip.as_millis() / ROUND_TRIP_STEP.as_millis()).checked_ilog2(),
             // The order of magnitude, without the small traffic of an idle link.
             (it.sent_bytes >> 20).checked_ilog2(),
         );
@@ -125,12 +130,14 @@ mod tests {
         links[49].is_down = true;
         links[48].is_relayed = true;
         links[47].pending_bytes = 2 << 20;
-        links[46].round_trip = Some(Duration::from_secs(1));
+        links[46].round_trip = Some(Duration::from_millis(200));
+        links[43].connections = 10;
+        links[44].connections = 2;
         links[45].sent_bytes = 1 << 30;
         links[44].pending_bytes = 5000;
         links[44].round_trip = Some(Duration::from_millis(30));
         links[44].sent_bytes = 50_000;
-        let expected = ["10", "11", "12", "13", "14", "55", "56", "57", "58", "59"];
+        let expected = ["10", "11", "12", "13", "53", "55", "56", "57", "58", "59"];
         assert_eq!(choose(&links), Some(expected.into()));
     }
 }
