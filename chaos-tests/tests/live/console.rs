@@ -373,7 +373,12 @@ fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
     let mut data = made_up(100);
     // In the order in which nodes send them.
     data.services.sort_by(|a, b| a.name.cmp(&b.name));
+    let fullest = data.nodes[90].overview.as_mut().unwrap();
+    (fullest.memory_bytes, fullest.memory_limit_bytes) = (Some(700), Some(1000));
     render(browser, &data);
+    let resources = browser.text("#resources tbody");
+    let places = ["node060", "node090", "node002"].map(|it| resources.find(it).unwrap());
+    assert!(places.is_sorted(), "{resources}");
     assert_eq!(browser.count("#members tbody tr"), 100);
     assert_eq!(browser.count("#ring path"), 100);
     assert_eq!(browser.count("#picture > svg .zone"), 2);

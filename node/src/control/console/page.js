@@ -27,6 +27,13 @@ function latency(value, bounds) {
   return value === Infinity ? `> ${bound(bounds.at(-1))}` : `≤ ${bound(value)}`;
 }
 
+/// How full a node's memory or disk is, in tenths. Finer steps would keep moving the rows.
+function fullness({ overview }) {
+  const { memory_bytes: memory, memory_limit_bytes: limit, disk } = overview ?? {};
+  const shares = [memory / limit, disk?.file_bytes / (disk?.file_bytes + (disk?.free_bytes ?? Infinity))];
+  return Math.floor(10 * Math.max(0, ...shares.filter(Number.isFinite)));
+}
+
 const CHARTS = [
   ["taken", "Published", (value) => `${count(value)}/s`],
   ["delivered", "Delivered", (value) => `${count(value)}/s`],
@@ -169,15 +176,20 @@ export class Page {
     const many = members.length >= FILTER_FROM;
     byId("filter-label").hidden = !many;
     const filter = many ? byId("filter").value.trim().toLowerCase() : "";
-    const trouble = (it) => (this.state(it).bad ? 0 : findingsAbout(this.findings, "node", it.name).length ? 1 : 2);
     const shown = members
       .filter((it) => `${it.name} ${this.state(it).text} ${it.zone}`.toLowerCase().includes(filter))
-      .sort((one, other) => trouble(one) - trouble(other));
+      .sort((one, other) => this.rank(one) - this.rank(other));
     setText(byId("members-title"), many ? `Members (${members.length})` : "Members");
     const all = members.reduce((sum, member) => sum + member.partitions, 0) || 1;
     // Relative to the largest share. Otherwise the bars would be invisible with a hundred members.
     this.most = Math.max(...members.map((member) => member.partitions), 1) / all;
     rows(this.members, shown, (it) => it.id, (it) => this.member(it, it.partitions / all));
+  }
+
+  /// Members that do not answer come first, and then those with findings.
+  rank(member) {
+    if (this.state(member).bad) return 0;
+    return findingsAbout(this.findings, "node", member.name).length ? 1 : 2;
   }
 
   /// The state of a member as text, and whether it has stopped answering.
@@ -223,7 +235,10 @@ export class Page {
   showResources() {
     const size = (value) => (Number.isFinite(value) ? bytes(value) : "–");
     const zones = new Map(this.mesh.members.map((it) => [it.name, it.zone]));
-    rows(this.resources, this.mesh.nodes, (it) => it.name, ({ name, overview }) => {
+    const ranks = new Map(this.mesh.members.map((it) => [it.name, this.rank(it)]));
+    const rank = (node) => (node.overview?.disk?.error ? 0 : (ranks.get(node.name) ?? 0));
+    const nodes = this.mesh.nodes.toSorted((one, other) => rank(one) - rank(other) || fullness(other) - fullness(one));
+    rows(this.resources, nodes, (it) => it.name, ({ name, overview }) => {
       const { memory_bytes: memory, memory_limit_bytes: limit, disk } = overview ?? {};
       const cpu = this.rates.nodes.get(name)?.cpu;
       return [
