@@ -278,6 +278,33 @@ fn a_removed_node_is_not_awaited_after_a_crash_unless_it_has_returned() {
 }
 
 #[test]
+fn drained_nodes_that_meet_each_other_first_do_not_assume_a_restart_of_the_mesh() {
+    let mut mesh = stored(4, 2);
+    for id in [1, 2] {
+        drain(&mut mesh, &[id]);
+        mesh.run(1.0);
+    }
+    for id in mesh.0.ids() {
+        mesh.0.stall(id, Duration::from_millis(500));
+    }
+    let restarted = [0, 1].map(|it| mesh.0.start(HostId(it), false));
+    mesh.run(0.4);
+    // The links of the running nodes now arrive before gossip lists them.
+    for id in restarted {
+        let lag = Duration::from_secs(1);
+        mesh.0.with_data(id, |data, _, _| data.view_lag = lag);
+    }
+    mesh.run(0.9);
+    for id in restarted {
+        let core = &mesh.node(id).core;
+        assert_eq!(core.mesh().live().len(), 1);
+        assert!(core.is_restoring(), "{id:?}");
+    }
+    mesh.run(15.0);
+    assert_complete(&mut mesh);
+}
+
+#[test]
 fn a_drained_node_withdraws_only_its_own_doubts() {
     let mut mesh = stored(3, 1);
     drain(&mut mesh, &[1]);

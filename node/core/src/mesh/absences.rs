@@ -196,6 +196,11 @@ impl Absences {
                 .all(|it| it.is_member && is_met(it.record.process))
     }
 
+    /// Whether a process has linked to this node before gossip has heard of it.
+    pub(crate) fn has_unlisted_peer(&self, mesh: &Mesh) -> bool {
+        self.live().any(|it| !mesh.is_live(it.record.process))
+    }
+
     /// Passes a new view to `mesh`, starts to track its members, and judges again whether data may
     /// be missing. It first saves what `mesh` knows about each process, because the new view makes
     /// `mesh` forget the former process of a restarted node.

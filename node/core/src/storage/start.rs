@@ -141,7 +141,9 @@ impl Start {
         let missing = Vec::from_iter(missing.cloned());
         let is_heard = |it: &Instance| self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
-        let has_met = awaited.all(is_heard) && (is_running || missing.is_empty());
+        // A peer that gossip has yet to list may show that the mesh has kept running.
+        let is_unsure = is_reboot && absences.has_unlisted_peer(mesh);
+        let has_met = awaited.all(is_heard) && (is_running || missing.is_empty()) && !is_unsure;
         if !has_met && mesh.awake_time(now) < until {
             return None;
         }
