@@ -78,7 +78,8 @@ fn explain_tls(error: &io::Error, has_ca: bool) -> Failure {
     let problem = match invalid {
         UnknownIssuer | BadSignature if has_ca => {
             "has an unknown issuer: add the issuer's certificate to the file in uplink-ca. The \
-             issuer is the CA of the ingress, or of a proxy that inspects TLS"
+             issuer is the CA of the ingress, or of a proxy that inspects TLS. If it is there, \
+             issue the ingress's certificate with CA:FALSE"
         }
         UnknownIssuer | BadSignature => {
             "has an unknown issuer: set uplink-ca to the CA of the ingress, or of a proxy that \
