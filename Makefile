@@ -241,7 +241,8 @@ sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed
 sim-edges: ## Simulate hubs and their edges with faults, SEEDS=1000 of them
 	$(CARGO) run --locked --release -p chaos-tests -- sim --edges --first $(NEW_SEED) --seeds $(SEEDS)
 
-sim-fleet: ## Simulate meshes of up to 250 members, and SEEDS=1000 of 24 members with faults (hours)
+sim-fleet: SEEDS = 50
+sim-fleet: ## Simulate meshes of up to 250 members, and SEEDS=50 of 24 members with faults (two hours)
 	$(CARGO) run --locked --release -p chaos-tests -- fleet
 	$(CARGO) run --locked --release -p chaos-tests -- sim --nodes 24 --first $(NEW_SEED) --seeds $(SEEDS)
 

@@ -22,7 +22,7 @@ jobs:
       matrix:
         target: >-
           ${{ fromJSON(inputs.targets || '[
-          "test-long", "test-upgrade", "test-three-hosts", "sim-edges",
+          "test-long", "test-upgrade", "test-three-hosts", "sim-edges", "sim-fleet",
           "chaos", "test-power", "test-memory", "test-full", "test-year",
           "test-operations", "test-findings", "test-watchers", "test-week",
           "test-edges", "test-firewalls", "test-many-edges", "test-gunicorn"
