@@ -204,7 +204,10 @@ impl World {
         }
         let mut ready = self.ready();
         if self.plan.is_large() {
-            ready.truncate(CLIENT_HOSTS);
+            // Only the owner of a paused queue can resume it.
+            for id in ready.split_off(CLIENT_HOSTS.min(ready.len())) {
+                self.open_pauser(id);
+            }
         }
         for id in ready {
             self.open_finishers(id);

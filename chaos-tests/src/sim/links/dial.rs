@@ -30,7 +30,7 @@ impl Links {
     /// loss, one direction of a connection can stall for seconds.
     pub fn works(&self, peer: Instance, now: Time) -> bool {
         let is_recent =
-            |it: &Carrying| it.rest.is_resting() || now <= it.received_at + PING_EVERY * 3 / 2;
+            |it: &Carrying| it.rest.is_resting() || now <= it.heard + PING_EVERY * 3 / 2;
         let accepted = self.current.get(&peer).and_then(|it| self.accepted.get(it));
         self.dialed
             .get(&peer)

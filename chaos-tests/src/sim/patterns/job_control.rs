@@ -140,7 +140,7 @@ impl Program for Pauser {
 
 impl World {
     /// Connects such an operator to a node, if the run has pauses.
-    pub(super) fn open_pauser(&mut self, at: ProcessId) {
+    pub(in crate::sim) fn open_pauser(&mut self, at: ProcessId) {
         if self.plan.tasks.has(Control::Pauses) {
             self.open_program(at, Box::new(Pauser::default()));
         }
