@@ -81,6 +81,8 @@ func (in *inbox) trusts(c *conn) bool {
 // noteReady is called when every node knows the subscription.
 func (in *inbox) noteReady() {
 	if in.isReady = true; !in.gaps.isOpen() {
+		// If the node is unreachable now, it may recover before the next tick.
+		in.checkForGap()
 		return
 	}
 	in.gaps.count++
