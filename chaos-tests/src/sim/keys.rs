@@ -14,6 +14,9 @@ use super::network::HostId;
 use super::world::World;
 use crate::oracle::Effect;
 
+/// All hosts get a setting within this time, so that a large mesh is done before the repair ends.
+const LONGEST_STEP: Time = Duration::from_secs(20);
+
 /// The successive security settings of the hosts. All hosts get one before any host gets the next.
 #[derive(Clone, Debug)]
 pub struct KeyPlan {
@@ -121,7 +124,8 @@ impl World {
         if self.now < self.key_rotation.next {
             return;
         }
-        self.key_rotation.next = self.now + self.plan.keys.every;
+        let hosts = self.key_rotation.steps.len() as u32;
+        self.key_rotation.next = self.now + self.plan.keys.every.min(LONGEST_STEP / hosts);
         let steps = &mut self.key_rotation.steps;
         let last = self.plan.keys.steps.len() - 1;
         let behind = (0..steps.len()).min_by_key(|host| steps[*host]);
