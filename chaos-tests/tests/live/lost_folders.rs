@@ -135,4 +135,23 @@ fn no_backup_replaces_the_earlier_one_while_two_folders_are_outdated() {
     let backup = run(node, &["backup", file.to_str().unwrap()]);
     assert_eq!(backup.status.code(), Some(1), "{backup:?}");
     assert!(fs::read(&file).unwrap() == complete);
+
+    stored.mesh.nodes[2].signal("TERM");
+    stored.mesh.nodes[2].wait_end();
+    stored.kill_all();
+    stored.start_all(0..3);
+    let backup = |node: &Node| run(node, &["backup", file.to_str().unwrap()]).status.code();
+    for node in &stored.mesh.nodes {
+        assert_eq!(backup(node), Some(1));
+    }
+    assert!(fs::read(&file).unwrap() == complete);
+
+    wait::until_true("all nodes to confirm", || {
+        run(&stored.mesh.nodes[0], &["accept-loss"])
+            .status
+            .success()
+    });
+    stored.kill_all();
+    stored.start_all(0..3);
+    wait::until_true("a backup", || backup(&stored.mesh.nodes[2]) == Some(0));
 }

@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 mod batch;
 mod clock;
+mod erasure;
 mod groups;
 mod horizon;
 mod members;
@@ -229,6 +230,12 @@ impl Disk {
 
     pub(crate) fn is_forgetting(&self) -> bool {
         (self.storage.as_ref()).is_some_and(|it| it.is_forgetting())
+    }
+
+    pub(crate) fn begin_erasure(&mut self, now: Time) {
+        if let Some(storage) = &mut self.storage {
+            storage.begin_erasure(now);
+        }
     }
 
     pub(crate) fn accept_loss(&mut self, now: Time) {

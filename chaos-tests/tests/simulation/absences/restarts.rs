@@ -356,6 +356,35 @@ fn two_outdated_folders_are_named_but_one_is_not() {
 }
 
 #[test]
+fn outdated_folders_are_named_until_the_disk_has_the_accepted_loss() {
+    let mut mesh = stored(3, 2);
+    crash(&mut mesh, 0, &[]);
+    let older = [1, 2].map(|it| mesh.0.disks.remove_entry(&HostId(it)).unwrap());
+    start(&mut mesh, &[0, 1, 2]);
+    crash(&mut mesh, 1, &[]);
+    mesh.0.disks.extend(older);
+    start(&mut mesh, &[1, 2]);
+
+    let restart_all = |mesh: &mut Mesh| {
+        crash(mesh, 0, &[]);
+        start(mesh, &[0, 1, 2]);
+        mesh.0.process_at(HostId(0)).unwrap()
+    };
+    for _ in 0..10 {
+        restart_all(&mut mesh);
+    }
+    let first = restart_all(&mut mesh);
+    assert_eq!(mesh.node(first).core.absences().outdated().len(), 2);
+
+    (mesh.0).with_data(first, |data, now, _| data.core.accept_loss(now));
+    assert!(mesh.node(first).core.is_forgetting());
+    mesh.run(1.0);
+    assert!(!mesh.node(first).core.is_forgetting());
+    let first = restart_all(&mut mesh);
+    assert_eq!(mesh.node(first).core.absences().outdated(), [""; 0]);
+}
+
+#[test]
 fn a_node_that_has_missed_many_restarts_names_no_outdated_folder() {
     let mut mesh = stored(3, 2);
     mesh.0.kill(FIRST);

@@ -29,6 +29,9 @@ impl Core {
     /// such a member returns later, its copies are still merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
+        if !self.base.absences.outdated().is_empty() {
+            self.base.disk.begin_erasure(now);
+        }
         let mut names = self.base.absences.accept_loss(&self.base.context.mesh);
         names.extend(self.edges.accept_loss(&mut self.base));
         self.base.patterns.values.accept_loss();

@@ -4,6 +4,7 @@ use zmesh_gossip::Standby;
 
 use super::batch::Batch;
 use super::clock::{Clock, was_set, witnesses};
+use super::erasure::Erasure;
 use super::groups::Groups;
 use super::horizon::Horizon;
 use super::members::Members;
@@ -56,17 +57,7 @@ pub(super) struct Storage {
     /// When the changes that no ack waits for are due, if there are any.
     lazy_at: Option<Time>,
     header_at: Time,
-    /// `None` until the first review.
-    own_loss: Option<OwnLoss>,
     erasure: Erasure,
-}
-
-/// The progress of erasing a forgotten member or a settled loss from the disk.
-#[derive(Debug, PartialEq, Eq)]
-enum Erasure {
-    Due,
-    InBatch,
-    Synced,
 }
 
 #[derive(Debug)]
@@ -102,8 +93,7 @@ impl Storage {
             is_leaving: false,
             lazy_at: None,
             header_at: Time::ZERO,
-            own_loss: None,
-            erasure: Erasure::Synced,
+            erasure: Erasure::default(),
         }
     }
 
@@ -198,9 +188,7 @@ impl Storage {
         // An ack must not overtake the groups that existed before it.
         self.groups.update(&mut patterns.router, self.is_leaving);
         let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
-        if self.erasure == Erasure::Due {
-            self.erasure = Erasure::InBatch;
-        }
+        self.erasure.note_batch();
         patterns.queues.note_batch();
         patterns.values.note_batch();
         self.phase = Phase::Writing(now);
@@ -231,12 +219,8 @@ impl Storage {
     /// Writes a batch soon if the disk must remember or forget a loss, because the whole mesh can
     /// stop at any moment.
     pub(super) fn review_loss(&mut self, loss: OwnLoss, now: Time) {
-        let before = self.own_loss.replace(loss).unwrap_or(OwnLoss::Settled);
-        if loss != before && (loss != OwnLoss::Undecided || before == OwnLoss::Reported) {
+        if self.erasure.review(loss) {
             self.header_at = now;
-            if loss == OwnLoss::Settled {
-                self.erasure = Erasure::Due;
-            }
         }
     }
 
@@ -306,7 +290,7 @@ impl Storage {
             rows,
             stale: self.stale.take(),
             is_replicated,
-            own_loss: self.own_loss.unwrap_or_default(),
+            own_loss: self.erasure.own_loss(),
             replaced: patterns.queues.take_replaced(),
         }
     }
@@ -321,9 +305,7 @@ impl Storage {
             if self.lacks_room() {
                 self.header_at = self.header_at.min(now + SHORTAGE_CHECK_EVERY);
             }
-            if self.erasure == Erasure::InBatch {
-                self.erasure = Erasure::Synced;
-            }
+            self.erasure.handle_synced();
             patterns.queues.handle_synced(now);
             patterns.values.handle_synced(now);
         }
@@ -344,15 +326,21 @@ impl Storage {
 
     pub(super) fn forget_member(&mut self, name: &str, now: Time) {
         if self.members.forget(name) {
-            (self.erasure, self.header_at) = (Erasure::Due, now);
+            self.begin_erasure(now);
             if let Phase::Starting(start) = &mut self.phase {
                 start.forget_member(name, now);
             }
         }
     }
 
+    /// Writes an operator's decision at once.
+    pub(super) fn begin_erasure(&mut self, now: Time) {
+        self.erasure.begin();
+        self.header_at = now;
+    }
+
     pub(super) fn is_forgetting(&self) -> bool {
-        self.erasure != Erasure::Synced
+        self.erasure.is_pending()
     }
 
     pub(super) fn note_evidence(&mut self, absences: &mut Absences, now: Time) {

@@ -61,6 +61,7 @@ impl Absences {
         let mut names = self.awaited.clone();
         names.extend(self.doubted.iter().chain(&self.emptied).cloned());
         names.extend(self.replaced.accept_loss());
+        names.extend(self.accept_outdated());
         for it in self.processes.values_mut() {
             let record = &it.record;
             names.extend(record.is_loss_open().then(|| record.name().into()));

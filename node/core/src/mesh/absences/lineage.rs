@@ -14,6 +14,10 @@ use crate::mesh::{Instance, Time};
 /// often while a peer is down, the peer recognizes none of them, and considers the folder outdated.
 const MAX_PROCESSES: usize = 8;
 
+/// Stands for the process that was last met of a member whose folder is reported as outdated. So
+/// the disk remembers the report, in a form that earlier releases can read.
+const OUTDATED: u64 = 0;
+
 /// The processes that have used a data folder, and the processes of other members that they met.
 /// Nodes compare these lists to detect an outdated folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
@@ -21,7 +25,7 @@ pub(crate) struct Lineage {
     /// The processes that have used this data folder, latest first.
     own: Vec<u64>,
     /// For each other member by name, the id of its latest process that this data folder's node has
-    /// met.
+    /// met, or [`OUTDATED`].
     met: BTreeMap<String, u64>,
 }
 
@@ -33,6 +37,16 @@ impl Lineage {
 
     pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
         self.met.retain(|name, _| keeps(name));
+    }
+
+    /// The members that are reported for their outdated folders, until an operator accepts the loss.
+    pub(super) fn outdated(&self) -> impl Iterator<Item = &String> {
+        let all = self.met.iter();
+        all.filter(|it| *it.1 == OUTDATED).map(|it| it.0)
+    }
+
+    fn is_outdated(&self, name: &str) -> bool {
+        self.met.get(name) == Some(&OUTDATED)
     }
 
     /// Whether the data folder of member `name`, which `other` describes, is outdated. It is if
@@ -62,19 +76,35 @@ impl Absences {
         let has_seen_run = |it: &u64| self.informants.contains(&Instance(*it));
         let is_sure = theirs.own.len() < MAX_PROCESSES
             || ours.met.get(&statement.name).is_some_and(has_seen_run);
-        if is_theirs_outdated && is_sure {
-            self.replaced.note_outdated(&statement.name, now);
+        if is_theirs_outdated && is_sure && !ours.is_outdated(&statement.name) {
+            let others = ours.outdated().count();
+            for name in self.replaced.note_outdated(&statement.name, others, now) {
+                ours.met.insert(name, OUTDATED);
+            }
         }
         let is_outdated = is_theirs_outdated
             || self.own.stored() == Stored::Intact
                 && theirs.outdates(&self.own.statement().name, ours);
         // A process that still waits for its mesh has written nothing, not even its own id.
         let has_begun = attestation.has_recalled || statement.stored == Stored::NoDisk;
-        if self.own.stored() != Stored::NoDisk && has_begun {
+        if self.own.stored() != Stored::NoDisk && has_begun && !ours.is_outdated(&statement.name) {
             ours.met.insert(statement.name.clone(), peer.0);
         }
         if is_outdated {
             self.evidence.vouched.clear();
         }
+    }
+
+    /// Ends the report of outdated folders. Returns the names of their members.
+    pub(super) fn accept_outdated(&mut self) -> Vec<String> {
+        let names = self.outdated();
+        for name in &names {
+            let live = self.live().find(|it| it.record.name() == name);
+            match live.map(|it| it.record.process) {
+                Some(process) => self.evidence.lineage.met.insert(name.clone(), process.0),
+                None => self.evidence.lineage.met.remove(name),
+            };
+        }
+        names
     }
 }

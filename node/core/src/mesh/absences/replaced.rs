@@ -19,8 +19,9 @@ pub(super) struct Replaced {
     /// The warnings about processes that have started with a new data folder: the node's name, and
     /// when the warning expires. `None` once it has expired, or an operator has accepted the loss.
     named: BTreeMap<Instance, Option<(String, Time)>>,
-    /// The members whose folder has missed a run of their node, and when that stops counting.
-    outdated: BTreeMap<String, Time>,
+    /// The only member whose folder has lately missed a run of its node, and when that stops
+    /// counting. The other members have its data by then.
+    outdated: Option<(String, Time)>,
 }
 
 impl Replaced {
@@ -28,21 +29,22 @@ impl Replaced {
         self.unseen.remove(name);
     }
 
-    pub(super) fn note_outdated(&mut self, name: &str, now: Time) {
-        self.outdated.insert(name.into(), now);
-        (self.outdated.values_mut()).for_each(|until| *until = now + ABSENCE_REPORTED_FOR);
-    }
-
-    fn outdated(&self) -> Vec<String> {
-        let names = self.outdated.keys().filter(|_| self.outdated.len() > 1);
-        names.cloned().collect()
+    /// Notes a member with an outdated folder, beside the `reported` ones. Returns those that must
+    /// be reported from now on.
+    pub(super) fn note_outdated(&mut self, name: &str, reported: usize, now: Time) -> Vec<String> {
+        match self.outdated.take() {
+            Some((other, _)) if other != name => vec![other, name.into()],
+            _ if reported > 0 => vec![name.into()],
+            _ => {
+                self.outdated = Some((name.into(), now + ABSENCE_REPORTED_FOR));
+                Vec::new()
+            }
+        }
     }
 
     pub(super) fn accept_loss(&mut self) -> impl Iterator<Item = String> {
-        let outdated = self.outdated();
-        self.outdated.clear();
-        let named = self.named.values_mut().filter_map(|it| Some(it.take()?.0));
-        named.chain(outdated)
+        self.outdated = None;
+        self.named.values_mut().filter_map(|it| Some(it.take()?.0))
     }
 }
 
@@ -54,9 +56,10 @@ impl Absences {
         named.map(|it| it.0.clone()).collect()
     }
 
-    /// The members that have lately returned with outdated folders, if they are several.
+    /// The members that have returned with outdated folders, if they are several. The list outlasts
+    /// restarts, until an operator accepts the loss.
     pub fn outdated(&self) -> Vec<String> {
-        self.replaced.outdated()
+        self.evidence.lineage.outdated().cloned().collect()
     }
 
     pub(super) fn review_replaced(&mut self, now: Time) {
@@ -65,7 +68,7 @@ impl Absences {
             mut named,
             mut outdated,
         } = std::mem::take(&mut self.replaced);
-        outdated.retain(|_, until| now < *until);
+        outdated.take_if(|it| it.1 <= now);
         let covered = self
             .away()
             .filter(|it| it.fate.is_covered() && !it.fate.is_witnessed);
