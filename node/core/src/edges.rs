@@ -18,6 +18,7 @@ mod inbox;
 mod interest;
 mod lanes;
 mod members;
+mod own_topics;
 mod pings;
 mod requests;
 mod steady;

@@ -13,6 +13,7 @@ mod custody;
 mod due;
 mod facts;
 mod flushes;
+mod following;
 mod formers;
 mod keeper;
 mod lingering;

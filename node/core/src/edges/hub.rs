@@ -5,6 +5,7 @@ mod budget;
 mod connection;
 mod custodies;
 mod demand;
+mod following;
 mod handover;
 mod known;
 mod leaving;

@@ -28,8 +28,18 @@ impl Prefixes {
 
     /// Whether a name begins with one of the prefixes.
     pub(crate) fn covers(&self, name: &[u8]) -> bool {
+        self.find(name).is_some()
+    }
+
+    /// The prefix with which a name begins.
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Bytes> {
         let mut before = self.0.range::<[u8], _>((Unbounded, Included(name)));
-        before.next_back().is_some_and(|it| name.starts_with(it))
+        before.next_back().filter(|it| name.starts_with(it))
+    }
+
+    /// Whether a name is itself one of the prefixes.
+    pub(crate) fn contains(&self, name: &[u8]) -> bool {
+        self.0.contains(name)
     }
 
     /// Whether the set covers any name with this prefix.

@@ -166,6 +166,16 @@ impl Services {
             .then_some(prefix)
     }
 
+    /// At an edge that cannot ask its hub: lets a get of `prefix` return only the topic of exactly
+    /// that name, and fail if there is none. This holds until [`Services::end_doubts`] is called.
+    pub(crate) fn doubt_get(&mut self, prefix: Bytes) {
+        self.gets.doubted.insert(prefix);
+    }
+
+    pub(crate) fn end_doubts(&mut self) {
+        self.gets.doubted.clear();
+    }
+
     /// Answers the `$zmesh.get` command in `message` with the error `timeout`.
     pub(crate) fn fail_get(&mut self, client: ClientId, message: &Bytes, text: &str) {
         if let Ok(Item::Message(span)) = item_at(message, 0, WIDEST)

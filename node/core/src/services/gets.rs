@@ -7,6 +7,7 @@
 mod turns;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame, message};
@@ -34,6 +35,9 @@ const NO_ROOM: &str = "this node has had no room for the values for 5 s, because
                        read too slowly: ask again";
 const MISSING: &str = "some values may be missing, because their nodes are down or cut \
      off: bring them back, run `zmesh accept-loss`, or wait for up to ten minutes";
+
+const NOT_KEPT: &str = "this edge does not keep these values, and cannot ask its hub: \
+     subscribe to them at the edge, or see `zmesh doctor`";
 
 /// How many `$zmesh.get` commands can be unfinished at this node.
 const MOST_OPEN: usize = 1000;
@@ -76,6 +80,8 @@ struct Open {
     fruitless: Vec<Instance>,
     /// The number of values that the get has found.
     count: u64,
+    /// Whether the get must fail if it finds nothing.
+    is_doubted: bool,
     /// The last values that are collected for the single reply to a REQ socket. `page_bytes` is
     /// their total size.
     page: Vec<Bytes>,
@@ -100,6 +106,8 @@ pub(super) struct Gets {
     pub(super) is_withdrawn: bool,
     /// The rules that say which topics have `keep`.
     pub(super) orders: Orders,
+    /// See [`Services::doubt_get`](super::Services::doubt_get).
+    pub(super) doubted: BTreeSet<Bytes>,
 }
 
 impl Open {
@@ -142,6 +150,9 @@ impl Open {
         if self.reading.is_partial && self.page.is_empty() {
             return context.write_error(self.client, &self.reply, Code::Timeout, MISSING, "");
         }
+        if self.is_doubted && self.count == 0 {
+            return context.write_error(self.client, &self.reply, Code::Timeout, NOT_KEPT, "");
+        }
         let count = self.count.to_string();
         if !self.is_paged() {
             let mut head = self.reply.envelope();
@@ -182,9 +193,14 @@ impl Gets {
     }
 
     /// Starts fetching the last values that a client has asked for, or refuses with an error.
-    pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, get: Get) {
+    pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, mut get: Get) {
         if let Some((code, text)) = self.refusal(client, &get) {
             return context.write_error(client, &get.reply, code, text, "");
+        }
+        let is_doubted = self.doubted.contains(&get.prefix);
+        if is_doubted {
+            get.partitions = PartitionSet::from_iter([PartitionId::of_topic(&get.prefix)]);
+            get.is_exact = true;
         }
         if let Some(client) = context.clients.get_mut(&client) {
             client.begin(&get.reply.address, None);
@@ -200,6 +216,7 @@ impl Gets {
             until: context.now + GET_TIMEOUT,
             fruitless: Vec::new(),
             count: 0,
+            is_doubted,
             page: Vec::new(),
             page_bytes: 0,
         });
@@ -216,6 +233,8 @@ impl Gets {
             Some((Code::BadRequest, NO_KEEP_RULE))
         } else if get.is_partial && get.partitions.is_empty() {
             Some((Code::Timeout, MISSING))
+        } else if self.doubted.contains(&get.prefix) && get.is_later_page() {
+            Some((Code::Timeout, NOT_KEPT))
         } else if self.is_withdrawn {
             Some((Code::Busy, "this node is about to stop: ask another one"))
         } else if of_client.count() >= MOST_OF_CLIENT {
@@ -425,6 +444,10 @@ impl Get {
             is_partial,
             is_exact: false,
         }
+    }
+
+    fn is_later_page(&self) -> bool {
+        !self.is_exact && self.partitions != PartitionSet::all()
     }
 
     /// Creates a request for the last values of exactly one topic.

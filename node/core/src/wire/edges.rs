@@ -18,7 +18,7 @@ use postcard::{DeserializerError, UnexpectedEnd};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use self::comparison::Compare;
+use self::comparison::{Compare, Salt};
 use self::custody::Custody;
 pub(crate) use self::notices::{Contact, EdgeWaits, Fact, Notice, Profile, Published};
 use self::waits::Wait;
@@ -28,7 +28,7 @@ use crate::names::Prefixes;
 use crate::wire::{MessageSeq, StreamId};
 
 /// The newest version of the protocol between an edge and its hub.
-pub const UPLINK_PROTOCOL: u16 = 4;
+pub const UPLINK_PROTOCOL: u16 = 5;
 
 /// An edge sends this byte count in [`Frame::Delivered`] to tell the hub that a client which joins
 /// a group has asked for notices. Older hubs ignore this count, whereas a new kind of frame would
@@ -105,7 +105,8 @@ pub(crate) enum Packet {
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
     /// Edge → hub: the interval between the edge's pings. Sent only if it is not the default.
     Pings(Time),
-    /// Hub → edge: this node of the hub is draining, so the edge should connect to another node.
+    /// Hub → edge: this node of the hub is draining or has too many edges, so the edge should
+    /// connect to another node. The edge treats both cases as a drain.
     Leaving,
     /// Edge → hub: tells a draining hub node, which has sent `Leaving`, whether another hub node
     /// has accepted the edge. Requests and tasks in progress still finish on the old connection.
@@ -293,6 +294,12 @@ pub(crate) enum Frame {
     /// publisher. The fields are its id, the number of the same origin's
     /// [previous](OutboxTask::previous) message in the outbox, and the message.
     Publish(OutboxId, u64, Bytes),
+    /// Edge → hub: subscribes to the edge's own topics under these prefixes. They are the topics of
+    /// the preceding comparison, which had this salt, and those of later writes. The session's
+    /// first `Subscribe` follows, and `Subscribed` confirms both. Since version 5.
+    Follow(Salt, #[serde(deserialize_with = "list")] Vec<Bytes>),
+    /// Hub → edge: the hub has left out a topic under this prefix of `Follow`.
+    Withheld(Bytes),
 }
 
 impl Frame {

@@ -123,6 +123,7 @@ impl Edge {
                 ..*messages
             },
         );
+        context.base.patterns.services.end_doubts();
         true
     }
 
@@ -141,15 +142,19 @@ impl Edge {
             return false;
         };
         let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
-        let is_mirrored = |it: &Bytes| {
-            self.keeper.keeps(it, &self.sessions) && context.base.values().stats().evicted == 0
-        };
+        let has_evicted = context.base.values().stats().evicted > 0;
+        let is_mirrored = |it: &Bytes| !has_evicted && self.keeper.keeps(it, &self.sessions);
         let is_here = match self.rules.knows_hub() {
             true => shared
                 .iter()
                 .all(|it| self.rules.local().covers(it) || is_mirrored(it)),
             false => self.rules.local().covers(&prefix),
         };
+        if !is_here && !has_evicted && self.keeper.may_have_written(&prefix, &self.sessions) {
+            context.base.patterns.services.doubt_get(prefix);
+            return false;
+        }
+
         let message = Bytes::copy_from_slice(&chunk[span.range()]);
         if !is_here
             && !self

@@ -68,6 +68,14 @@ impl Comparison {
         self.buckets > 0
     }
 
+    pub(super) fn salt(&self) -> Salt {
+        self.salt
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.values.keys().copied()
+    }
+
     /// Handles a message of the hub in this comparison. If the hub reports a value as unchanged,
     /// returns the edge's copy of it.
     pub(super) fn handle(

@@ -34,12 +34,17 @@ pub(super) struct Keeper {
     profile: Option<Profile>,
     slot: Slot,
     values: Option<EdgeValues>,
+    /// The prefixes whose values the edge's clients want.
+    subscribed: Prefixes,
+    /// The prefixes of the written topics, when `wanted` was last computed.
+    written: Prefixes,
+    /// The prefixes of which the hub must send all values.
     wanted: Rc<Prefixes>,
     /// The prefixes whose values the hub has sent completely in the current uplink session.
     confirmed: Prefixes,
-    /// Whether this node has adopted a newer `profile` (what the edge remembers of its hub) since
-    /// it began to exchange last values with the hub. That exchange must then restart.
-    has_new_profile: bool,
+    /// Whether the exchange of last values must restart, because this node has adopted a newer
+    /// `profile` (what the edge remembers of its hub), or has shortened more prefixes.
+    must_restart: bool,
     /// The version of the estimate of the hub's clock that was last copied into `profile` to be
     /// stored.
     noted_clock: Option<u64>,
@@ -70,37 +75,51 @@ impl Keeper {
         self.profile.as_ref().and_then(|it| it.offset).unwrap_or(0)
     }
 
+    /// The prefixes whose values the edge has because of a subscriber, and not of its own writes.
     pub(super) fn mirrored(&self) -> Prefixes {
-        let profile = self.profile.as_ref();
-        profile.map(|it| it.mirrored.clone()).unwrap_or_default()
+        let profiles = self.profile.iter();
+        profiles
+            .flat_map(|it| it.mirrored.without(&it.written))
+            .collect()
     }
 
     /// Whether the edge can answer a get for `prefix` without the hub. It can if it has read all
     /// these values from the hub, or if it has written the topic itself and cannot ask the hub.
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
-        let may_ask = sessions
-            .terms()
-            .is_some_and(|it| it.allowed(Right::Subscribe).covers(prefix));
         self.profile.as_ref().is_some_and(|it| {
-            it.mirrored.covers(prefix) || !may_ask && it.unconfirmed.covers(prefix)
+            it.mirrored.covers(prefix)
+                || !may_ask(prefix, sessions) && it.unconfirmed.covers(prefix)
         })
     }
 
+    /// Whether the edge cannot ask the hub for this topic, but may have written it itself.
+    pub(super) fn may_have_written(&self, name: &[u8], sessions: &Sessions) -> bool {
+        let profile = self.profile.as_ref();
+        !may_ask(name, sessions) && profile.is_some_and(|it| it.written.covers(name))
+    }
+
     pub(super) fn set_wanted(&mut self, subscribed: &Prefixes, terms: &Terms, rules: &HubRules) {
-        let written = self
-            .profile
-            .iter()
-            .flat_map(|it| it.written.iter().cloned());
         // Cut each subscribed prefix at its first space. A message of one frame has the form `topic
         // value`, so a prefix that reaches into the value would miss the topic's next value.
-        let all = Prefixes::from_iter(
-            subscribed
-                .iter()
-                .map(|it| it.slice(..stem(it).len()))
-                .chain(written),
-        );
-        self.wanted = super::permitted(&all.and(rules.keeping()), terms);
-        self.confirmed = self.confirmed.and(&self.wanted);
+        let stems = subscribed.iter().map(|it| it.slice(..stem(it).len()));
+        self.subscribed = stems.collect();
+
+        let (Some(values), Some(profile)) = (&self.values, &self.profile) else {
+            return;
+        };
+        let Some(shortened) = values.shortened() else {
+            return;
+        };
+        // The hub would send all values under a newly shortened prefix, until the next session.
+        let is_shortened =
+            |it: &Bytes| profile.is_lasting(it) && !values.has(it) && !shortened.covers(it);
+        let added = profile.written.without(&self.written);
+        self.must_restart |= terms.protocol >= 5 && added.iter().any(is_shortened);
+        if !self.must_restart {
+            self.written = profile.written.clone();
+            self.wanted = wanted(&self.subscribed, &self.written, shortened, terms, rules);
+            self.confirmed = self.confirmed.and(&self.wanted);
+        }
     }
 
     /// Adopts a `profile` (what the edge remembers of its hub) if it is newer than this node's, or
@@ -120,7 +139,7 @@ impl Keeper {
             }
             if let Some(older) = self.profile.as_ref().filter(|_| new > old) {
                 profile.inherit(older);
-                self.has_new_profile = true;
+                self.must_restart = true;
             }
             (self.profile, self.noted_clock) = (Some(profile), None);
         }
@@ -167,7 +186,7 @@ impl Keeper {
         if self
             .values
             .as_ref()
-            .is_some_and(|it| self.has_new_profile || it.is_outdated(context.base))
+            .is_some_and(|it| self.must_restart || it.is_outdated(context.base))
         {
             return self.stop(context, sessions);
         }
@@ -199,8 +218,9 @@ impl Keeper {
             return has_changed;
         };
         if let Some(confirmed) = values.take_confirmed(context.base) {
-            profile.note_mirrored(confirmed, context.clock());
-            (self.confirmed, has_changed) = (confirmed.clone(), true);
+            profile.note_mirrored(&confirmed.mirrored, context.clock());
+            self.confirmed = confirmed.subscribed;
+            has_changed = true;
         }
         if let (Some(terms), Some(_), Some(stream)) = (
             sessions.terms().cloned(),
@@ -212,6 +232,22 @@ impl Keeper {
                 .is_err()
             {
                 return self.stop(context, sessions);
+            }
+            if values.may_begin() {
+                let shortened = match stream.speaks(5) {
+                    true => profile.shortened(values, context.now),
+                    false => Prefixes::default(),
+                };
+                let rules = rules.hub();
+                let shortened = super::permitted(&shortened.and(rules.keeping()), &terms);
+                self.written = profile.written.clone();
+                self.wanted = wanted(&self.subscribed, &self.written, &shortened, &terms, rules);
+                values.begin(
+                    context,
+                    stream,
+                    &self.wanted,
+                    Rc::unwrap_or_clone(shortened),
+                );
             }
             values.send(context, stream, &self.wanted, &terms, clock, &profile.eras);
         }
@@ -298,7 +334,7 @@ impl Keeper {
                 .into_iter()
                 .for_each(|it| it.close(context));
             (self.confirmed, has_changed) = (Prefixes::default(), true);
-            self.has_new_profile = false;
+            self.must_restart = false;
         }
         has_changed
     }
@@ -313,4 +349,25 @@ impl Keeper {
 
 fn is_keeper(base: &Base, node: Instance) -> bool {
     base.mesh().owner_of(Partition::of_topic(VALUES_OUTBOX)) == Some(node)
+}
+
+fn may_ask(prefix: &[u8], sessions: &Sessions) -> bool {
+    let terms = sessions.terms();
+    terms.is_some_and(|it| it.allowed(Right::Subscribe).covers(prefix))
+}
+
+/// The prefixes of which the hub must send all values: the `subscribed` ones, and the `written`
+/// ones that are not followed as `shortened`.
+fn wanted(
+    subscribed: &Prefixes,
+    written: &Prefixes,
+    shortened: &Prefixes,
+    terms: &Terms,
+    rules: &HubRules,
+) -> Rc<Prefixes> {
+    let allowed = terms.allowed(Right::Subscribe);
+    let written = written.and(rules.keeping()).and(allowed);
+    let names = written.iter().filter(|it| !shortened.covers(it));
+    let all = Prefixes::from_iter(subscribed.iter().chain(names).cloned());
+    super::permitted(&all.and(rules.keeping()), terms)
 }

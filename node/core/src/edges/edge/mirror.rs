@@ -19,7 +19,7 @@ use super::due::Due;
 use super::writes::Writes;
 use crate::invariants::invariant;
 use crate::mesh::{TRANSIT, Time};
-use crate::names::{Prefixes, deletes, name_of};
+use crate::names::{deletes, name_of};
 use crate::wire::edges::guard::Guard;
 
 /// The estimated memory for tracking one topic, in addition to the bytes of its value.
@@ -116,6 +116,10 @@ impl Mirror {
             .take_while(move |(name, _)| name.starts_with(prefix))
             .filter(|(_, topic)| topic.here.is_some())
             .map(|(name, topic)| (name, topic.changed_at))
+    }
+
+    pub(super) fn has(&self, name: &[u8]) -> bool {
+        self.topics.get(name).is_some_and(|it| it.here.is_some())
     }
 
     pub(super) fn set_guarded(&mut self, uses_guards: bool) {
@@ -219,15 +223,15 @@ impl Mirror {
         self.topics.insert(name, topic);
     }
 
-    /// Notes that the edge is now subscribed to exactly these `prefixes` at the hub. Forgets the
+    /// Notes that the edge is now subscribed to exactly these topics at the hub. Forgets the
     /// hub's values of all other topics, and schedules a check of the subscribed topics for which
     /// the hub has sent nothing.
-    pub(super) fn handle_subscribed(&mut self, prefixes: &Prefixes) {
+    pub(super) fn handle_subscribed(&mut self, is_subscribed: impl Fn(&[u8]) -> bool) {
         invariant("the mirror counts the memory of all topics", || {
             self.topics.values().map(Topic::cost).sum::<usize>() == self.bytes
         });
         for (name, topic) in &mut self.topics {
-            if !prefixes.covers(name) {
+            if !is_subscribed(name) {
                 self.bytes -= topic.cost();
                 (topic.there, topic.is_offered) = (None, false);
                 self.bytes += topic.cost();
@@ -243,8 +247,8 @@ impl Mirror {
     pub(super) fn settle(
         &mut self,
         writes: &Writes,
-        confirmed: &Prefixes,
-        written: &Prefixes,
+        is_confirmed: impl Fn(&[u8]) -> bool,
+        is_written: impl Fn(&[u8]) -> bool,
         now: Time,
     ) {
         for name in std::mem::take(&mut self.unsettled) {
@@ -263,11 +267,11 @@ impl Mirror {
                 self.unsettled.insert(name);
                 continue;
             }
-            let is_absent = confirmed.covers(&name) || topic.here.is_none();
+            let is_absent = is_confirmed(&name) || topic.here.is_none();
             let Some(there) = topic.there.clone().or(is_absent.then_some(None)) else {
                 continue;
             };
-            let may_be_lost = topic.there.is_none() && !topic.is_offered && written.covers(&name);
+            let may_be_lost = topic.there.is_none() && !topic.is_offered && is_written(&name);
             let guard = (self.uses_guards && topic.here != there)
                 .then(|| Guard::new([topic.here.as_deref(); 2]));
             match (&topic.here, &there) {

@@ -101,9 +101,9 @@ impl Profile {
         }
         let has_added = self.add_written(names.iter());
 
-        // An online edge does not list the topics that it does not follow, or each of them would
-        // cost a write of the whole profile.
-        names.retain(|it| !is_online || self.written.covers(it));
+        // An online edge lists only the topics that it follows by their names, or each further one
+        // would cost a write of the whole profile.
+        names.retain(|it| !is_online || self.written.contains(it));
         names.retain(|it| !self.mirrored.covers(it) && !self.unconfirmed.covers(it));
         if names.is_empty() {
             return has_added;
@@ -117,8 +117,9 @@ impl Profile {
             self.mirrored = mirrored.clone();
             self.mirrored_at = clock.max(self.mirrored_at.saturating_add(1));
         }
-        // The hub will never confirm a topic that the edge does not follow.
-        let followed = self.unconfirmed.iter().filter(|it| self.written.covers(it));
+        // The hub may never confirm a topic that the edge does not follow by its name.
+        let all = self.unconfirmed.iter();
+        let followed = all.filter(|it| self.written.contains(it));
         self.set_unconfirmed(followed.cloned().collect());
     }
 

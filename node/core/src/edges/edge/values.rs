@@ -8,6 +8,7 @@ use zmesh_zmtp::frames::{Span, WIDEST};
 
 use super::clock::HubClock;
 use super::comparison::Comparison;
+use super::following::Following;
 use super::mirror::Mirror;
 use super::rules::EdgeRules;
 use super::write::{self, WrittenAt};
@@ -42,6 +43,7 @@ pub(super) struct EdgeValues {
     mirror: Mirror,
     writes: Writes,
     interest: Interest,
+    following: Following,
     comparison: Comparison,
     /// The prefixes to subscribe to at the hub, once the edge has told the hub which of their
     /// values it already has.
@@ -62,6 +64,14 @@ enum Phase {
     /// The hub has sent all values of the new subscriptions, and the edge is still storing them.
     /// Only afterwards do the subscriptions count as confirmed.
     Storing,
+}
+
+/// The prefixes whose values the hub has sent completely.
+pub(super) struct Confirmed {
+    /// Those of which the hub also sends each new topic.
+    pub(super) subscribed: Prefixes,
+    /// These, and the shortened prefixes under which the hub has left nothing out so far.
+    pub(super) mirrored: Prefixes,
 }
 
 impl EdgeValues {
@@ -88,6 +98,7 @@ impl EdgeValues {
             mirror: Mirror::default(),
             writes: Writes::default(),
             interest: Interest::default(),
+            following: Following::default(),
             comparison: Comparison::default(),
             compared: None,
             stepped_by: None,
@@ -109,6 +120,23 @@ impl EdgeValues {
         self.is_watching && self.phase != Phase::Reading
     }
 
+    /// Whether the edge has a value of this topic, or a write in its outbox.
+    pub(super) fn has(&self, name: &[u8]) -> bool {
+        self.mirror.has(name) || self.writes.has(name)
+    }
+
+    /// Whether the edge's values are read, so that [`EdgeValues::begin`] is due.
+    pub(super) fn may_begin(&self) -> bool {
+        self.phase == Phase::Read
+    }
+
+    /// The prefixes under which the hub sends only the edge's own topics. `None` until the
+    /// exchange has begun.
+    pub(super) fn shortened(&self) -> Option<&Prefixes> {
+        let has_begun = matches!(self.phase, Phase::Running | Phase::Storing);
+        has_begun.then(|| self.following.topics().prefixes())
+    }
+
     /// The edge's topics with this prefix, each with a lower bound for the age of its value. They
     /// can include values that have expired.
     pub(super) fn ages_within<'a>(
@@ -126,16 +154,23 @@ impl EdgeValues {
 
     /// Returns the prefixes that the hub has confirmed, as soon as the edge has stored all values
     /// that the hub has sent for them. Each confirmation is returned only once.
-    pub(super) fn take_confirmed(&mut self, base: &Base) -> Option<&Prefixes> {
+    pub(super) fn take_confirmed(&mut self, base: &Base) -> Option<Confirmed> {
         self.has_stored(base).then(|| self.phase = Phase::Running)?;
-        Some(self.interest.confirmed())
+        let subscribed = self.interest.confirmed().clone();
+        let mirrored = subscribed.or(&self.following.complete());
+        Some(Confirmed {
+            subscribed,
+            mirrored,
+        })
     }
 
-    /// Whether `writes`, the index of the outbox, no longer matches the outbox, because an operator
-    /// or a merge of the queue's copies has changed it. Call it right after reading the outbox, or
-    /// new writes would count as a mismatch.
+    /// Whether the exchange must begin anew. It must if `writes`, the index of the outbox, no
+    /// longer matches the outbox, because an operator or a merge of the queue's copies has changed
+    /// it. Call it right after reading the outbox, or new writes would count as a mismatch.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
-        self.writes.is_reordered() || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+        self.writes.is_reordered()
+            || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+            || self.following.may_lack_value(&self.writes)
     }
 
     /// Reads the values that were newly published at the edge, and the new writes in the outbox.
@@ -163,7 +198,9 @@ impl EdgeValues {
         self.mirror.set_guarded(nodes > 1 && self.is_watching);
         self.mirror
             .limit(context.base.rules.kept_size().saturating_mul(2 * nodes));
-        self.writes.read(context, rules, clock, is_online)
+        let names = self.writes.read(context, rules, clock, is_online);
+        self.following.note_written(names.iter());
+        names
     }
 
     /// Puts the values that the edge had before its first contact with the hub into the outbox.
@@ -188,20 +225,43 @@ impl EdgeValues {
         if self.phase != Phase::Running || !context.base.may_read(self.publisher) {
             return;
         }
-        self.mirror.settle(
-            &self.writes,
-            self.interest.confirmed(),
-            written,
-            context.now,
-        );
+        self.settle(written, context.now);
         self.publish(context, written, clock);
         if self.next_retry <= context.now {
             self.next_retry = context.now + VALUES_RETRY_EVERY;
             self.writes.retry(context, stream);
-            if self.interest.confirmed() != self.interest.asked() {
+            let is_confirmed = self.following.is_confirmed();
+            if !is_confirmed || self.interest.confirmed() != self.interest.asked() {
                 self.ask(context, stream, wanted);
             }
         }
+    }
+
+    fn settle(&mut self, written: &Prefixes, now: Time) {
+        let (confirmed, following) = (self.interest.confirmed(), &self.following);
+        let is_confirmed = |name: &[u8]| match following.topics().has(name) {
+            true => following.confirms(name),
+            false => confirmed.covers(name),
+        };
+        let is_written = |name: &[u8]| written.covers(name) && !following.topics().excludes(name);
+        self.mirror
+            .settle(&self.writes, is_confirmed, is_written, now);
+    }
+
+    /// Asks the hub for the last values of the `wanted` prefixes, and for those of the edge's own
+    /// topics under the `shortened` ones.
+    pub(super) fn begin(
+        &mut self,
+        context: &Context<'_>,
+        stream: &mut Stream,
+        wanted: &Rc<Prefixes>,
+        shortened: Prefixes,
+    ) {
+        self.compare(context, stream, &wanted.or(&shortened));
+        self.following = Following::begin(shortened, &self.comparison, &self.writes);
+        self.compared = Some(Rc::clone(wanted));
+        self.ask_if_compared(stream);
+        self.phase = Phase::Running;
     }
 
     /// Asks the hub for the last values of the `wanted` prefixes, even if these are unchanged. For
@@ -211,20 +271,28 @@ impl EdgeValues {
         if self.interest.is_waiting() || self.compared.is_some() {
             return;
         }
-        let asked = self.interest.asked();
-        let added = Vec::from_iter(wanted.iter().filter(|it| !asked.covers(it)).cloned());
-        if stream.speaks(2) && !added.is_empty() {
-            let values = self.mirror.values();
-            let values = values.filter(|it| wanted.covers(it.0) && !asked.covers(it.0));
-            let salt = Salt(mix(context.base.mesh().me().0 ^ context.clock()));
-            self.comparison = Comparison::begin(salt, added, values, stream);
-        }
+        self.compare(context, stream, wanted);
         self.compared = Some(Rc::clone(wanted));
         self.ask_if_compared(stream);
     }
 
+    /// Tells the hub which values the edge has under those `wanted` prefixes that are new.
+    fn compare(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Prefixes) {
+        let asked = self.interest.asked();
+        let added = Vec::from_iter(wanted.iter().filter(|it| !asked.covers(it)).cloned());
+        if stream.speaks(2) && !added.is_empty() {
+            let is_new = |name: &[u8]| {
+                wanted.covers(name) && !asked.covers(name) && !self.following.topics().has(name)
+            };
+            let values = self.mirror.values().filter(|it| is_new(it.0));
+            let salt = Salt(mix(context.base.mesh().me().0 ^ context.clock()));
+            self.comparison = Comparison::begin(salt, added, values, stream);
+        }
+    }
+
     fn ask_if_compared(&mut self, stream: &mut Stream) {
         if let Some(wanted) = self.compared.take_if(|_| !self.comparison.is_asking()) {
+            self.following.send(stream);
             self.interest.ask(&wanted, stream);
         }
     }
@@ -239,11 +307,7 @@ impl EdgeValues {
         eras: &[Era],
     ) {
         match self.phase {
-            Phase::Reading => return,
-            Phase::Read => {
-                self.ask(context, stream, wanted);
-                self.phase = Phase::Running;
-            }
+            Phase::Reading | Phase::Read => return,
             Phase::Running if self.interest.is_behind(wanted) => self.ask(context, stream, wanted),
             Phase::Running | Phase::Storing => {}
         }
@@ -291,9 +355,16 @@ impl EdgeValues {
                 }
                 Frame::Echo(id) => {
                     let message = &self.writes.sent(id).ok_or(Broken)?.message;
-                    spans(message, WIDEST)?
-                        .iter()
-                        .for_each(|it| self.mirror.note_there(message, it));
+                    for span in spans(message, WIDEST)? {
+                        self.mirror.note_there(message, &span);
+                        self.following.note_echo(name_of(&span, message));
+                    }
+                }
+                Frame::Withheld(prefix) => {
+                    self.following.handle_withheld(prefix);
+                    if self.following.is_confirmed() {
+                        self.phase = Phase::Storing;
+                    }
                 }
                 Frame::Written(id, answer) => self.writes.handle_answer(context, id, answer),
                 Frame::Subscribed(is_complete) => {
@@ -301,13 +372,11 @@ impl EdgeValues {
                         self.take_values(&value, rules, context.now)?;
                     }
                     self.interest.handle_answer(is_complete);
-                    self.mirror.handle_subscribed(self.interest.asked());
-                    self.mirror.settle(
-                        &self.writes,
-                        self.interest.confirmed(),
-                        written,
-                        context.now,
-                    );
+                    self.following.handle_subscribed(is_complete);
+                    let (asked, own) = (self.interest.asked(), self.following.topics());
+                    self.mirror
+                        .handle_subscribed(|name| asked.covers(name) || own.has(name));
+                    self.settle(written, context.now);
                     self.phase = if is_complete {
                         Phase::Storing
                     } else {
@@ -335,7 +404,7 @@ impl EdgeValues {
 
     fn publish(&mut self, context: &mut Context<'_>, written: &Prefixes, clock: &HubClock) {
         for (name, value) in self.mirror.take_offers() {
-            if written.covers(&name) {
+            if written.covers(&name) && !self.following.topics().excludes(&name) {
                 let time = time_of(context, &name, &value, clock);
                 write::offer(context, &value, time);
             }

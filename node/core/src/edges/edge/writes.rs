@@ -101,6 +101,10 @@ impl Writes {
         self.topics.contains_key(name)
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &Bytes> {
+        self.topics.keys()
+    }
+
     /// Whether the outbox has a new value of the topic `name` that the hub permits, and that is
     /// therefore about to replace the hub's value.
     pub(super) fn is_moving(&self, name: &[u8]) -> bool {

@@ -69,6 +69,11 @@ impl Known {
         self.survey.is_some()
     }
 
+    /// The topics that the edge has a value of, among those that are being compared.
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.values.keys().copied()
+    }
+
     pub(super) fn memory(&self) -> usize {
         VALUE_BYTES * self.values.len()
     }
@@ -77,7 +82,8 @@ impl Known {
         self.turn.0 != now || self.turn.1 < TURN_BYTES
     }
 
-    fn read(&mut self, chunk: &[u8], now: Time) -> Result<Vec<Span>, Broken> {
+    /// Finds the messages in `chunk`, and counts that work against the current turn.
+    pub(super) fn read(&mut self, chunk: &[u8], now: Time) -> Result<Vec<Span>, Broken> {
         let all = spans(chunk, WIDEST)?;
         let before = if self.turn.0 == now { self.turn.1 } else { 0 };
         self.turn = (now, before + chunk.len() + MESSAGE_BYTES * all.len());

@@ -128,7 +128,7 @@ impl Session {
 
     pub(super) fn memory(&self) -> usize {
         match &self.part {
-            Part::Values(values) => self.stream.memory() + values.known().memory(),
+            Part::Values(values) => self.stream.memory() + values.memory(),
             Part::Requests(requests) => self.stream.memory() + requests.memory(),
             Part::Messages(messages) => self.stream.memory() + messages.memory(),
             _ => self.stream.memory(),
@@ -162,7 +162,7 @@ impl Session {
             || self.is_moving()
             || match &self.part {
                 Part::Topics(topics, ..) => topics.has_gap(),
-                Part::Values(values) => values.known().is_comparing(),
+                Part::Values(values) => values.is_waiting(),
                 Part::Requests(requests) => requests.memory() > 0,
                 Part::Proxy(proxy) => proxy.is_retiring(),
                 Part::Messages(messages) => messages.is_waiting(),

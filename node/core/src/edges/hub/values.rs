@@ -7,15 +7,17 @@ use bytes::Bytes;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::WIDEST;
 
+use super::following::Following;
 use super::known::Known;
 use crate::clients::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::interest::Subscriber;
+use crate::edges::own_topics::OwnTopics;
 use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
 use crate::mesh::{ClientId, Coverage, Time};
-use crate::names::{is_reserved, name_of};
+use crate::names::{Prefixes, is_reserved, name_of};
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
 use crate::wire::Stamp;
@@ -39,7 +41,10 @@ type Digest = [u8; 32];
 pub(super) struct HubValues {
     publisher: ClientId,
     subscriber: Subscriber,
+    following: Option<Following>,
     known: Known,
+    /// Whether sending has stopped to let other work run, so that no wake-up will follow.
+    has_yielded: bool,
     /// The hash of each value that the edge has written and the hub has not answered yet. It lets
     /// the hub recognise the edge's own values, and send back only their ids.
     writes: BTreeMap<OutboxId, Digest>,
@@ -53,15 +58,21 @@ impl HubValues {
         Self {
             publisher: context.open(ClientKind::Dealer, owner),
             subscriber: Subscriber::open(context, owner),
+            following: None,
             known: Known::default(),
+            has_yielded: false,
             writes: BTreeMap::new(),
             by_message: BTreeMap::new(),
             stepped_at: None,
         }
     }
 
-    pub(super) fn known(&self) -> &Known {
-        &self.known
+    pub(super) fn memory(&self) -> usize {
+        self.known.memory() + self.following.as_ref().map_or(0, Following::memory)
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.known.is_comparing() || self.has_yielded
     }
 
     pub(super) fn subscriber(&self) -> ClientId {
@@ -91,6 +102,13 @@ impl HubValues {
             match frame {
                 Frame::Subscribe { added, removed } if !self.known.is_surveying() => {
                     self.subscriber.change(context, &added, removed)?
+                }
+                Frame::Follow(salt, prefixes)
+                    if !self.known.is_surveying() && self.following.is_none() =>
+                {
+                    let prefixes = Prefixes::from_iter(prefixes);
+                    let topics = OwnTopics::new(prefixes, salt, self.known.keys());
+                    self.following = Some(Following::open(context, owner, topics)?);
                 }
                 Frame::Write(id, stamp, message) => {
                     self.write(context, id, stamp, None, &message)?
@@ -130,10 +148,10 @@ impl HubValues {
         rules: &HubRules,
     ) -> Result<(), Broken> {
         while stream.has_room()
-            && (!self.known.is_comparing() || self.known.has_turn(context.now))
-            && let Some(frame) = self.subscriber.take(context, FRAME_BYTES)
+            && let Some(frame) = self.take(context, stream)?
         {
             match &frame {
+                Frame::Messages(chunk) if chunk.is_empty() => {}
                 Frame::Messages(chunk) => {
                     stream.send(&Frame::Clock(context.clock()));
                     let chunk = self.known.filter(chunk, stream, context.now)?;
@@ -160,6 +178,26 @@ impl HubValues {
         Ok(())
     }
 
+    fn take(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+    ) -> Result<Option<Frame>, Broken> {
+        // Back-pressure does not limit the reading of values that are not sent.
+        let skips_values = self.known.is_comparing() || self.following.is_some();
+        self.has_yielded = skips_values && !self.known.has_turn(context.now);
+        if self.has_yielded {
+            return Ok(None);
+        }
+
+        let Some(following) = &mut self.following else {
+            return Ok(self.subscriber.take(context, FRAME_BYTES));
+        };
+        let taken = following.take(context, &mut self.subscriber, FRAME_BYTES);
+        let selected = taken.map(|it| following.select(context, stream, &mut self.known, it));
+        selected.transpose()
+    }
+
     fn may_write(&self, context: &mut Context<'_>) -> bool {
         self.writes.len() < MAX_WRITES && context.base.may_read(self.publisher)
     }
@@ -178,6 +216,9 @@ impl HubValues {
         };
         if self.writes.insert(id, digest).is_some() {
             return Err(Broken);
+        }
+        if let Some(following) = &mut self.following {
+            following.note_write(name_of(&span, message))?;
         }
         if !stamp.is_if_lost() {
             self.by_message.insert(digest, id);
@@ -244,6 +285,9 @@ impl HubValues {
     pub(super) fn close(self, context: &mut Context<'_>) {
         context.close(self.publisher);
         context.close(self.subscriber.client());
+        if let Some(following) = self.following {
+            context.close(following.client());
+        }
         self.known.close(context);
     }
 }
