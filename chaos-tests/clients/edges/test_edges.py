@@ -1,11 +1,13 @@
 """Hubs and edges as real processes on loopback."""
 
+import itertools
 import shutil
 import signal
 from collections.abc import Iterator
 
 import pytest
 import zmq
+from lab import wait_for_mesh
 
 from .stage import TIMEOUT, Lab, Node, Socket, check_patterns, reach, until, uplink
 
@@ -80,6 +82,46 @@ def test_a_drain_of_the_hubs_node_fails_no_call_and_loses_no_message(lab: Lab) -
     assert (used.process.popen.returncode, edge.uplink()["hub_node"]) == (0, other.name)
     for topic, _, subscriber, _, _ in ways:
         assert all(subscriber.receive() == f"{topic} {it}" for it in range(count))
+
+
+def test_a_restarted_node_of_the_hub_gets_edges_again_and_no_message_is_lost(lab: Lab) -> None:
+    hub = lab.mesh("hub", 2, *RULES)
+    edges = [Node(lab, f"edge{it}", uplink(hub), *RULES[1:]) for it in range(4)]
+
+    def nodes_of_edges():
+        return sorted(it.uplink()["hub_node"] or "" for it in edges)
+
+    until(lambda: all(nodes_of_edges()))
+    # Each node in turn gets all edges, while the other one restarts.
+    for node in reversed(hub):
+        node.process.popen.terminate()
+        assert node.process.popen.wait(TIMEOUT) == 0
+        node.start()
+        wait_for_mesh(hub)
+        until(lambda: all(len(it.edges()["edges"]) == 4 for it in hub))
+    assert nodes_of_edges() == ["hub1"] * 4
+
+    ways = []
+    for edge in edges:
+        for here, there, topic in [(edge, hub[0], f"h{edge.name}"), (hub[0], edge, edge.name)]:
+            publisher, subscriber = here.socket(zmq.PUB), there.subscriber(topic)
+            reach(publisher, subscriber, topic)
+            ways.append((topic, publisher, subscriber))
+
+    def pass_message():
+        body = next(numbers)
+        for topic, publisher, _ in ways:
+            publisher.send(f"{topic} {body}")
+        for topic, _, subscriber in ways:
+            assert subscriber.receive() == f"{topic} {body}"
+
+    def are_spread():
+        pass_message()
+        return nodes_of_edges() == ["hub0", "hub0", "hub1", "hub1"]
+
+    numbers = itertools.count()
+    until(are_spread, 0)
+    pass_message()
 
 
 def test_another_node_of_the_edge_takes_the_uplink_over(lab: Lab) -> None:

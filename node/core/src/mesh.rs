@@ -44,6 +44,7 @@ pub(crate) use self::state::{PeerState, Standing};
 pub(crate) use self::time::Awake;
 pub use self::time::Time;
 pub(crate) use self::timers::{AGREEMENT_TIMEOUT, LINK_STALLED_AFTER, PAUSE, TRANSIT};
+pub(crate) use self::topology::name_in;
 pub use self::topology::{Peer, Ring, Topology};
 use crate::invariants::invariant;
 

@@ -33,9 +33,14 @@ impl Core {
     }
 
     /// Whether the driver of this edge should open a second uplink to another node of the hub,
-    /// because the currently connected one is draining.
+    /// because the currently connected one is draining, or has too many edges.
     pub fn seeks_uplink(&self) -> bool {
         self.edges.edge().is_some_and(Edge::seeks_uplink)
+    }
+
+    /// Whether this client of a hub is the former uplink of an edge that has moved.
+    pub fn has_edge_moved(&self, client: ClientId) -> bool {
+        self.edges.hub().is_some_and(|it| it.has_moved(client))
     }
 
     /// Whether the hub has accepted the uplink that this edge opened most recently.

@@ -18,6 +18,7 @@ mod receivers;
 mod requests;
 mod roster;
 mod session;
+mod spreading;
 mod steps;
 mod stored;
 mod subscribers;
@@ -28,10 +29,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::aggregates::Aggregates;
 use self::connection::Connection;
-use self::leaving::{Departure, Leaving};
+use self::leaving::{Departure, Moves};
 use self::published::Published;
 use self::roster::Roster;
 use self::session::Session;
+use self::spreading::Spreading;
 use self::subscribers::Subscribers;
 use super::carriers::Carriers;
 use super::context::{Context, SessionId};
@@ -71,7 +73,8 @@ pub(crate) struct Hub {
     stored: Option<u64>,
     waits: waits::Waits,
     carriers: Carriers,
-    leaving: Option<Leaving>,
+    moves: Moves,
+    spreading: Spreading,
     /// When this node's drain stops waiting for edges.
     patience_ends: Option<Time>,
     published: Published,
@@ -128,7 +131,7 @@ impl Hub {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        let all = [self.review.deadline(), self.leaving.map(|it| it.check_at)];
+        let all = [self.review.deadline(), self.moves.check_at];
         all.into_iter().flatten().min().filter(|_| !self.is_idle())
     }
 
@@ -218,7 +221,10 @@ impl Hub {
                 connection.pings = Pings::new(every);
                 self.roster.note(context, client, connection, true);
             }
-            (Packet::Moved(true), Some(_)) => connection.departure = Departure::Moved,
+            (Packet::Moved(true), Some(_)) => {
+                connection.departure = Departure::Moved;
+                self.note_change();
+            }
             (Packet::Moved(false), Some(_)) => connection.departure = Departure::Stays,
             (Packet::Waits(all), Some(_)) => self.waits.handle_edge(client, all, context.now),
             (Packet::Gone(node), Some(_)) => {
@@ -314,6 +320,8 @@ impl Hub {
         self.subscribers.handle_tick(context.base);
         self.review.is_needed |= self.aggregates.needs_review(now);
         self.follow_rules(context);
+        self.finish_moves(context);
+        self.spread_edges(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
         let patience = if context.common.is_leaving {

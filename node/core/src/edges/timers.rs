@@ -45,7 +45,18 @@ pub(super) const EDGE_MOVE_TIMEOUT: Time = Time::from_secs(8);
 /// more with a proxy, or if its first pings measure the hub's clock too roughly.
 pub(super) const EDGE_MOVE_ROUND_TRIPS: u32 = 16;
 
-/// How often a draining node of a hub polls the uplink sessions that are moving to another node.
+/// If a node that stays has asked an edge to move, the move loses no message even if it is this much
+/// too late. The node cannot stay ready for ever, because it must track all publishers meanwhile.
+pub(super) const LATE_MOVE_WITHIN: Time = Time::from_secs(60);
+
+/// A node of a hub spreads its edges once the nodes that have edges have not changed for this long.
+/// So it stays out of the way of a rolling restart, and a load balancer has found the new node.
+pub(super) const SPREAD_AFTER: Time = Time::from_secs(30);
+
+/// How often a node of a hub compares its number of edges with those of the other nodes.
+pub(super) const SPREAD_REVIEW_EVERY: Time = Time::from_secs(1);
+
+/// How often a node of a hub polls the uplink sessions that are moving to another node.
 /// They wait for acks from the hub's other nodes, and those acks do not wake them.
 pub(super) const EDGE_MOVE_CHECK_EVERY: Time = Time::from_millis(10);
 

@@ -37,6 +37,7 @@ use self::roster::Roster;
 pub(crate) use self::statement::Holdings;
 use self::statement::Own;
 use super::barrier::Gap;
+use super::name_in;
 use super::timers::{ABSENCE_REPORTED_FOR, DATA_LOST_AFTER, RETURN_MERGE_TIMEOUT};
 use super::{Instance, Mesh, Standing, Time, Topology};
 
@@ -482,10 +483,6 @@ impl Process {
         *changes += 1;
         self.shared = Some(*changes);
     }
-}
-
-fn name_in(record: &[u8], process: Instance) -> String {
-    Member::decode(record).map_or_else(|_| format!("{:016x}", process.0), |it| it.name)
 }
 
 /// Whether a member has come far enough in joining to have copies of data.

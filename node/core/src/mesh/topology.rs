@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zmesh_gossip::Member;
 use zmesh_partition::{Partition, Table};
 
 use super::ids::Instance;
@@ -87,4 +88,9 @@ impl Topology {
         let table = Table::new(&[zmesh_partition::Member { id, weight: 1 }]);
         self.ring = Arc::new(Ring::new(table, [(id, me)].into()));
     }
+}
+
+/// The name in a gossip record, or the id of the process if the record is unknown.
+pub(crate) fn name_in(record: &[u8], process: Instance) -> String {
+    Member::decode(record).map_or_else(|_| format!("{:016x}", process.0), |it| it.name)
 }

@@ -12,7 +12,7 @@ use super::parts::Joined;
 use super::session::Session;
 use super::timers::UNKNOWN_MEMBER_TIMEOUT;
 use crate::invariants::invariant;
-use crate::mesh::{Awake, Instance, PeerState, Standing, Time};
+use crate::mesh::{Awake, Instance, PeerState, Standing, Time, name_in};
 use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
 use crate::wire::{BadMessage, Carried, SessionEpoch, SessionSeq};
@@ -175,6 +175,10 @@ impl Peer {
     /// Stores the peer's gossip record, which comes from gossip, another member or the peer itself.
     pub(crate) fn handle_record(&mut self, record: Bytes) {
         self.record = record;
+    }
+
+    pub(crate) fn name(&self) -> String {
+        name_in(&self.record, self.instance)
     }
 
     pub(super) fn set_state(&mut self, state: PeerState) {

@@ -19,6 +19,13 @@ impl Queues {
         self.enter_stage(Stage::Retiring, now);
     }
 
+    /// A worker of an edge moves to another node of the hub, so it gets no more tasks here.
+    pub(crate) fn handle_moving(&mut self, client: ClientId, now: Time) {
+        self.enter(now);
+        self.workers.set_moving(&mut self.context, client);
+        self.dispatch_local();
+    }
+
     fn enter_stage(&mut self, stage: Stage, now: Time) {
         self.enter(now);
         self.workers.enter_stage(&mut self.context, stage);

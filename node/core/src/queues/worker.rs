@@ -47,6 +47,8 @@ pub(super) struct Workers {
     /// alone.
     isolating: BTreeSet<ClientId>,
     stage: Stage,
+    /// The workers of edges that move to another node of the hub.
+    moving: BTreeSet<ClientId>,
     /// The node has not caught up after a pause, so its workers get no tasks.
     is_held: bool,
 }
@@ -407,6 +409,7 @@ impl Workers {
 
     /// Removes a disconnected worker, and returns its tasks to the queues' owners.
     pub(super) fn remove(&mut self, context: &mut Context, client: ClientId) {
+        self.moving.remove(&client);
         let Some(mut worker) = self.clients.remove(&client) else {
             return;
         };

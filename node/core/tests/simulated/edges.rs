@@ -17,6 +17,7 @@ mod requests;
 mod rights;
 mod roster;
 mod site;
+mod spreading;
 mod subscribers;
 mod tasks;
 mod thin;

@@ -202,7 +202,8 @@ impl<'a> Session<'a> {
     /// Why the core closed the connection.
     fn asked_to_close(&self) -> CloseReason {
         let refused = self.handle.refused.get();
-        refused.unwrap_or(match self.kind.only_replies() {
+        let has_moved = self.driver.read(|core| core.has_edge_moved(self.id));
+        refused.unwrap_or(match has_moved || self.kind.only_replies() {
             true => CloseReason::Leaving,
             false if self.kind == ClientKind::Uplink => CloseReason::HeartbeatTimeout,
             false => CloseReason::SlowSubscriber,

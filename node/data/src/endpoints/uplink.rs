@@ -171,7 +171,7 @@ impl Dialer {
             shift: 0,
         };
         let Some((_, error)) = served else {
-            tracing::info!("the hub's node leaves: connecting to another one");
+            tracing::info!("the hub's node leaves or has too many edges: moving to another one");
             (self.former, self.failures) = (None, 0);
             self.logged.clear();
             return Duration::ZERO;

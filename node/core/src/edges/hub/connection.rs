@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Hub;
 use super::leaving::Departure;
-use super::roster::Roster;
+use super::roster::{Key, Roster};
 use crate::edges::context::{Context, SessionId};
 use crate::edges::pings::Pings;
 use crate::edges::terms::{HubRules, allowed};
@@ -33,7 +33,7 @@ pub(super) struct Connection {
     /// of assuming that they were deleted. Zero for a known edge.
     pub(super) unknown_until: Time,
     pub(super) departure: Departure,
-    /// Until when this draining node waits for the edge to move. Zero until the edge is told.
+    /// Until when this node waits for the edge to move. Zero until the edge is told.
     pub(super) move_ends: Time,
     pub(super) heard_at: Time,
     pub(super) pings: Pings,
@@ -86,6 +86,22 @@ impl Connection {
             is_online: true,
             ..KnownEdge::default()
         });
+    }
+
+    pub(super) fn key(&self) -> Option<Key> {
+        let edge = self.edge.as_ref()?;
+        Some((edge.name.clone(), edge.client.clone()))
+    }
+
+    /// Whether the messages from the edge's outbox must wait for its next node. If this node
+    /// published them during the move, the next one could send them back to the edge.
+    pub(super) fn holds_outbox(&self, now: Time) -> bool {
+        match self.departure {
+            Departure::Asked => now < self.move_ends,
+            Departure::Moved => true,
+            // A draining node publishes from no outbox.
+            Departure::Untold | Departure::Told | Departure::Stays => false,
+        }
     }
 
     pub(super) fn is_silent(&self, now: Time) -> bool {

@@ -51,6 +51,7 @@ impl Hub {
             }
             if let (Some(connection), Some((client, wanted))) =
                 (session.connection(), session.wanted())
+                && !self.connections[&connection].holds_outbox(context.now)
             {
                 let mut all = demand.with_receivers(wanted, &offer.aggregates, is_steady);
                 all.extend(offer.markers.iter().cloned());

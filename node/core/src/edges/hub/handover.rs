@@ -66,7 +66,7 @@ impl Handover {
         }
         has_changed |= topics.advance(context, stream, wanted, filter)?;
         let router = &mut context.base.patterns.router;
-        if topics.take_passed().is_some() || stream.is_moving() && !context.common.is_leaving {
+        if topics.take_passed().is_some() || stream.is_moving() && !router.expects_moves() {
             return Err(Broken);
         }
         if matches!(self, Self::Running) && stream.is_moving() {

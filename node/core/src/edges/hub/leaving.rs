@@ -1,18 +1,25 @@
-//! Tells the edges that this node drains, and waits until they have moved to another one.
+//! Tells edges to move to another node, because this one drains or has too many. A drain then waits
+//! until they have moved.
 
 use super::session::Session;
 use super::{Connection, Hub};
 use crate::base::Base;
 use crate::edges::context::Context;
-use crate::edges::timers::{EDGE_MOVE_CHECK_EVERY, EDGE_MOVE_ROUND_TRIPS, EDGE_MOVE_TIMEOUT};
+use crate::edges::timers::{
+    EDGE_MOVE_CHECK_EVERY, EDGE_MOVE_ROUND_TRIPS, EDGE_MOVE_TIMEOUT, LATE_MOVE_WITHIN,
+};
 use crate::mesh::{ClientId, Time};
+use crate::output::Output;
 use crate::wire::edges::Packet;
 
-/// How far an edge has got with moving away from this draining node.
+/// How far an edge has got with moving away from this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Departure {
     #[default]
     Untold,
+    /// This node has too many edges. It goes on serving the edge if that finds no other node.
+    Asked,
+    /// This node drains.
     Told,
     /// The edge has connected to another node of the hub. From now on, that node tells the mesh
     /// whether the edge is online.
@@ -21,13 +28,14 @@ pub(super) enum Departure {
     Stays,
 }
 
-/// The wait of a draining node of the hub for its edges to move to other nodes.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Leaving {
-    since: Time,
+/// The wait of a node of the hub for edges to move to other nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Moves {
+    /// When this node's drain first told an edge to move.
+    draining_since: Option<Time>,
     /// When the wait for the slowest edge ends.
     until: Time,
-    pub(super) check_at: Time,
+    pub(super) check_at: Option<Time>,
 }
 
 impl Hub {
@@ -36,24 +44,40 @@ impl Hub {
         if !context.common.is_leaving || context.base.mesh().live().is_empty() {
             return;
         }
-        let is_due = |it: &Connection| it.protocol >= 2 && it.departure == Departure::Untold;
-        for (client, connection) in self.connections.iter_mut().filter(|it| is_due(it.1)) {
-            connection.departure = Departure::Told;
-            context.write(*client, &Packet::Leaving);
-            context.base.patterns.router.expect_moves();
-
-            let leaving = self.leaving.get_or_insert(Leaving {
-                since: context.now,
-                until: context.now,
-                check_at: context.now,
-            });
-            let sessions = connection.sessions.iter();
-            let sessions = sessions.filter_map(|it| self.sessions.get(it));
-            let round_trip = sessions.map(Session::round_trip).max().unwrap_or_default();
-            let end = leaving.since + EDGE_MOVE_TIMEOUT + round_trip * EDGE_MOVE_ROUND_TRIPS;
-            connection.move_ends = self.patience_ends.map_or(end, |it| it.min(end));
-            leaving.until = leaving.until.max(connection.move_ends);
+        let is_due = |it: &Connection| {
+            it.protocol >= 2 && matches!(it.departure, Departure::Untold | Departure::Asked)
+        };
+        let due = self.connections.iter().filter(|it| is_due(it.1));
+        for client in Vec::from_iter(due.map(|it| *it.0)) {
+            let since = *self.moves.draining_since.get_or_insert(context.now);
+            self.begin_move(context, client, Departure::Told, since);
         }
+    }
+
+    /// Asks an edge to move although this node stays.
+    pub(super) fn ask_to_move(&mut self, context: &mut Context<'_>, client: ClientId) {
+        self.begin_move(context, client, Departure::Asked, context.now);
+        self.note_change();
+    }
+
+    fn begin_move(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        departure: Departure,
+        since: Time,
+    ) {
+        let round_trip = self.round_trip_of(&self.connections[&client]);
+        let end = since + EDGE_MOVE_TIMEOUT + round_trip * EDGE_MOVE_ROUND_TRIPS;
+        let connection = self.connections.get_mut(&client).expect("it was found");
+        connection.move_ends = self.patience_ends.map_or(end, |it| it.min(end));
+        if std::mem::replace(&mut connection.departure, departure) == Departure::Untold {
+            context.write(client, &Packet::Leaving);
+        }
+
+        context.base.patterns.router.expect_moves();
+        self.moves.until = self.moves.until.max(connection.move_ends);
+        self.moves.check_at = Some(context.now);
     }
 
     /// Sets the time after which the coming drain waits for no edge, however slow its line is.
@@ -62,15 +86,43 @@ impl Hub {
     }
 
     pub(super) fn check_moves(&mut self, now: Time) {
-        if let Some(leaving) = self.leaving.as_mut().filter(|it| it.check_at <= now) {
+        if self.moves.check_at.is_some_and(|at| at <= now) {
             let moving = self.sessions.iter().filter(|it| it.1.is_moving());
             self.due.extend(moving.map(|it| *it.0));
-            // Check the moving uplink sessions again soon, but only while the drain still waits for
+            // Check the moving uplink sessions again soon, but only while this node still waits for
             // the edges to move. After that deadline, the regular tick is enough.
-            leaving.check_at = match now < leaving.until {
-                true => now + EDGE_MOVE_CHECK_EVERY,
-                false => Time::MAX,
-            };
+            self.moves.check_at = (now < self.moves.until).then(|| now + EDGE_MOVE_CHECK_EVERY);
+        }
+    }
+
+    /// At a node that stays: closes the former uplinks that have finished their work, and returns
+    /// to normal once no edge moves.
+    pub(super) fn finish_moves(&mut self, context: &mut Context<'_>) {
+        if context.common.is_leaving {
+            return;
+        }
+        let mut is_any_moving = false;
+        for (client, connection) in &self.connections {
+            match connection.departure {
+                Departure::Asked => {
+                    is_any_moving |= context.now < connection.move_ends + LATE_MOVE_WITHIN;
+                }
+                Departure::Moved if connection.sessions.is_empty() => {
+                    context.output(Output::CloseClient(*client));
+                }
+                Departure::Moved => {
+                    let mut sessions = self.sessions_of(connection);
+                    is_any_moving |= sessions.any(|it| it.subscriber().is_some());
+                }
+                Departure::Untold | Departure::Told | Departure::Stays => {}
+            }
+        }
+
+        // The outbox of an edge that has not moved in time must go on here.
+        self.review.is_needed |= context.base.router().expects_moves();
+        if !is_any_moving {
+            context.base.patterns.router.end_moves();
+            self.moves = Moves::default();
         }
     }
 
@@ -89,6 +141,12 @@ impl Hub {
         all.filter(|it| it.departure != Departure::Moved).count()
     }
 
+    /// Whether the edge on this connection has a newer uplink.
+    pub(crate) fn has_moved(&self, client: ClientId) -> bool {
+        let connection = self.connections.get(&client);
+        connection.is_some_and(|it| it.departure == Departure::Moved)
+    }
+
     /// Whether the edge on this connection has moved to another node of the hub, but still finishes
     /// work in progress here.
     pub(in crate::edges) fn is_finishing(&self, client: ClientId) -> bool {
@@ -96,7 +154,12 @@ impl Hub {
         connection.is_some_and(|it| self.sessions_of(it).any(Session::is_moving))
     }
 
-    fn sessions_of(&self, connection: &Connection) -> impl Iterator<Item = &Session> {
+    pub(super) fn round_trip_of(&self, connection: &Connection) -> Time {
+        let all = self.sessions_of(connection).map(Session::round_trip);
+        all.max().unwrap_or_default()
+    }
+
+    pub(super) fn sessions_of(&self, connection: &Connection) -> impl Iterator<Item = &Session> {
         connection
             .sessions
             .iter()

@@ -98,6 +98,16 @@ impl Presence {
         own.map(|it| it.contact.clone()).collect()
     }
 
+    /// The number of open uplinks at each live node that has any.
+    pub(super) fn count_by_node(&self) -> BTreeMap<Instance, usize> {
+        let mut counts = BTreeMap::new();
+        let all = self.names.values().flat_map(BTreeMap::values);
+        for open in all.filter(|it| it.is_live && !it.contact.is_alias) {
+            *counts.entry(Instance(open.contact.uplink.0)).or_default() += 1;
+        }
+        counts
+    }
+
     /// Whether an edge is connected under this name.
     pub(super) fn is_connected(&self, key: &Key) -> bool {
         self.of(key).any(|it| !it.is_alias)

@@ -20,8 +20,9 @@ const MAX_SERVICES: usize = 1000;
 /// The hub's end of an uplink session for requests. For each service of the edge, an internal
 /// client acts as a worker at the hub.
 ///
-/// Invariant: such a worker is registered for its service only while the edge is connected. Its
-/// client stays open while the edge offers the service, or has an unanswered request from it.
+/// Invariant: such a worker is registered for its service only while the edge is connected and has
+/// not moved. Its client stays open while the edge offers the service, or has an unanswered request
+/// from it.
 #[derive(Debug)]
 pub(super) struct Requests {
     requester: ClientId,
@@ -113,6 +114,11 @@ impl Requests {
                 Frame::Serve(offers) => self.serve(context, owner, offers.into_iter().collect()),
                 _ => return Err(Broken),
             }
+        }
+        // The edge offers its services at its next node. A draining node has already deregistered
+        // these workers.
+        if stream.is_moving() {
+            self.serve(context, owner, BTreeMap::new());
         }
         let has_room = stream.has_room();
         self.send(context, stream);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Connection;
+use super::leaving::Departure;
 use super::presence::Presence;
 use crate::base::Base;
 use crate::edges::context::Context;
@@ -89,6 +90,10 @@ impl Roster {
         self.edges.contains_key(key)
     }
 
+    pub(super) fn uplinks_by_node(&self) -> BTreeMap<Instance, usize> {
+        self.presence.count_by_node()
+    }
+
     pub(super) fn revision(&self) -> u64 {
         self.revision
     }
@@ -133,6 +138,10 @@ impl Roster {
                 lasts: u32::from(is_online) * 2 * connection.pings.silence(),
             };
             self.presence.note(contact, context.now);
+        }
+        // The edge's next node keeps its row from now on.
+        if connection.departure == Departure::Moved {
+            return;
         }
         self.changed
             .insert((edge.name.clone(), edge.client.clone()));

@@ -11,11 +11,20 @@ use crate::wire::edges::Passed;
 use crate::wire::pubsub::FIRST_FLUSH;
 
 impl Router {
-    /// Prepares this leaving node for the move of its edges' subscriptions to other nodes. From now
+    /// Prepares this node for the move of its edges' subscriptions to other nodes. From now
     /// on, it tracks up to which sequence numbers it has delivered messages, so that the next node
     /// can continue there.
     pub(crate) fn expect_moves(&mut self) {
         self.context.gates.begin_counting();
+    }
+
+    pub(crate) fn expects_moves(&self) -> bool {
+        self.context.gates.is_counting()
+    }
+
+    /// Ends what [`Router::expect_moves`] has begun, at a node that stays.
+    pub(crate) fn end_moves(&mut self) {
+        self.context.gates.end_counting();
     }
 
     /// Sends a flush to all peers. Each answers behind the published messages that it has already

@@ -39,7 +39,7 @@ pub(crate) struct Gates {
     all: BTreeMap<u32, Gate>,
     held: usize,
     /// The sequence number of the last message that this node has delivered to its subscribers, for
-    /// each origin, stream and publisher. `None` until this node begins to leave.
+    /// each origin, stream and publisher. `None` while no client moves away.
     passed: Option<BTreeMap<Source, MessageSeq>>,
     /// The source and the last sequence number of the record that is being put into the
     /// subscribers' queues.
@@ -67,6 +67,14 @@ impl Gates {
     /// duplicates.
     pub(crate) fn begin_counting(&mut self) {
         self.passed.get_or_insert_default();
+    }
+
+    pub(crate) fn is_counting(&self) -> bool {
+        self.passed.is_some()
+    }
+
+    pub(crate) fn end_counting(&mut self) {
+        self.passed = None;
     }
 
     /// Notes the source and the sequence number of the record that is about to be queued for

@@ -26,11 +26,20 @@ impl Workers {
         self.update_all(context);
     }
 
-    /// Whether a client gets no tasks of a queue because this node is draining, or has not caught
-    /// up after a pause.
+    pub(in crate::queues) fn set_moving(&mut self, context: &mut Context, client: ClientId) {
+        if self.moving.insert(client)
+            && let Some(worker) = self.clients.get(&client)
+        {
+            self.reports.update_all(context, client, worker);
+        }
+    }
+
+    /// Whether a client gets no tasks of a queue because it moves to another node, or because this
+    /// node is draining or has not caught up after a pause.
     pub(super) fn is_closed(&self, client: ClientId, queue: &Bytes) -> bool {
         let goes_on = |it| goes_on(client, it, queue);
         self.is_held
+            || self.moving.contains(&client)
             || match self.stage {
                 Stage::Running => false,
                 Stage::Leaving => !self.clients.get(&client).is_some_and(goes_on),

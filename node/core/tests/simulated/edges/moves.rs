@@ -17,7 +17,7 @@ impl World {
         (0..2).for_each(|_| self.step(STEP));
     }
 
-    fn leave_ring(&mut self, node: u64) {
+    pub(super) fn leave_ring(&mut self, node: u64) {
         self.mesh(node).leaving.insert(node);
         self.mesh(node).update_views();
     }
@@ -35,7 +35,7 @@ impl World {
         self.core(node).is_idle(client)
     }
 
-    fn answer(&mut self, worker: Client) {
+    pub(super) fn answer(&mut self, worker: Client) {
         for request in self.read(worker) {
             self.send(worker, &request);
         }

@@ -1,0 +1,132 @@
+//! Keeps the edges spread over the hub's nodes.
+//!
+//! A node that has restarted has no edges. So the nodes with too many ask some of them to move, as
+//! in a drain. An edge takes a random other node, because it cannot choose one behind a load
+//! balancer. A node that gets too many in this way asks some in turn.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::leaving::Departure;
+use super::roster::Key;
+use super::session::Session;
+use super::{Connection, Hub};
+use crate::base::Base;
+use crate::edges::context::Context;
+use crate::edges::timers::{SPREAD_AFTER, SPREAD_REVIEW_EVERY};
+use crate::mesh::{Coverage, Instance, Time};
+
+/// The most edges that a node asks to move at a time.
+const MAX_MOVES: usize = 32;
+
+/// The most names of entry nodes that are remembered. Beyond that, only the members stay.
+const MAX_ENTRIES: usize = 1024;
+
+/// What a node of the hub must remember to spread its edges.
+///
+/// Invariant: an edge is asked at most once until the live entry nodes change. So the moves end
+/// even if the edges cannot reach the node that has too few.
+#[derive(Debug, Default)]
+pub(super) struct Spreading {
+    /// The names of the *entry nodes*: those that this node has seen with an edge. Other members do
+    /// not count, because the edges may have no address for them.
+    entries: BTreeSet<String>,
+    live_entries: BTreeSet<Instance>,
+    asked: BTreeSet<Key>,
+    review_at: Time,
+    not_before: Time,
+}
+
+impl Spreading {
+    /// Notes which nodes have edges now. `counts` has the number of uplinks at each of them.
+    fn note_entries(&mut self, base: &Base, counts: &BTreeMap<Instance, usize>) {
+        let (mesh, now) = (base.mesh(), base.context.now);
+        let name_of = |node: Instance| Some((node, base.sessions().by_instance(node)?.name()));
+        let names = BTreeMap::from_iter(mesh.current().filter_map(name_of));
+
+        let with_edges = names.iter().filter(|it| counts.contains_key(it.0));
+        self.entries.extend(with_edges.map(|it| it.1.clone()));
+        if self.entries.len() > MAX_ENTRIES {
+            self.entries
+                .retain(|it| names.values().any(|name| name == it));
+        }
+
+        // An edge could land at an entry node that is cut off from this one.
+        let entries = names.iter().filter(|it| self.entries.contains(it.1));
+        let entries = Vec::from_iter(entries.map(|it| *it.0));
+        let is_unfit = |it: &Instance| mesh.is_peer_draining(*it) || mesh.is_cut_off_from(*it);
+        let live = BTreeSet::from_iter(entries.iter().copied().filter(|it| mesh.is_live(*it)));
+        let is_unsettled = entries.iter().any(is_unfit)
+            || mesh.coverage() != Coverage::Complete
+            || mesh.was_paused();
+        if is_unsettled || live != self.live_entries {
+            self.not_before = now + SPREAD_AFTER;
+        }
+        if !live.is_subset(&self.live_entries) {
+            self.asked.clear();
+        }
+        self.live_entries = live;
+    }
+
+    /// How many of its `own` edges this node should give up. Small differences are left alone.
+    fn surplus(&self, own: usize, counts: &BTreeMap<Instance, usize>) -> usize {
+        let count_at = |node| counts.get(node).copied().unwrap_or(0);
+        let others = Vec::from_iter(self.live_entries.iter().map(count_at));
+        let share = (own + others.iter().sum::<usize>()).div_ceil(others.len() + 1);
+
+        let has_too_many = 4 * own > 5 * share;
+        let has_any_too_few = others.iter().any(|it| 4 * it < 3 * share);
+        match has_too_many || has_any_too_few {
+            true => own.saturating_sub(share),
+            false => 0,
+        }
+    }
+}
+
+impl Hub {
+    /// Asks some edges to move if this node has clearly more than its share.
+    pub(super) fn spread_edges(&mut self, context: &mut Context<'_>) {
+        if context.now < self.spreading.review_at || self.roster.is_empty() {
+            return;
+        }
+        self.spreading.review_at = context.now + SPREAD_REVIEW_EVERY;
+        let counts = self.roster.uplinks_by_node();
+        self.spreading.note_entries(context.base, &counts);
+        self.spreading.asked.retain(|it| self.roster.has(it));
+
+        // Wait for the earlier moves, so that the counts show where those edges have gone.
+        let is_busy = context.common.is_leaving || context.base.router().expects_moves();
+        if is_busy || context.now < self.spreading.not_before {
+            return;
+        }
+        let is_staying = |it: &Connection| it.edge.is_some() && it.departure == Departure::Untold;
+        let staying = Vec::from_iter(self.connections.iter().filter(|it| is_staying(it.1)));
+        let surplus = self.spreading.surplus(staying.len(), &counts);
+        if surplus == 0 {
+            return;
+        }
+
+        // The edges on the fastest lines go first, because a move pauses their messages least.
+        let mut movable = Vec::new();
+        for (client, connection) in staying {
+            if let Some(key) = connection.key()
+                && !self.spreading.asked.contains(&key)
+                && self.is_easy_to_move(context.base, connection)
+            {
+                movable.push((self.round_trip_of(connection), *client, key));
+            }
+        }
+        movable.sort();
+        for (_, client, key) in movable.into_iter().take(surplus.min(MAX_MOVES)) {
+            self.spreading.asked.insert(key);
+            self.ask_to_move(context, client);
+        }
+    }
+
+    /// An edge that is behind with the hub's messages stays, because its next node can hold back
+    /// only so many while it catches up. So does an edge of an earlier release.
+    fn is_easy_to_move(&self, base: &Base, connection: &Connection) -> bool {
+        let mut subscribers = self.sessions_of(connection).filter_map(Session::subscriber);
+        let is_current = |client| base.router().client_waiting(client).messages == 0;
+        connection.protocol >= 5 && subscribers.next().is_some_and(is_current)
+    }
+}
