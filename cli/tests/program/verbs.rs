@@ -133,6 +133,18 @@ fn a_negative_answer_ends_with_exit_code_1() {
 }
 
 #[test]
+fn a_loss_counts_as_accepted_only_if_all_nodes_confirm_it() {
+    let confirmed = r#"{"members": ["n3"], "silent": []}"#;
+    let unconfirmed = r#"{"members": ["n3"], "silent": ["n2"]}"#;
+    for (body, code) in [(confirmed, 0), (unconfirmed, 1)] {
+        let (address, _server) = http_answer("200 OK", body);
+        let run = run(&["accept-loss", "--yes", "--node", &address]);
+        assert_eq!(run.code, Some(code), "{}", run.stderr);
+        assert_eq!(run.stderr.contains("not confirmed by n2"), code == 1);
+    }
+}
+
+#[test]
 fn a_response_from_a_foreign_http_server_is_an_error() {
     let (address, _server) = http_answer("200 OK", "<html>hello</html>");
     let other = run(&["status", "--node", &address]);

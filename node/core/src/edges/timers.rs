@@ -45,8 +45,8 @@ pub(super) const EDGE_MOVE_TIMEOUT: Time = Time::from_secs(8);
 /// more with a proxy, or if its first pings measure the hub's clock too roughly.
 pub(super) const EDGE_MOVE_ROUND_TRIPS: u32 = 16;
 
-/// If a node that stays has asked an edge to move, the move loses no message even if it is this much
-/// too late. The node cannot stay ready for ever, because it must track all publishers meanwhile.
+/// If a node that stays has asked an edge to move, the move can be this late without a loss. The
+/// node cannot stay ready for ever, because it must track all publishers meanwhile.
 pub(super) const LATE_MOVE_WITHIN: Time = Time::from_secs(60);
 
 /// A node of a hub spreads its edges once the nodes that have edges have not changed for this long.

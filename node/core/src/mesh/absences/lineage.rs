@@ -39,7 +39,7 @@ impl Lineage {
         self.met.retain(|name, _| keeps(name));
     }
 
-    /// The members that are reported for their outdated folders, until an operator accepts the loss.
+    /// The members whose folders are reported as outdated, until an operator accepts the loss.
     pub(super) fn outdated(&self) -> impl Iterator<Item = &String> {
         let all = self.met.iter();
         all.filter(|it| *it.1 == OUTDATED).map(|it| it.0)
