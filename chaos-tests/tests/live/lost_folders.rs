@@ -138,6 +138,7 @@ fn no_backup_replaces_the_earlier_one_while_two_folders_are_outdated() {
 
     stored.mesh.nodes[2].signal("TERM");
     stored.mesh.nodes[2].wait_end();
+    stored.start_all([2]);
     stored.kill_all();
     stored.start_all(0..3);
     let backup = |node: &Node| run(node, &["backup", file.to_str().unwrap()]).status.code();

@@ -370,6 +370,10 @@ fn outdated_folders_are_named_until_the_disk_has_the_accepted_loss() {
         start(mesh, &[0, 1, 2]);
         mesh.0.process_at(HostId(0)).unwrap()
     };
+    drain(&mut mesh, &[1]);
+    drain(&mut mesh, &[2]);
+    crash(&mut mesh, 0, &[]);
+    start(&mut mesh, &[0]);
     for _ in 0..10 {
         restart_all(&mut mesh);
     }

@@ -39,6 +39,12 @@ impl Lineage {
         self.met.retain(|name, _| keeps(name));
     }
 
+    /// Like [`Lineage::retain`], but a folder stays reported as outdated while its node is away.
+    pub(super) fn forget_others(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.met
+            .retain(|name, process| *process == OUTDATED || keeps(name));
+    }
+
     /// The members whose folders are reported as outdated, until an operator accepts the loss.
     pub(super) fn outdated(&self) -> impl Iterator<Item = &String> {
         let all = self.met.iter();

@@ -22,7 +22,7 @@ impl Absences {
         // Remember a member's last met process also if this node tracks any process of that member.
         // `keeps` can miss the member, because a new process can link before gossip lists it.
         let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
-        self.evidence.lineage.retain(|it| keeps(it) || has_run(it));
+        (self.evidence.lineage).forget_others(|it| keeps(it) || has_run(it));
     }
 
     /// Decides for which members this node vouches that other disks have all their acked data.
