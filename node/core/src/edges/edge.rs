@@ -402,6 +402,9 @@ impl Edge {
             let unfetched = all.iter().filter(|it| !self.fetched.contains_key(*it));
             Prefixes::from_iter(unfetched.cloned())
         });
+        if self.keeper.has_confirmed() {
+            self.lingering.note_confirmed();
+        }
         let lingering = self.lingering.review(subscribed, &mirrored, context.now);
         if let Some(terms) = self.sessions.terms() {
             let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));

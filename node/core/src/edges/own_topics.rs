@@ -1,8 +1,9 @@
 //! Tells an edge's own topics from those of other sites under the same prefix.
 //!
-//! An edge follows the last values that it has written. With many topics, it must do so by
-//! shortened prefixes, which can cover the topics of all other sites, too. So both ends keep the
-//! hashes of the edge's own topics, and the hub sends no others for these prefixes.
+//! An edge follows the last values that it has written, by subscribing to their names. But a name
+//! is also a prefix, so `status.web1` covers the `status.web10` of another site. With many topics,
+//! the edge must even shorten the prefixes. So both ends keep the hashes of the edge's own topics,
+//! and the hub sends no others for these prefixes.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +15,9 @@ use crate::wire::edges::comparison::{Key, Salt};
 /// The estimated memory for the hash of one topic.
 const KEY_BYTES: usize = 8;
 
-/// The topics that an edge follows under its shortened prefixes, during one uplink session: those
-/// that had a value at the edge when the session began, and those that it has written since.
+/// The topics that an edge follows during one uplink session. They are its written prefixes
+/// themselves, the topics under these that it had when the session began, and those that it has
+/// written since.
 ///
 /// Invariant: both ends have the same set, except for topics whose first write is on its way. So
 /// they also agree on a topic that is included only because two hashes collide.
@@ -27,9 +29,9 @@ pub(super) struct OwnTopics {
 }
 
 impl OwnTopics {
-    pub(super) fn new(prefixes: Prefixes, salt: Salt, keys: impl Iterator<Item = Key>) -> Self {
+    pub(super) fn new(salt: Salt, keys: impl Iterator<Item = Key>) -> Self {
         Self {
-            prefixes,
+            prefixes: Prefixes::default(),
             salt,
             keys: keys.collect(),
         }
@@ -37,6 +39,10 @@ impl OwnTopics {
 
     pub(super) fn prefixes(&self) -> &Prefixes {
         &self.prefixes
+    }
+
+    pub(super) fn set_prefixes(&mut self, prefixes: Prefixes) {
+        self.prefixes = prefixes;
     }
 
     pub(super) fn len(&self) -> usize {
@@ -48,7 +54,6 @@ impl OwnTopics {
         KEY_BYTES * self.keys.len() + prefixes.sum::<usize>()
     }
 
-    /// A prefix counts as a topic, too, because it can be the name of one that was deleted.
     pub(super) fn has(&self, name: &[u8]) -> bool {
         let is_own = |prefix: &Bytes| prefix == name || self.keys.contains(&self.salt.hash(name));
         self.prefixes.find(name).is_some_and(is_own)

@@ -294,10 +294,17 @@ pub(crate) enum Frame {
     /// publisher. The fields are its id, the number of the same origin's
     /// [previous](OutboxTask::previous) message in the outbox, and the message.
     Publish(OutboxId, u64, Bytes),
-    /// Edge → hub: subscribes to the edge's own topics under these prefixes. They are the topics of
-    /// the preceding comparison, which had this salt, and those of later writes. The session's
-    /// first `Subscribe` follows, and `Subscribed` confirms both. Since version 5.
-    Follow(Salt, #[serde(deserialize_with = "list")] Vec<Bytes>),
+    /// Edge → hub: changes the prefixes under which the hub sends only the edge's own topics. These
+    /// are the topics of the comparison before the session's first `Follow`, which had this salt,
+    /// and those of later writes. A `Subscribe` follows, and `Subscribed` confirms both. Since
+    /// version 5.
+    Follow {
+        salt: Salt,
+        #[serde(deserialize_with = "list")]
+        added: Vec<Bytes>,
+        #[serde(deserialize_with = "list")]
+        removed: Vec<Bytes>,
+    },
     /// Hub → edge: the hub has left out a topic under this prefix of `Follow`.
     Withheld(Bytes),
 }

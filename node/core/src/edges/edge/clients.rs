@@ -178,7 +178,8 @@ impl Edge {
         }
         let mut has_all = self.rules.knows_hub() || self.rules.local().covers(prefix);
         for prefix in shared.iter().filter(|it| !self.rules.local().covers(it)) {
-            has_all &= self.keeper.keeps(prefix, &self.sessions);
+            has_all &= self.keeper.keeps(prefix, &self.sessions)
+                || self.keeper.has_written(prefix, &self.sessions);
             if self.fetched.len() < super::MAX_PREFIXES {
                 self.review.is_needed |= self
                     .fetched

@@ -1,4 +1,4 @@
-//! Follows the edge's [own topics](crate::edges::own_topics) under its shortened prefixes.
+//! Follows the edge's [own topics](crate::edges::own_topics) under its written prefixes.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,32 @@ use crate::edges::own_topics::OwnTopics;
 use crate::edges::stream::Stream;
 use crate::names::Prefixes;
 use crate::wire::edges::Frame;
-use crate::wire::edges::comparison::Salt;
 
-/// The edge's subscription to its shortened prefixes. They stay the same for an uplink session.
+/// The prefixes whose last values the edge needs, within its rights and the hub's limits.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) subscribed: Prefixes,
+    pub(super) written: Prefixes,
+    /// Both together, for a hub that cannot tell the edge's own topics from others.
+    pub(super) all: Prefixes,
+}
+
+/// What the edge asks the hub for.
+pub(super) struct Request {
+    /// The hub sends all values under these prefixes.
+    pub(super) subscribed: Prefixes,
+    /// It sends only the edge's own topics under these.
+    pub(super) followed: Prefixes,
+}
+
+/// The edge's subscription to its own topics.
 #[derive(Debug, Default)]
 pub(super) struct Following {
     topics: OwnTopics,
-    /// The salt of the hashes in `topics`, until the hub is asked to follow them.
-    unsent: Option<Salt>,
-    is_confirmed: bool,
+    has_begun: bool,
+    /// The change of the prefixes, until the comparison before it has ended.
+    unsent: Option<Frame>,
+    confirmed: Prefixes,
     /// The prefixes under which the hub has topics that it does not send.
     partial: BTreeSet<Bytes>,
     /// The topics that were added by a write, until the hub has published that write. If it does
@@ -27,31 +44,72 @@ pub(super) struct Following {
 }
 
 impl Following {
-    /// Follows the topics under `prefixes` that the session's first comparison has.
-    pub(super) fn begin(prefixes: Prefixes, comparison: &Comparison, writes: &Writes) -> Self {
-        let salt = comparison.salt();
-        let mut new = Self {
-            unsent: (!prefixes.is_empty()).then_some(salt),
-            topics: OwnTopics::new(prefixes, salt, comparison.keys()),
-            ..Self::default()
-        };
-        new.note_written(writes.names());
-        new
-    }
-
     pub(super) fn topics(&self) -> &OwnTopics {
         &self.topics
     }
 
+    /// Chooses the next request in a session that has `asked` for all values of some prefixes.
+    /// Returns `None` if a new prefix covers longer topics of the edge. Only a new session can tell
+    /// the hub that these are its own.
+    pub(super) fn next_request(
+        &self,
+        wanted: &Wanted,
+        asked: &Prefixes,
+        has_longer: impl Fn(&[u8]) -> bool,
+    ) -> Option<Request> {
+        // A topic must not change between the hub's two subscribers while a program may watch it,
+        // because a message could be lost or repeated then.
+        let is_watched = |it: &Bytes| asked.overlaps(it) || wanted.subscribed.overlaps(it);
+        let current = self.topics.prefixes();
+        let kept = current.iter();
+        let kept = kept.filter(|it| wanted.written.covers(it) || is_watched(it));
+        let mut followed = Vec::from_iter(kept.cloned());
+
+        let mut subscribed = Vec::from_iter(wanted.subscribed.iter().cloned());
+        for prefix in wanted.written.iter().filter(|it| !current.covers(it)) {
+            if asked.contains(prefix) || wanted.subscribed.covers(prefix) {
+                subscribed.push(prefix.clone());
+            } else if has_longer(prefix) || current.overlaps(prefix) {
+                return None;
+            } else if asked.covers(prefix) {
+                subscribed.push(prefix.clone());
+            } else {
+                followed.push(prefix.clone());
+            }
+        }
+        Some(Request {
+            subscribed: subscribed.into_iter().collect(),
+            followed: followed.into_iter().collect(),
+        })
+    }
+
+    /// Follows `prefixes` from now on. `comparison` has begun for those that are new.
+    pub(super) fn change(&mut self, prefixes: Prefixes, comparison: &Comparison) {
+        if prefixes == *self.topics.prefixes() {
+            return;
+        }
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.topics = OwnTopics::new(comparison.salt(), comparison.keys());
+        }
+
+        self.unsent = Some(Frame::Follow {
+            salt: comparison.salt(),
+            added: prefixes.without(self.topics.prefixes()),
+            removed: self.topics.prefixes().without(&prefixes),
+        });
+        self.confirmed = self.confirmed.and(&prefixes);
+        self.partial.retain(|it| prefixes.contains(it));
+        self.topics.set_prefixes(prefixes);
+    }
+
     pub(super) fn send(&mut self, stream: &mut Stream) {
-        if let Some(salt) = self.unsent.take() {
-            let prefixes = self.topics.prefixes().iter().cloned().collect();
-            stream.send(&Frame::Follow(salt, prefixes));
+        if let Some(change) = self.unsent.take() {
+            stream.send(&change);
         }
     }
 
-    pub(super) fn note_written<'a>(&mut self, names: impl Iterator<Item = &'a Bytes>) {
-        let added = names.filter(|it| self.topics.add(it));
+    pub(super) fn note_written(&mut self, names: &[Bytes]) {
+        let added = names.iter().filter(|it| self.topics.add(it));
         self.unheard.extend(added.cloned());
     }
 
@@ -65,27 +123,29 @@ impl Following {
     }
 
     pub(super) fn handle_subscribed(&mut self, is_complete: bool) {
-        self.is_confirmed |= is_complete;
-    }
-
-    pub(super) fn handle_withheld(&mut self, prefix: Bytes) {
-        if self.topics.prefixes().contains(&prefix) {
-            self.partial.insert(prefix);
+        if is_complete {
+            self.confirmed = self.topics.prefixes().clone();
         }
     }
 
-    pub(super) fn is_confirmed(&self) -> bool {
-        self.is_confirmed
+    /// Returns whether the prefix has counted as complete.
+    pub(super) fn handle_withheld(&mut self, prefix: Bytes) -> bool {
+        let is_confirmed = self.confirmed.contains(&prefix);
+        self.topics.prefixes().contains(&prefix) && self.partial.insert(prefix) && is_confirmed
     }
 
-    /// Whether this is an own topic whose value the hub has sent, if it has one.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.confirmed == *self.topics.prefixes()
+    }
+
+    /// Whether the hub has sent its value of this own topic, if it has one.
     pub(super) fn confirms(&self, name: &[u8]) -> bool {
-        self.is_confirmed && self.topics.has(name) && !self.unheard.contains(name)
+        self.confirmed.covers(name) && !self.unheard.contains(name)
     }
 
     /// The prefixes under which the hub has only own topics, so that the edge has all its values.
     pub(super) fn complete(&self) -> Prefixes {
-        let all = self.topics.prefixes().iter();
+        let all = self.confirmed.iter();
         all.filter(|it| !self.partial.contains(*it))
             .cloned()
             .collect()

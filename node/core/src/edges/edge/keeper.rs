@@ -8,6 +8,7 @@ use zmesh_partition::Partition;
 
 use super::clock::HubClock;
 use super::facts::Facts;
+use super::following::Wanted;
 use super::profile;
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
@@ -34,17 +35,14 @@ pub(super) struct Keeper {
     profile: Option<Profile>,
     slot: Slot,
     values: Option<EdgeValues>,
-    /// The prefixes whose values the edge's clients want.
-    subscribed: Prefixes,
-    /// The prefixes of the written topics, when `wanted` was last computed.
-    written: Prefixes,
-    /// The prefixes of which the hub must send all values.
-    wanted: Rc<Prefixes>,
+    wanted: Rc<Wanted>,
     /// The prefixes whose values the hub has sent completely in the current uplink session.
     confirmed: Prefixes,
-    /// Whether the exchange of last values must restart, because this node has adopted a newer
-    /// `profile` (what the edge remembers of its hub), or has shortened more prefixes.
-    must_restart: bool,
+    /// Whether the hub has confirmed anything to this process.
+    has_confirmed: bool,
+    /// Whether this node has adopted a newer `profile` (what the edge remembers of its hub) since
+    /// it began to exchange last values with the hub. That exchange must then restart.
+    has_new_profile: bool,
     /// The version of the estimate of the hub's clock that was last copied into `profile` to be
     /// stored.
     noted_clock: Option<u64>,
@@ -69,6 +67,10 @@ impl Keeper {
     /// publish them, or has no `keep` rule for them.
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
         self.writes().into_iter().flat_map(Writes::held)
+    }
+
+    pub(super) fn has_confirmed(&self) -> bool {
+        self.has_confirmed
     }
 
     pub(super) fn stored_offset(&self) -> i64 {
@@ -98,27 +100,30 @@ impl Keeper {
         !may_ask(name, sessions) && profile.is_some_and(|it| it.written.covers(name))
     }
 
+    /// Whether the edge also has a value of that topic. Only the node that runs the exchange knows.
+    pub(super) fn has_written(&self, name: &[u8], sessions: &Sessions) -> bool {
+        let values = self.values.as_ref();
+        self.may_have_written(name, sessions) && values.is_some_and(|it| it.has(name))
+    }
+
     pub(super) fn set_wanted(&mut self, subscribed: &Prefixes, terms: &Terms, rules: &HubRules) {
         // Cut each subscribed prefix at its first space. A message of one frame has the form `topic
         // value`, so a prefix that reaches into the value would miss the topic's next value.
-        let stems = subscribed.iter().map(|it| it.slice(..stem(it).len()));
-        self.subscribed = stems.collect();
+        let stems = Prefixes::from_iter(subscribed.iter().map(|it| it.slice(..stem(it).len())));
+        let profiles = self.profile.iter();
+        let written = Prefixes::from_iter(profiles.flat_map(|it| it.written.iter().cloned()));
 
-        let (Some(values), Some(profile)) = (&self.values, &self.profile) else {
-            return;
+        let permitted = |prefixes: &Prefixes| {
+            Rc::unwrap_or_clone(super::permitted(&prefixes.and(rules.keeping()), terms))
         };
-        let Some(shortened) = values.shortened() else {
-            return;
+        let wanted = Wanted {
+            subscribed: permitted(&stems),
+            written: permitted(&written),
+            all: permitted(&stems.or(&written)),
         };
-        // The hub would send all values under a newly shortened prefix, until the next session.
-        let is_shortened =
-            |it: &Bytes| profile.is_lasting(it) && !values.has(it) && !shortened.covers(it);
-        let added = profile.written.without(&self.written);
-        self.must_restart |= terms.protocol >= 5 && added.iter().any(is_shortened);
-        if !self.must_restart {
-            self.written = profile.written.clone();
-            self.wanted = wanted(&self.subscribed, &self.written, shortened, terms, rules);
-            self.confirmed = self.confirmed.and(&self.wanted);
+        self.confirmed = self.confirmed.and(&wanted.all);
+        if wanted != *self.wanted {
+            self.wanted = Rc::new(wanted);
         }
     }
 
@@ -139,7 +144,7 @@ impl Keeper {
             }
             if let Some(older) = self.profile.as_ref().filter(|_| new > old) {
                 profile.inherit(older);
-                self.must_restart = true;
+                self.has_new_profile = true;
             }
             (self.profile, self.noted_clock) = (Some(profile), None);
         }
@@ -186,7 +191,7 @@ impl Keeper {
         if self
             .values
             .as_ref()
-            .is_some_and(|it| self.must_restart || it.is_outdated(context.base))
+            .is_some_and(|it| self.has_new_profile || it.is_outdated(context.base))
         {
             return self.stop(context, sessions);
         }
@@ -220,6 +225,7 @@ impl Keeper {
         if let Some(confirmed) = values.take_confirmed(context.base) {
             profile.note_mirrored(&confirmed.mirrored, context.clock());
             self.confirmed = confirmed.subscribed;
+            self.has_confirmed = true;
             has_changed = true;
         }
         if let (Some(terms), Some(_), Some(stream)) = (
@@ -232,22 +238,6 @@ impl Keeper {
                 .is_err()
             {
                 return self.stop(context, sessions);
-            }
-            if values.may_begin() {
-                let shortened = match stream.speaks(5) {
-                    true => profile.shortened(values, context.now),
-                    false => Prefixes::default(),
-                };
-                let rules = rules.hub();
-                let shortened = super::permitted(&shortened.and(rules.keeping()), &terms);
-                self.written = profile.written.clone();
-                self.wanted = wanted(&self.subscribed, &self.written, &shortened, &terms, rules);
-                values.begin(
-                    context,
-                    stream,
-                    &self.wanted,
-                    Rc::unwrap_or_clone(shortened),
-                );
             }
             values.send(context, stream, &self.wanted, &terms, clock, &profile.eras);
         }
@@ -334,7 +324,7 @@ impl Keeper {
                 .into_iter()
                 .for_each(|it| it.close(context));
             (self.confirmed, has_changed) = (Prefixes::default(), true);
-            self.must_restart = false;
+            self.has_new_profile = false;
         }
         has_changed
     }
@@ -354,20 +344,4 @@ fn is_keeper(base: &Base, node: Instance) -> bool {
 fn may_ask(prefix: &[u8], sessions: &Sessions) -> bool {
     let terms = sessions.terms();
     terms.is_some_and(|it| it.allowed(Right::Subscribe).covers(prefix))
-}
-
-/// The prefixes of which the hub must send all values: the `subscribed` ones, and the `written`
-/// ones that are not followed as `shortened`.
-fn wanted(
-    subscribed: &Prefixes,
-    written: &Prefixes,
-    shortened: &Prefixes,
-    terms: &Terms,
-    rules: &HubRules,
-) -> Rc<Prefixes> {
-    let allowed = terms.allowed(Right::Subscribe);
-    let written = written.and(rules.keeping()).and(allowed);
-    let names = written.iter().filter(|it| !shortened.covers(it));
-    let all = Prefixes::from_iter(subscribed.iter().chain(names).cloned());
-    super::permitted(&all.and(rules.keeping()), terms)
 }

@@ -26,6 +26,12 @@ pub(super) struct Lingering {
 }
 
 impl Lingering {
+    /// Notes that the hub has confirmed prefixes to this process. From now on, the edge's list of
+    /// them no longer tells what programs have subscribed to before its start.
+    pub(super) fn note_confirmed(&mut self) {
+        self.knows_mirrored = true;
+    }
+
     /// Records which prefixes programs have `subscribed` to now. Returns the prefixes that have
     /// recently lost their last subscriber, and stay subscribed at the hub for a while. Only
     /// prefixes whose values the edge has (`mirrored`) qualify.

@@ -224,8 +224,8 @@ impl Mirror {
     }
 
     /// Notes that the edge is now subscribed to exactly these topics at the hub. Forgets the
-    /// hub's values of all other topics, and schedules a check of the subscribed topics for which
-    /// the hub has sent nothing.
+    /// hub's values of all other topics, and schedules a check of the topics for which it has no
+    /// value of the hub.
     pub(super) fn handle_subscribed(&mut self, is_subscribed: impl Fn(&[u8]) -> bool) {
         invariant("the mirror counts the memory of all topics", || {
             self.topics.values().map(Topic::cost).sum::<usize>() == self.bytes
@@ -235,7 +235,8 @@ impl Mirror {
                 self.bytes -= topic.cost();
                 (topic.there, topic.is_offered) = (None, false);
                 self.bytes += topic.cost();
-            } else if topic.there.is_none() {
+            }
+            if topic.there.is_none() {
                 self.unsettled.insert(name.clone());
             }
         }

@@ -8,7 +8,7 @@ use zmesh_zmtp::frames::{Span, WIDEST};
 
 use super::clock::HubClock;
 use super::comparison::Comparison;
-use super::following::Following;
+use super::following::{Following, Request, Wanted};
 use super::mirror::Mirror;
 use super::rules::EdgeRules;
 use super::write::{self, WrittenAt};
@@ -44,6 +44,9 @@ pub(super) struct EdgeValues {
     writes: Writes,
     interest: Interest,
     following: Following,
+    /// What the edge needed when it last asked the hub.
+    wanted: Rc<Wanted>,
+    must_restart: bool,
     comparison: Comparison,
     /// The prefixes to subscribe to at the hub, once the edge has told the hub which of their
     /// values it already has.
@@ -70,7 +73,7 @@ enum Phase {
 pub(super) struct Confirmed {
     /// Those of which the hub also sends each new topic.
     pub(super) subscribed: Prefixes,
-    /// These, and the shortened prefixes under which the hub has left nothing out so far.
+    /// These, and the written prefixes under which the hub has left nothing out so far.
     pub(super) mirrored: Prefixes,
 }
 
@@ -99,6 +102,8 @@ impl EdgeValues {
             writes: Writes::default(),
             interest: Interest::default(),
             following: Following::default(),
+            wanted: Rc::default(),
+            must_restart: false,
             comparison: Comparison::default(),
             compared: None,
             stepped_by: None,
@@ -120,21 +125,15 @@ impl EdgeValues {
         self.is_watching && self.phase != Phase::Reading
     }
 
-    /// Whether the edge has a value of this topic, or a write in its outbox.
     pub(super) fn has(&self, name: &[u8]) -> bool {
-        self.mirror.has(name) || self.writes.has(name)
+        self.mirror.has(name)
     }
 
-    /// Whether the edge's values are read, so that [`EdgeValues::begin`] is due.
-    pub(super) fn may_begin(&self) -> bool {
-        self.phase == Phase::Read
-    }
-
-    /// The prefixes under which the hub sends only the edge's own topics. `None` until the
-    /// exchange has begun.
-    pub(super) fn shortened(&self) -> Option<&Prefixes> {
-        let has_begun = matches!(self.phase, Phase::Running | Phase::Storing);
-        has_begun.then(|| self.following.topics().prefixes())
+    /// Whether the edge has a value or a write of a topic that is longer than this prefix of it.
+    fn has_longer(&self, prefix: &[u8]) -> bool {
+        let values = self.mirror.changes_within(prefix).map(|it| it.0);
+        let mut names = values.chain(self.writes.names_within(prefix));
+        names.any(|it| it.len() > prefix.len())
     }
 
     /// The edge's topics with this prefix, each with a lower bound for the age of its value. They
@@ -168,7 +167,8 @@ impl EdgeValues {
     /// longer matches the outbox, because an operator or a merge of the queue's copies has changed
     /// it. Call it right after reading the outbox, or new writes would count as a mismatch.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
-        self.writes.is_reordered()
+        self.must_restart
+            || self.writes.is_reordered()
             || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
             || self.following.may_lack_value(&self.writes)
     }
@@ -199,7 +199,7 @@ impl EdgeValues {
         self.mirror
             .limit(context.base.rules.kept_size().saturating_mul(2 * nodes));
         let names = self.writes.read(context, rules, clock, is_online);
-        self.following.note_written(names.iter());
+        self.following.note_written(&names);
         names
     }
 
@@ -218,7 +218,7 @@ impl EdgeValues {
         &mut self,
         context: &mut Context<'_>,
         stream: &mut Stream,
-        wanted: &Rc<Prefixes>,
+        wanted: &Rc<Wanted>,
         written: &Prefixes,
         clock: &HubClock,
     ) {
@@ -230,64 +230,90 @@ impl EdgeValues {
         if self.next_retry <= context.now {
             self.next_retry = context.now + VALUES_RETRY_EVERY;
             self.writes.retry(context, stream);
-            let is_confirmed = self.following.is_confirmed();
-            if !is_confirmed || self.interest.confirmed() != self.interest.asked() {
+            if !self.is_confirmed() {
                 self.ask(context, stream, wanted);
             }
         }
     }
 
+    fn is_confirmed(&self) -> bool {
+        self.following.is_confirmed() && self.interest.confirmed() == self.interest.asked()
+    }
+
     fn settle(&mut self, written: &Prefixes, now: Time) {
-        let (confirmed, following) = (self.interest.confirmed(), &self.following);
-        let is_confirmed = |name: &[u8]| match following.topics().has(name) {
-            true => following.confirms(name),
-            false => confirmed.covers(name),
+        let (interest, own) = (&self.interest, self.following.topics());
+        // Drop the value of another site that nobody reads any more, as if the hub lacked it. It
+        // would count as an own topic in the next session.
+        let is_left_over = |name: &[u8]| own.excludes(name) && !interest.asked().covers(name);
+        let is_confirmed = |name: &[u8]| match own.has(name) {
+            true => self.following.confirms(name),
+            false => interest.confirmed().covers(name) || is_left_over(name),
         };
-        let is_written = |name: &[u8]| written.covers(name) && !following.topics().excludes(name);
+        let is_written = |name: &[u8]| written.covers(name) && !own.excludes(name);
         self.mirror
             .settle(&self.writes, is_confirmed, is_written, now);
     }
 
-    /// Asks the hub for the last values of the `wanted` prefixes, and for those of the edge's own
-    /// topics under the `shortened` ones.
-    pub(super) fn begin(
-        &mut self,
-        context: &Context<'_>,
-        stream: &mut Stream,
-        wanted: &Rc<Prefixes>,
-        shortened: Prefixes,
-    ) {
-        self.compare(context, stream, &wanted.or(&shortened));
-        self.following = Following::begin(shortened, &self.comparison, &self.writes);
-        self.compared = Some(Rc::clone(wanted));
-        self.ask_if_compared(stream);
-        self.phase = Phase::Running;
-    }
-
-    /// Asks the hub for the last values of the `wanted` prefixes, even if these are unchanged. For
-    /// new prefixes, it first tells the hub which values the edge has. Does nothing while an
+    /// Asks the hub for the `wanted` values, unless it has confirmed them. Does nothing while an
     /// earlier request is unanswered.
-    fn ask(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Prefixes>) {
+    fn ask(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Wanted>) {
         if self.interest.is_waiting() || self.compared.is_some() {
             return;
         }
-        self.compare(context, stream, wanted);
-        self.compared = Some(Rc::clone(wanted));
+        self.wanted = Rc::clone(wanted);
+        let Some(request) = self.next_request(stream) else {
+            self.must_restart = true;
+            return;
+        };
+        let is_same = request.subscribed == *self.interest.asked()
+            && request.followed == *self.following.topics().prefixes();
+        if is_same && self.is_confirmed() && self.phase != Phase::Read {
+            return;
+        }
+
+        self.compare(context, stream, &request);
+        self.following.change(request.followed, &self.comparison);
+        self.compared = Some(Rc::new(request.subscribed));
         self.ask_if_compared(stream);
     }
 
-    /// Tells the hub which values the edge has under those `wanted` prefixes that are new.
-    fn compare(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Prefixes) {
-        let asked = self.interest.asked();
-        let added = Vec::from_iter(wanted.iter().filter(|it| !asked.covers(it)).cloned());
-        if stream.speaks(2) && !added.is_empty() {
-            let is_new = |name: &[u8]| {
-                wanted.covers(name) && !asked.covers(name) && !self.following.topics().has(name)
-            };
-            let values = self.mirror.values().filter(|it| is_new(it.0));
-            let salt = Salt(mix(context.base.mesh().me().0 ^ context.clock()));
-            self.comparison = Comparison::begin(salt, added, values, stream);
+    fn next_request(&self, stream: &Stream) -> Option<Request> {
+        let wanted = &self.wanted;
+        let (subscribed, followed) = match self.phase {
+            _ if !stream.speaks(5) => (wanted.all.clone(), Prefixes::default()),
+            Phase::Read => (wanted.subscribed.clone(), wanted.written.clone()),
+            _ => {
+                let has_longer = |prefix: &[u8]| self.has_longer(prefix);
+                return (self.following).next_request(wanted, self.interest.asked(), has_longer);
+            }
+        };
+        Some(Request {
+            subscribed,
+            followed,
+        })
+    }
+
+    /// Tells the hub which values the edge has under the new prefixes of a request.
+    fn compare(&mut self, context: &Context<'_>, stream: &mut Stream, request: &Request) {
+        let (asked, own) = (self.interest.asked(), self.following.topics());
+        let subscribed = request.subscribed.iter().filter(|it| !asked.covers(it));
+        let followed = Prefixes::from_iter(request.followed.without(own.prefixes()));
+        let added = Prefixes::from_iter(subscribed.cloned()).or(&followed);
+        if !stream.speaks(2) || added.is_empty() {
+            return;
         }
+
+        // A topic whose deletion is on its way is the edge's own, too. No value equals this one.
+        let nothing = Bytes::new();
+        let deleted = followed.iter().flat_map(|it| self.writes.names_within(it));
+        let deleted = deleted.filter(|it| !self.mirror.has(it));
+        let is_new = |name: &[u8]| added.covers(name) && !asked.covers(name) && !own.has(name);
+        let values = self.mirror.values().filter(|it| is_new(it.0));
+        let values = deleted.map(|it| (it, &nothing)).chain(values);
+
+        let salt = Salt(mix(context.base.mesh().me().0 ^ context.clock()));
+        let prefixes = added.iter().cloned().collect();
+        self.comparison = Comparison::begin(salt, prefixes, values, stream);
     }
 
     fn ask_if_compared(&mut self, stream: &mut Stream) {
@@ -301,14 +327,20 @@ impl EdgeValues {
         &mut self,
         context: &mut Context<'_>,
         stream: &mut Stream,
-        wanted: &Rc<Prefixes>,
+        wanted: &Rc<Wanted>,
         terms: &Terms,
         clock: &HubClock,
         eras: &[Era],
     ) {
         match self.phase {
-            Phase::Reading | Phase::Read => return,
-            Phase::Running if self.interest.is_behind(wanted) => self.ask(context, stream, wanted),
+            Phase::Reading => return,
+            Phase::Read => {
+                self.ask(context, stream, wanted);
+                self.phase = Phase::Running;
+            }
+            Phase::Running if !Rc::ptr_eq(&self.wanted, wanted) => {
+                self.ask(context, stream, wanted)
+            }
             Phase::Running | Phase::Storing => {}
         }
         // Send writes only once the hub's clock is known, and no subscription waits to be sent.
@@ -361,8 +393,7 @@ impl EdgeValues {
                     }
                 }
                 Frame::Withheld(prefix) => {
-                    self.following.handle_withheld(prefix);
-                    if self.following.is_confirmed() {
+                    if self.following.handle_withheld(prefix) {
                         self.phase = Phase::Storing;
                     }
                 }
@@ -374,8 +405,8 @@ impl EdgeValues {
                     self.interest.handle_answer(is_complete);
                     self.following.handle_subscribed(is_complete);
                     let (asked, own) = (self.interest.asked(), self.following.topics());
-                    self.mirror
-                        .handle_subscribed(|name| asked.covers(name) || own.has(name));
+                    let is_subscribed = |name: &[u8]| asked.covers(name) || own.has(name);
+                    self.mirror.handle_subscribed(is_subscribed);
                     self.settle(written, context.now);
                     self.phase = if is_complete {
                         Phase::Storing

@@ -2,6 +2,7 @@
 //! later writes of the same topic have replaced.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 
@@ -101,8 +102,9 @@ impl Writes {
         self.topics.contains_key(name)
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &Bytes> {
-        self.topics.keys()
+    pub(super) fn names_within<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = &'a Bytes> {
+        let later = self.topics.range::<[u8], _>((Included(prefix), Unbounded));
+        later.map(|it| it.0).take_while(|it| it.starts_with(prefix))
     }
 
     /// Whether the outbox has a new value of the topic `name` that the hub permits, and that is

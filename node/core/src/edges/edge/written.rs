@@ -1,11 +1,10 @@
 //! Chooses the prefixes with which an edge follows the topics whose last values it has written.
 //!
-//! The edge subscribes to them at the hub. So its copies stay current, and it can restore a value
-//! that the hub has lost. Too many *lasting* topics are covered with shortened prefixes, under
-//! which the hub sends only the edge's [own topics](crate::edges::own_topics). *Expiring* topics,
-//! those with `keep-for`, often have a random name that is used once, such as the result of a job.
-//! The hub would have to filter those of all sites for each edge, so the edge follows only as many
-//! as it has room for.
+//! The edge subscribes to its [own topics](crate::edges::own_topics) under them at the hub. So its
+//! copies stay current, and it can restore a value that the hub has lost. Too many *lasting* topics
+//! are covered with shorter prefixes. *Expiring* topics, those with `keep-for`, often have a random
+//! name that is used once, such as the result of a job. With a shorter prefix, the hub would have
+//! to filter those of all sites for each edge, so the edge follows only as many as it has room for.
 
 use bytes::Bytes;
 
@@ -78,21 +77,6 @@ impl Profile {
         let before = std::mem::replace(&mut self.written, kept.into_iter().collect());
         self.add_written(lasting.into_iter());
         self.written != before
-    }
-
-    /// The prefixes for lasting topics that stand for more than a topic of that name. The profile
-    /// does not record which ones were shortened, so the name of a deleted topic is among them.
-    pub(super) fn shortened(&self, values: &EdgeValues, now: Time) -> Prefixes {
-        let lasting = Vec::from_iter(self.written.iter().filter(|it| self.is_lasting(it)));
-        let count_within = |prefix: &Bytes| values.ages_within(prefix, now).count();
-        let is_crowded = lasting.iter().copied().map(count_within).sum::<usize>() > MAX_LASTING;
-
-        let is_shortened = |it: &&Bytes| !values.has(it) || is_crowded && count_within(it) > 1;
-        lasting.into_iter().filter(is_shortened).cloned().collect()
-    }
-
-    pub(super) fn is_lasting(&self, topic: &[u8]) -> bool {
-        self.keep_for(topic).is_none()
     }
 
     fn count_expiring(&self) -> usize {

@@ -1,5 +1,5 @@
 //! Sends an edge the last values of its [own topics](crate::edges::own_topics), and no others
-//! under its shortened prefixes.
+//! under its written prefixes.
 //!
 //! These prefixes have a subscriber of their own. With a shared one, a later subscription of the
 //! edge within such a prefix would bring no values, because they would count as delivered.
@@ -23,7 +23,7 @@ use crate::wire::edges::comparison::MAX_VALUES;
 /// those that still have a value, and at most [`MAX_VALUES`].
 const MAX_TOPICS: usize = 2 * MAX_VALUES;
 
-/// The hub's subscription to the shortened prefixes of an edge.
+/// The hub's subscription to the written prefixes of an edge.
 ///
 /// Invariant: an own topic crosses only through this subscriber, and any other only through the
 /// `main` one. So the messages of a topic stay in order. An answer passes the queues of both, and
@@ -34,14 +34,14 @@ pub(super) struct Following {
     topics: OwnTopics,
     /// The prefixes under which the edge was told that it lacks values.
     partial: BTreeSet<Bytes>,
-    first_read: FirstRead,
+    read: Read,
     /// The two subscribers take turns, so that neither starves on a slow line.
     is_next: bool,
 }
 
-/// How far the hub has got with reading the values that it had when the edge subscribed.
+/// How far the hub has got with reading its values under the newest prefixes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FirstRead {
+enum Read {
     Running,
     /// It has ended while values may have been missing, and the edge has yet to be told that.
     Incomplete,
@@ -49,23 +49,31 @@ enum FirstRead {
 }
 
 impl Following {
-    pub(super) fn open(
-        context: &mut Context<'_>,
-        owner: &Owner,
-        topics: OwnTopics,
-    ) -> Result<Self, Broken> {
-        let mut subscriber = Subscriber::open(context, owner);
-        let prefixes = Vec::from_iter(topics.prefixes().iter().cloned());
-        subscriber
-            .change(context, &prefixes, Vec::new())
-            .inspect_err(|_| context.close(subscriber.client()))?;
-        Ok(Self {
-            subscriber,
+    pub(super) fn open(context: &mut Context<'_>, owner: &Owner, topics: OwnTopics) -> Self {
+        Self {
+            subscriber: Subscriber::open(context, owner),
             topics,
             partial: BTreeSet::new(),
-            first_read: FirstRead::Running,
+            read: Read::Done,
             is_next: false,
-        })
+        }
+    }
+
+    pub(super) fn change(
+        &mut self,
+        context: &mut Context<'_>,
+        added: Vec<Bytes>,
+        removed: Vec<Bytes>,
+    ) -> Result<(), Broken> {
+        let gone = BTreeSet::from_iter(removed.iter().cloned());
+        self.subscriber.change(context, &added, removed)?;
+        self.read = Read::Running;
+
+        let kept = self.topics.prefixes().iter();
+        let kept = kept.filter(|it| !gone.contains(*it)).cloned();
+        self.topics.set_prefixes(kept.chain(added).collect());
+        self.partial.retain(|it| !gone.contains(it));
+        Ok(())
     }
 
     pub(super) fn client(&self) -> ClientId {
@@ -108,14 +116,14 @@ impl Following {
 
     fn take_own(&mut self, context: &mut Context<'_>, bytes: usize) -> Option<Taken> {
         loop {
-            match (self.subscriber.take(context, bytes)?, self.first_read) {
+            match (self.subscriber.take(context, bytes)?, self.read) {
                 (Frame::Messages(chunk), _) => return Some(Taken::Followed(chunk)),
-                (Frame::Subscribed(true), FirstRead::Running) => self.first_read = FirstRead::Done,
-                (Frame::Subscribed(false), FirstRead::Running) => {
-                    self.first_read = FirstRead::Incomplete;
+                (Frame::Subscribed(true), Read::Running) => self.read = Read::Done,
+                (Frame::Subscribed(false), Read::Running) => {
+                    self.read = Read::Incomplete;
                 }
-                (Frame::Subscribed(_), FirstRead::Incomplete) => {
-                    self.first_read = FirstRead::Done;
+                (Frame::Subscribed(_), Read::Incomplete) => {
+                    self.read = Read::Done;
                     return Some(Taken::Answer(Frame::Subscribed(false)));
                 }
                 (answer, _) => return Some(Taken::Answer(answer)),
@@ -157,7 +165,7 @@ impl Following {
 /// What one of the two subscribers has for the edge.
 pub(super) enum Taken {
     Answer(Frame),
-    /// Messages under the shortened prefixes.
+    /// Messages under the written prefixes.
     Followed(Bytes),
     /// Messages under the edge's other prefixes.
     Subscribed(Bytes),

@@ -17,7 +17,7 @@ use crate::edges::own_topics::OwnTopics;
 use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
 use crate::mesh::{ClientId, Coverage, Time};
-use crate::names::{Prefixes, is_reserved, name_of};
+use crate::names::{is_reserved, name_of};
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
 use crate::wire::Stamp;
@@ -103,12 +103,15 @@ impl HubValues {
                 Frame::Subscribe { added, removed } if !self.known.is_surveying() => {
                     self.subscriber.change(context, &added, removed)?
                 }
-                Frame::Follow(salt, prefixes)
-                    if !self.known.is_surveying() && self.following.is_none() =>
-                {
-                    let prefixes = Prefixes::from_iter(prefixes);
-                    let topics = OwnTopics::new(prefixes, salt, self.known.keys());
-                    self.following = Some(Following::open(context, owner, topics)?);
+                Frame::Follow {
+                    salt,
+                    added,
+                    removed,
+                } if !self.known.is_surveying() => {
+                    let following = self.following.get_or_insert_with(|| {
+                        Following::open(context, owner, OwnTopics::new(salt, self.known.keys()))
+                    });
+                    following.change(context, added, removed)?;
                 }
                 Frame::Write(id, stamp, message) => {
                     self.write(context, id, stamp, None, &message)?

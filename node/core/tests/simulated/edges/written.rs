@@ -157,6 +157,11 @@ fn an_offline_edge_answers_for_its_own_lasting_topics_and_for_no_others() {
     let mut world = World::crowded(&[1, 2]);
     world.cut(A);
     world.pass(1);
+    let mut is_listed = |topic: &[u8]| {
+        let fetch = |node| (world.mesh(A)).at(node, |core, now| core.fetch_values(topic, now));
+        [A, A + 1].map(fetch).contains(&true)
+    };
+    assert!(is_listed(b"v001a") && !is_listed(b"v001b"));
     for node in [A, A + 1] {
         assert_eq!(world.get(node, "v001a"), [format!("v001a {A}")]);
         assert_error(&world.ask(node, "$zmesh.get v001b"), "timeout");
@@ -195,12 +200,13 @@ fn a_subscriber_within_a_shortened_prefix_gets_each_value_once() {
 }
 
 #[test]
-fn an_edge_drops_a_value_of_another_site_that_was_deleted_between_its_subscribers() {
+fn an_edge_drops_a_value_of_another_site_after_its_last_subscriber() {
     let mut world = World::crowded(&[1, 1]);
     let subscriber = world.subscriber(A, &["v001b"]);
     assert_eq!(world.receive(subscriber).len(), 1);
     world.close(subscriber);
     world.pass_minutes(11);
+    assert_eq!(world.topics_at(A), 600);
     world.publish(HUB, "v001b ");
 
     world.subscriber(A, &["v001b"]);
@@ -244,4 +250,51 @@ fn an_edge_restores_all_its_lasting_topics() {
     world.connect(A, hub);
     world.pass(10);
     assert_eq!(world.topics_at(hub), 600);
+}
+
+#[test]
+fn a_written_name_brings_no_longer_names_of_other_sites() {
+    for keep_for in [None, Some(Time::from_secs(7200))] {
+        let mut world = World::new(&[1, 1]);
+        world.keep_values_for(keep_for);
+        world.publish(HUB, "v10 hub");
+        for topic in ["v1", "v12", "v21", "v2"] {
+            world.publish(A, &format!("{topic} edge"));
+            world.pass(3);
+        }
+        world.publish(HUB, "v11 hub");
+        world.publish(HUB, "v20 hub");
+        for topic in ["v1", "v12", "v21", "v2"] {
+            assert!(world.follows(topic), "{topic}");
+        }
+        assert_eq!(world.topics_at(A), 4);
+        assert_eq!(world.get(A, "v1").len(), 4);
+    }
+}
+
+#[test]
+fn deletions_that_are_resent_cost_no_further_comparison() {
+    let mut world = World::crowded(&[1, 1]);
+    world.line(A).is_stalled = [false, true];
+    world.publish(A, "v001a ");
+    world.pass(1);
+    world.cut(A);
+    world.pass(31);
+    world.bytes = [0; 2];
+    world.connect(A, HUB);
+    world.pass(10);
+    assert!(world.bytes[0] < 600 * 12 * 3 / 2, "{:?}", world.bytes);
+}
+
+#[test]
+fn prefixes_that_are_shortened_again_bring_no_topics_of_other_sites() {
+    let mut world = World::new(&[1, 1]);
+    world.keep_values_for(None);
+    for (node, suffix, numbers) in [(A, "a", 0..300), (A, "a", 300..3000), (HUB, "b", 0..300)] {
+        for number in numbers {
+            world.publish(node, &format!("v{number:04}{suffix} {node}"));
+        }
+        world.pass(5);
+    }
+    assert_eq!(world.topics_at(A), 3000);
 }
