@@ -3,6 +3,9 @@
 //! A node that has restarted has no edges. So the nodes with too many ask some of them to move, as
 //! in a drain. An edge takes a random other node, because it cannot choose one behind a load
 //! balancer. A node that gets too many in this way asks some in turn.
+//!
+//! Nobody knows which members the edges can reach, because a hub can have hundreds, of which they
+//! dial only a few. So a node that meets a member without edges asks some *scouts* to move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,19 +21,27 @@ use crate::mesh::{Coverage, Instance, Time};
 /// The most edges that a node asks to move at a time.
 const MAX_MOVES: usize = 32;
 
-/// The most names of entry nodes that are remembered. Beyond that, only the members stay.
+/// How many edges look for further entry nodes. In a hub with ten of these, the scouts of nine find
+/// the last one with a probability of 98 %.
+const SCOUTS: usize = 4;
+
+/// The most names of nodes that are remembered. Beyond that, only those of members stay.
 const MAX_ENTRIES: usize = 1024;
 
 /// What a node of the hub must remember to spread its edges.
 ///
-/// Invariant: an edge is asked at most once until the live entry nodes change. So the moves end
-/// even if the edges cannot reach the node that has too few.
+/// Invariant: an edge is asked at most once until an entry node returns, or scouts are due. So the
+/// moves end even if the edges cannot reach the node that has too few.
 #[derive(Debug, Default)]
 pub(super) struct Spreading {
     /// The names of the *entry nodes*: those that this node has seen with an edge. Other members do
     /// not count, because the edges may have no address for them.
     entries: BTreeSet<String>,
     live_entries: BTreeSet<Instance>,
+    /// The names of the other members that scouts have looked for since `entries` has last grown.
+    scouted: BTreeSet<String>,
+    /// Those of the live members that they have yet to look for.
+    unscouted: Vec<String>,
     asked: BTreeSet<Key>,
     review_at: Time,
     not_before: Time,
@@ -44,8 +55,13 @@ impl Spreading {
         let names = BTreeMap::from_iter(mesh.current().filter_map(name_of));
 
         let with_edges = names.iter().filter(|it| counts.contains_key(it.0));
-        self.entries.extend(with_edges.map(|it| it.1.clone()));
-        if self.entries.len() > MAX_ENTRIES {
+        for (_, name) in with_edges {
+            if self.entries.insert(name.clone()) {
+                self.scouted.clear();
+            }
+        }
+        if self.entries.len() + self.scouted.len() > MAX_ENTRIES {
+            self.scouted.clear();
             self.entries
                 .retain(|it| names.values().any(|name| name == it));
         }
@@ -58,13 +74,32 @@ impl Spreading {
         let is_unsettled = entries.iter().any(is_unfit)
             || mesh.coverage() != Coverage::Complete
             || mesh.was_paused();
-        if is_unsettled || live != self.live_entries {
+        let is_known = |name: &String| self.entries.contains(name) || self.scouted.contains(name);
+        let unscouted = names
+            .iter()
+            .filter(|it| mesh.is_live(*it.0) && !is_known(it.1));
+        let unscouted = Vec::from_iter(unscouted.map(|it| it.1.clone()));
+        let has_newcomer = unscouted.len() > self.unscouted.len();
+        self.unscouted = unscouted;
+
+        if is_unsettled || has_newcomer || live != self.live_entries {
             self.not_before = now + SPREAD_AFTER;
         }
         if !live.is_subset(&self.live_entries) {
             self.asked.clear();
         }
         self.live_entries = live;
+    }
+
+    /// How many of its `own` edges this node should send as scouts now.
+    fn take_scouts(&mut self, base: &Base, own: usize) -> usize {
+        let count = SCOUTS.min(own / 2);
+        if count == 0 || self.unscouted.is_empty() || base.mesh().may_hide_clients() {
+            return 0;
+        }
+        self.scouted.extend(self.unscouted.drain(..));
+        self.asked.clear();
+        count
     }
 
     /// How many of its `own` edges this node should give up. Small differences are left alone.
@@ -100,7 +135,8 @@ impl Hub {
         }
         let is_staying = |it: &Connection| it.edge.is_some() && it.departure == Departure::Untold;
         let staying = Vec::from_iter(self.connections.iter().filter(|it| is_staying(it.1)));
-        let surplus = self.spreading.surplus(staying.len(), &counts);
+        let scouts = self.spreading.take_scouts(context.base, staying.len());
+        let surplus = self.spreading.surplus(staying.len(), &counts).max(scouts);
         if surplus == 0 {
             return;
         }

@@ -25,7 +25,7 @@ impl World {
 
     fn seeking(&self) -> Vec<u64> {
         let mut edges = self.edges();
-        edges.retain(|it| self.core(*it).seeks_uplink());
+        edges.retain(|it| self.core(*it).seeks_uplink() && !self.has_former_line(*it));
         edges
     }
 
@@ -74,29 +74,29 @@ impl World {
 }
 
 #[test]
-fn edges_spread_over_the_nodes_that_have_had_edges() {
-    let mut sizes = vec![1; 13];
-    sizes[0] = 4;
-    let mut world = World::apart(&sizes);
-    for (number, edge) in (0..).zip(world.edges()) {
-        world.connect(edge, HUB + number % 3);
-    }
-    assert_eq!(world.follow_requests(40, |node| node), 0);
+fn edges_spread_over_the_nodes_that_they_can_reach() {
+    // The edges cannot reach the fourth node.
+    for first_counts in [[8, 4, 0], [12, 0, 0]] {
+        let mut sizes = vec![1; 13];
+        sizes[0] = 4;
+        let mut world = World::apart(&sizes);
+        let nodes = (HUB..).zip(first_counts);
+        let nodes = nodes.flat_map(|(node, count)| vec![node; count]);
+        for (edge, node) in world.edges().into_iter().zip(nodes) {
+            world.connect(edge, node);
+        }
 
-    for (number, edge) in (0..).zip(world.edges()) {
-        world.cut(edge);
-        world.connect(edge, HUB + number / 8);
+        let mut turn = 0;
+        let other_node = |node: u64| {
+            turn += 1;
+            HUB + (node - HUB + 1 + turn % 2) % 3
+        };
+        world.follow_requests(120, other_node);
+        let counts = [0, 1, 2].map(|it| world.edges_at(HUB + it));
+        assert!(counts.iter().all(|it| (3..=5).contains(it)), "{counts:?}");
+        assert_eq!(counts.iter().sum::<usize>(), 12, "former lines are closed");
+        assert_eq!(world.follow_requests(60, |node| node), 0);
     }
-    let mut turn = 0;
-    let other_node = |node: u64| {
-        turn += 1;
-        HUB + (node - HUB + 1 + turn % 2) % 3
-    };
-    world.follow_requests(40, other_node);
-    let counts = [0, 1, 2].map(|it| world.edges_at(HUB + it));
-    assert!(counts.iter().all(|it| (3..=5).contains(it)), "{counts:?}");
-    assert_eq!(counts.iter().sum::<usize>(), 12, "former lines are closed");
-    assert_eq!(world.follow_requests(60, |node| node), 0);
 }
 
 #[test]
