@@ -146,7 +146,10 @@ impl Hub {
     pub(super) fn observe(&mut self, context: &mut Context<'_>, input: &Input<'_>) {
         match input {
             Input::Unsubscribe(..) | Input::ClientClosed(_) => self.note_change(),
-            Input::Leaving => self.tell_leaving(context),
+            Input::Leaving => {
+                self.tell_leaving(context);
+                self.retire_services(context);
+            }
             // Close the uplink, so that the edge reconnects with its new rights.
             Input::ClientAllowed(client, _) if self.connections.contains_key(client) => {
                 for id in self.connections[client].sessions.clone() {
@@ -320,6 +323,7 @@ impl Hub {
         self.subscribers.handle_tick(context.base);
         self.review.is_needed |= self.aggregates.needs_review(now);
         self.follow_rules(context);
+        self.retire_services(context);
         self.finish_moves(context);
         self.spread_edges(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));

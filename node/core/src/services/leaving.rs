@@ -15,8 +15,7 @@ impl Services {
     /// The node begins to drain. Its own workers still get requests.
     pub fn handle_leaving(&mut self, now: Time) {
         self.context.now = now;
-        self.workers.handle_leaving(&mut self.context);
-        self.dispatch_local();
+        self.workers.handle_leaving();
     }
 
     /// A worker moves to another node, so it gets no more requests here.

@@ -93,6 +93,11 @@ impl Connection {
         Some((edge.name.clone(), edge.client.clone()))
     }
 
+    /// Whether this node still waits for the edge to move.
+    pub(super) fn is_awaited(&self, now: Time) -> bool {
+        self.departure != Departure::Stays && now < self.move_ends
+    }
+
     /// Whether the messages from the edge's outbox must wait for its next node. If this node
     /// published them during the move, the next one could send them back to the edge.
     pub(super) fn holds_outbox(&self, now: Time) -> bool {

@@ -95,6 +95,22 @@ impl Hub {
         }
     }
 
+    /// At a draining node: stops using the services of the edges that it does not wait for.
+    pub(super) fn retire_services(&mut self, context: &Context<'_>) {
+        if !context.common.is_leaving {
+            return;
+        }
+        let has_successor = context.base.mesh().has_successor();
+        for (id, session) in &mut self.sessions {
+            let connection = session.connection().map(|it| &self.connections[&it]);
+            let is_awaited =
+                has_successor && connection.is_some_and(|it| it.is_awaited(context.now));
+            if !is_awaited && session.retire_services() {
+                self.due.insert(*id);
+            }
+        }
+    }
+
     /// At a node that stays: closes the former uplinks that have finished their work, and returns
     /// to normal once no edge moves.
     pub(super) fn finish_moves(&mut self, context: &mut Context<'_>) {
@@ -130,8 +146,8 @@ impl Hub {
     /// new work to other hub nodes, or until a time limit. It does not wait if the whole hub
     /// stops.
     pub(in crate::edges) fn have_edges_moved(&self, base: &Base) -> bool {
-        let mut awaited = (self.connections.values())
-            .filter(|it| it.departure != Departure::Stays && base.context.now < it.move_ends);
+        let all = self.connections.values();
+        let mut awaited = all.filter(|it| it.is_awaited(base.context.now));
         !base.mesh().has_successor()
             || awaited.all(|it| self.sessions_of(it).all(Session::needs_no_more))
     }

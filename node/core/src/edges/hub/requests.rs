@@ -33,6 +33,8 @@ pub(super) struct Requests {
     /// Whether the uplink session was just resumed on a new connection, and has yet to be checked
     /// for expired requests.
     is_resumed: bool,
+    /// Whether this node drains, and no longer waits for the edge to move.
+    is_retired: bool,
 }
 
 impl Requests {
@@ -42,6 +44,7 @@ impl Requests {
             workers: BTreeMap::new(),
             given: Asked::default(),
             is_resumed: false,
+            is_retired: false,
         }
     }
 
@@ -59,6 +62,11 @@ impl Requests {
 
     pub(super) fn note_heard(&mut self, now: Time) {
         self.given.note_heard(now);
+    }
+
+    /// Gives the edge's workers no more requests. Returns whether that is a change.
+    pub(super) fn retire(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_retired, true)
     }
 
     pub(super) fn note_resumed(&mut self) {
@@ -115,9 +123,8 @@ impl Requests {
                 _ => return Err(Broken),
             }
         }
-        // The edge offers its services at its next node. A draining node has already deregistered
-        // these workers.
-        if stream.is_moving() {
+        // An edge that moves offers its services at its next node.
+        if stream.is_moving() || self.is_retired {
             self.serve(context, owner, BTreeMap::new());
         }
         let has_room = stream.has_room();

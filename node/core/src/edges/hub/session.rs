@@ -290,6 +290,14 @@ impl Session {
         }
     }
 
+    /// Gives the edge's services no more requests. Returns whether the session has work to do.
+    pub(super) fn retire_services(&mut self) -> bool {
+        match &mut self.part {
+            Part::Requests(requests) => requests.retire(),
+            _ => false,
+        }
+    }
+
     /// Records that the edge has just sent a ping. An uplink session for requests uses the length
     /// of the edge's silence to judge whether resent requests may have expired.
     pub(super) fn note_heard(&mut self, now: Time) {

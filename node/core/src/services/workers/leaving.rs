@@ -43,15 +43,14 @@ impl Leaving {
         self.has_begun
     }
 
-    /// Returns whether a worker's registration must be ignored because this node drains. That
-    /// applies to internal clients, and to workers that the drain has paused. For a paused worker,
-    /// stores `credit` in case it resumes.
+    /// Returns whether a worker's registration must be ignored because the drain has paused it. If
+    /// so, stores `credit` in case it resumes.
     pub(super) fn holds_back(&mut self, client: ClientId, service: &Bytes, credit: u32) -> bool {
         let paused = self
             .paused
             .get_mut(&client)
             .and_then(|it| it.get_mut(service));
-        paused.map(|it| *it = credit).is_some() || self.has_begun && client.is_internal()
+        paused.map(|it| *it = credit).is_some()
     }
 
     /// Removes a worker from the list of those that the drain has paused, without registering it
@@ -76,13 +75,13 @@ impl Pause {
 }
 
 impl Workers {
-    /// Handles the start of this node's drain. Deregisters the workers that serve through an
-    /// uplink, because their edges register them at another node.
-    pub(in crate::services) fn handle_leaving(&mut self, context: &mut Context) {
+    pub(in crate::services) fn handle_leaving(&mut self) {
         self.leaving.has_begun = true;
-        for client in Vec::from_iter(self.workers.range(ClientId::INTERNAL..).map(|it| *it.0)) {
-            self.stop_all(context, client);
-        }
+    }
+
+    /// The workers that a drain pauses. Those of an edge go on until it has moved to another node.
+    fn pausable(&self) -> impl Iterator<Item = (&ClientId, &Worker)> {
+        self.workers.range(..ClientId::INTERNAL)
     }
 
     /// Deregisters a worker from all its services. It can still answer the requests that it has.
@@ -136,7 +135,7 @@ impl Workers {
         needed: &BTreeSet<Bytes>,
     ) {
         let (mut pausing, mut returning) = (Vec::new(), Vec::new());
-        for (client, worker) in &self.workers {
+        for (client, worker) in self.pausable() {
             let services = worker.services.iter().filter(|it| !needed.contains(it.0));
             let due = services.filter(|it| pause.applies(worker, it.0, context.now));
             // Do not pause a worker while a request addressed to all workers is queued for it. No
@@ -177,7 +176,7 @@ impl Workers {
     ) -> BTreeSet<Bytes> {
         let requests = self.all_awaited(context);
         let busy = BTreeSet::from_iter(requests.filter(|it| it.since < time).map(|it| &it.service));
-        let active = self.workers.values().flat_map(|it| it.services.keys());
+        let active = self.pausable().flat_map(|it| it.1.services.keys());
         let all = active.chain(self.leaving.paused.values().flat_map(BTreeMap::keys));
         all.filter(|service| busy.iter().all(|it| it == service))
             .cloned()

@@ -170,6 +170,30 @@ fn open_requests_finish_at_the_leaving_node_and_new_ones_use_the_next() {
 }
 
 #[test]
+fn a_draining_node_uses_the_services_of_an_edge_until_it_has_moved() {
+    let (mut world, mut life) = (World::new(&[2, 1]), Life::new(false));
+    let worker = world.dealer(A, "$zmesh.serve near 50");
+    world.pass(2);
+    let timeout = Time::from_secs(30);
+    (world.mesh(HUB)).at(HUB, |core, now| life.leave(core, timeout, now));
+    let mut requesters = Vec::new();
+    for number in 0..80 {
+        if number < 70 {
+            requesters.push(world.dealer(HUB + 1, "near x"));
+        }
+        if number == 50 {
+            world.connect_next();
+        }
+        world.step(STEP);
+        world.answer(worker);
+    }
+    assert!(world.has_finished());
+    for requester in requesters {
+        assert_eq!(world.read(requester), ["x"]);
+    }
+}
+
+#[test]
 fn a_worker_finishes_its_task_and_gets_others_within_its_credit() {
     for (edge, registration) in [
         (A, "$zmesh.work jobs 2"),
