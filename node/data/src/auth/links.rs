@@ -4,6 +4,7 @@
 //! accept all of their own.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -18,13 +19,13 @@ use tokio_rustls::rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSe
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, CommonState, DigitallySignedStruct, DistinguishedName, Error,
+    CertificateError, ClientConfig, Connection, DigitallySignedStruct, DistinguishedName, Error,
     HandshakeKind, NamedGroup, ServerConfig, SignatureScheme,
 };
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::keys::{KeyPair, PublicKey};
 use crate::settings::Tls;
-use crate::zmtp::tls::{Records, handshake};
 
 /// The purpose of the derived key.
 const FOR_LINKS: &str = "zmesh link key 1";
@@ -43,7 +44,7 @@ pub(crate) struct LinkTls {
 /// A connection after its handshake.
 pub(crate) struct Secured<S> {
     pub(crate) stream: S,
-    pub(crate) records: Records,
+    pub(crate) connection: Connection,
     /// The key of the mesh that the peer has.
     pub(crate) key: PublicKey,
 }
@@ -80,8 +81,6 @@ impl LinkTls {
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        client.enable_secret_extraction = true;
-        server.enable_secret_extraction = true;
         Some(Self {
             members,
             client: Arc::new(client),
@@ -89,39 +88,38 @@ impl LinkTls {
         })
     }
 
-    pub(crate) async fn connect<S>(&self, mut stream: S) -> io::Result<Secured<S>>
+    pub(crate) async fn connect<S>(&self, stream: S) -> io::Result<Secured<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (config, identify) = (Arc::clone(&self.client), |it: &_| self.key_of(it));
-        let (records, key) = handshake::connect(&mut stream, config, identify).await?;
-        Ok(Secured {
-            stream,
-            records,
-            key,
-        })
+        // With an address, no name is sent.
+        let name = ServerName::from(Ipv4Addr::UNSPECIFIED);
+        let connector = TlsConnector::from(Arc::clone(&self.client));
+        let (stream, connection) = connector.connect(name, stream).await?.into_inner();
+        self.secured(stream, connection.into())
     }
 
-    pub(crate) async fn accept<S>(&self, mut stream: S) -> io::Result<Secured<S>>
+    pub(crate) async fn accept<S>(&self, stream: S) -> io::Result<Secured<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (config, identify) = (Arc::clone(&self.server), |it: &_| self.key_of(it));
-        let (records, key) = handshake::accept(&mut stream, config, identify).await?;
-        Ok(Secured {
-            stream,
-            records,
-            key,
-        })
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.server));
+        let (stream, connection) = acceptor.accept(stream).await?.into_inner();
+        self.secured(stream, connection.into())
     }
 
-    /// The key of the mesh that the peer has proved in this handshake, and not in a resumed one.
-    fn key_of(&self, connection: &CommonState) -> Result<PublicKey, Error> {
+    /// Accepts a key of the mesh that the peer has proved in this handshake, not in a resumed one.
+    fn secured<S>(&self, stream: S, connection: Connection) -> io::Result<Secured<S>> {
         let is_resumed = connection.handshake_kind() == Some(HandshakeKind::Resumed);
-        match connection.peer_certificates() {
+        let key = match connection.peer_certificates() {
             Some([proved, ..]) if !is_resumed => self.members.find(proved),
             _ => Err(Error::NoCertificatesPresented),
-        }
+        };
+        Ok(Secured {
+            key: key.map_err(|it| io::Error::new(io::ErrorKind::InvalidData, it))?,
+            stream,
+            connection,
+        })
     }
 }
 
@@ -262,7 +260,11 @@ mod tests {
     async fn shake(dialer: &LinkTls, acceptor: &LinkTls) -> [Option<PublicKey>; 2] {
         let (one, other) = tokio::io::duplex(1 << 16);
         let (dialed, accepted) = tokio::join!(dialer.connect(one), acceptor.accept(other));
-        [dialed, accepted].map(|it| Some(it.ok()?.key))
+        [dialed, accepted].map(|it| {
+            let it = it.ok()?;
+            assert_eq!(it.connection.handshake_kind(), Some(HandshakeKind::Full));
+            Some(it.key)
+        })
     }
 
     fn public(seed: u8) -> Option<PublicKey> {

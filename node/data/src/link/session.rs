@@ -28,6 +28,7 @@ use crate::zmtp::frames::{FrameError, FrameLimits, Span, WIDEST, command_parts};
 use crate::zmtp::heartbeat;
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::pipe::Pipe;
+use crate::zmtp::tls::Records;
 
 /// After this many received bytes, an ack is sent at once.
 const REPLY_BYTES: usize = 128 << 10;
@@ -67,7 +68,8 @@ impl<'a> Link<'a> {
     }
 
     pub(super) fn over_tls(driver: &'a Driver, secured: Secured<TcpStream>) -> Self {
-        Self::with(driver, Pipe::over_tls(secured.stream, secured.records))
+        let records = Records::new(secured.connection);
+        Self::with(driver, Pipe::over_tls(secured.stream, records))
     }
 
     fn with(driver: &'a Driver, pipe: Pipe) -> Self {

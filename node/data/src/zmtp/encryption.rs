@@ -1,7 +1,7 @@
 //! The two ways to encrypt a connection, with one interface.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, IoSlice, Write};
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
@@ -44,14 +44,10 @@ impl Encryption {
         stream: &Transport,
         sent: &mut u64,
     ) -> io::Result<usize> {
-        let write = |bytes: &[u8]| {
-            stream
-                .try_write_slice(bytes)
-                .inspect(|it| *sent += *it as u64)
-        };
+        let mut socket = Counting { stream, sent };
         match self {
-            Self::Curve(curve) => curve.write(out, write),
-            Self::Tls(tls) => tls.write(out, write),
+            Self::Curve(curve) => curve.write(out, |bytes| socket.write(bytes)),
+            Self::Tls(tls) => tls.write(out, &mut socket),
         }
     }
 
@@ -96,5 +92,31 @@ impl Encryption {
             Self::Curve(curve) => curve.poll_offloaded(read, context),
             Self::Tls(_) => Poll::Pending,
         }
+    }
+}
+
+/// Writes to a socket without waiting, and counts the bytes.
+struct Counting<'a> {
+    stream: &'a Transport,
+    sent: &'a mut u64,
+}
+
+impl Counting<'_> {
+    fn count(&mut self, written: io::Result<usize>) -> io::Result<usize> {
+        written.inspect(|count| *self.sent += *count as u64)
+    }
+}
+
+impl Write for Counting<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.count(self.stream.try_write_slice(bytes))
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.count(self.stream.try_write_vectored(slices))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

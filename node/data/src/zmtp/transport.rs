@@ -93,7 +93,7 @@ impl Transport {
         }
     }
 
-    fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(super) fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Self::Socket(stream) => stream.try_write_vectored(slices),
             _ => slices.first().map_or(Ok(0), |it| self.try_write_slice(it)),
