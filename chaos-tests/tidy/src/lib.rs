@@ -60,8 +60,16 @@ pub fn files(below: &str, ending: &str) -> Vec<Source> {
     found
 }
 
-/// The first line and the length of each function with a body. The code must be formatted by
-/// rustfmt: a body ends at the first closing brace with the indentation of its function.
+/// The number of lines that are neither blank nor a comment.
+pub fn count_code<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
+    let lines = lines.map(str::trim_start);
+    lines
+        .filter(|it| !it.is_empty() && !it.starts_with("//"))
+        .count()
+}
+
+/// The first line of each function with a body, and its lines of code. The code must be formatted
+/// by rustfmt: a body ends at the first closing brace with the indentation of its function.
 pub fn functions(text: &str) -> Vec<(usize, usize)> {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |line: &str| line.len() - line.trim_start().len();
@@ -81,7 +89,8 @@ pub fn functions(text: &str) -> Vec<(usize, usize)> {
             continue;
         };
         if lines[start + length].trim().starts_with('}') {
-            found.push((start + 1, length + 1));
+            let function = lines[start..=start + length].iter().copied();
+            found.push((start + 1, count_code(function)));
         }
     }
     found
@@ -231,7 +240,7 @@ mod tests {
     fn the_source_scanners_find_their_patterns() {
         let long = format!(
             "impl A {{\n    pub(crate) async fn f(\n    ) -> B {{\n{}    }}\n}}\n",
-            "\n".repeat(70)
+            "        a();\n\n        // b\n".repeat(70)
         );
         assert_eq!(functions(&long), [(2, 73)]);
         assert_eq!(

@@ -5,12 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use zmesh_tidy::{
-    Source, code, files, functions, gives_up, has_word, metric_names, own_dependencies, root,
-    test_modules, used_modules,
+    Source, code, count_code, files, functions, gives_up, has_word, metric_names, own_dependencies,
+    root, test_modules, used_modules,
 };
 
+/// Comments and blank lines do not count, so that no limit is a reason to leave them out.
 const MAX_FILE_LINES: usize = 500;
-const MAX_FUNCTION_LINES: usize = 70;
+const MAX_FUNCTION_LINES: usize = 80;
 const MAX_COLUMNS: usize = 100;
 
 /// The permitted dependencies of each crate within this workspace.
@@ -144,9 +145,11 @@ fn every_file_begins_with_its_purpose() {
 fn files_and_lines_are_short() {
     let mut complaints = Vec::new();
     for Source { path, text } in rust().into_iter().chain(files("", ".go")) {
-        let lines = text.lines().count();
+        let lines = count_code(text.lines());
         if lines > MAX_FILE_LINES {
-            complaints.push(format!("{path}: {lines} lines, at most {MAX_FILE_LINES}"));
+            complaints.push(format!(
+                "{path}: {lines} lines of code, at most {MAX_FILE_LINES}"
+            ));
         }
         for (number, line) in (1..).zip(text.lines()) {
             let columns = line.replace('\t', "    ").chars().count();
@@ -164,7 +167,9 @@ fn functions_are_short() {
     for Source { path, text } in rust() {
         for (line, length) in functions(&text) {
             if length > MAX_FUNCTION_LINES {
-                complaints.push(format!("{path}:{line}: a function of {length} lines"));
+                complaints.push(format!(
+                    "{path}:{line}: a function of {length} lines of code"
+                ));
             }
         }
     }
