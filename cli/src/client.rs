@@ -59,7 +59,8 @@ pub(crate) fn reach_or(
 
 /// Reports events on stderr.
 pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> {
-    let (has_several, is_lost) = (target.has_several(), AtomicBool::new(false));
+    let has_several = target.has_several();
+    let is_lost = AtomicBool::new(false);
     move |event| match event {
         Event::Lost(_) => is_lost.store(has_several, Ordering::Relaxed),
         Event::Connected(node) if is_lost.load(Ordering::Relaxed) => {

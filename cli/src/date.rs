@@ -15,7 +15,8 @@ pub(crate) fn utc(ms: u64) -> String {
     let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000) else {
         return ms.to_string();
     };
-    let (date, (hour, minute, second, ms)) = (time.date(), time.to_hms_milli());
+    let date = time.date();
+    let (hour, minute, second, ms) = time.to_hms_milli();
     format!("{date} {hour:02}:{minute:02}:{second:02}.{ms:03}")
 }
 

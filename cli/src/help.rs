@@ -22,7 +22,8 @@ const GROUPS: [(&str, &str); 7] = [
 /// Gives the program its grouped help.
 pub(crate) fn grouped(program: Command) -> Command {
     let styles = program.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let names = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
     let width = names.map(str::len).max().unwrap_or(0);
     let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");

@@ -105,7 +105,8 @@ pub(crate) fn transfer(
     query: &[(&str, &str)],
     body: Option<&[u8]>,
 ) -> Result<Answer> {
-    let (agent, query) = (agent_with(TRANSFER_TIMEOUT), query.iter().copied());
+    let agent = agent_with(TRANSFER_TIMEOUT);
+    let query = query.iter().copied();
     let called = match body {
         // Otherwise a refusal would break the connection before its reason is read.
         Some(body) => known(node, agent.post(url(node, path)).query_pairs(query))

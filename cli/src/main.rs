@@ -21,7 +21,8 @@ fn main() -> std::process::ExitCode {
 
 /// The second word in the last line of a reflog.
 const fn last_commit(log: &[u8]) -> Option<[u8; DIGITS]> {
-    let (mut at, mut word) = (log.len().saturating_sub(1), log.len());
+    let mut at = log.len().saturating_sub(1);
+    let mut word = log.len();
     while at > 0 && log[at - 1] != b'\n' {
         if log[at - 1] == b' ' {
             word = at;

@@ -40,7 +40,8 @@ impl Sender {
         to: Destination<'_>,
         timeout: Option<Duration>,
     ) -> Result<Self> {
-        let (node, patience) = (target.node(), timeout.unwrap_or(NODE_TIMEOUT));
+        let node = target.node();
+        let patience = timeout.unwrap_or(NODE_TIMEOUT);
         client::reach_or(target, patience, |it, time| it.find(time).map(drop))?;
         let client = client::build(client::options(target).timeout(patience))?;
         let (verb, opened) = match to {

@@ -342,10 +342,8 @@ fn find(name: &str) -> Option<&'static Setting> {
 fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let wrong = wrong.replace('_', "-").to_lowercase();
     names.max_by(|one, other| {
-        let (one, other) = (
-            strsim::jaro_winkler(&wrong, one),
-            strsim::jaro_winkler(&wrong, other),
-        );
+        let one = strsim::jaro_winkler(&wrong, one);
+        let other = strsim::jaro_winkler(&wrong, other);
         one.total_cmp(&other)
     })
 }

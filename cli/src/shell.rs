@@ -40,7 +40,8 @@ impl Running {
         input: Vec<u8>,
         prepare: impl FnOnce(&mut Command) -> &mut Command,
     ) -> Result<Self> {
-        let (mut groups, number) = (groups(), STARTED.fetch_add(1, Ordering::Relaxed));
+        let mut groups = groups();
+        let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let started = Group::spawn(prepare(shell(text).stdin(Stdio::piped())));
         let (group, mut child) = started.with_context(|| format!("cannot run `{text}`"))?;
         groups.insert(number, group);

@@ -84,7 +84,8 @@ impl<T: Transport> Connector<T> for TlsConnector {
         let mut socket = TransportAdapter::new(plain, details.current_time.clone());
         socket.set_timeout(details.timeout);
         let trust = ROOTS.get_or_init(|| Trust::new(Certificates::of_system()));
-        let (host, config) = (details.uri.host().unwrap_or_default(), details.config);
+        let host = details.uri.host().unwrap_or_default();
+        let config = details.config;
         Ok(Some(Box::new(Encrypted {
             stream: trust.connect(host.trim_matches(['[', ']']), socket)?,
             buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),

@@ -87,7 +87,8 @@ pub(crate) fn run_each<J: Send>(
             let Some(job) = next()? else {
                 return anyhow::Ok(());
             };
-            let (work, ended) = (&work, ended.clone());
+            let work = &work;
+            let ended = ended.clone();
             let thread =
                 std::thread::Builder::new().spawn_scoped(scope, move || ended.send(work(job)));
             thread.context("cannot start a thread: lower --concurrency")?;

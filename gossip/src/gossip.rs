@@ -298,8 +298,10 @@ impl Gossip {
         if !self.me().leaving {
             // Without `ready`, a standby member would seem to have handed its messages over.
             let is_ready = self.me().ready || self.me().standby().is_some();
-            self.context
-                .amend(|me| (me.leaving, me.ready) = (true, is_ready));
+            self.context.amend(|me| {
+                me.leaving = true;
+                me.ready = is_ready;
+            });
         }
     }
 

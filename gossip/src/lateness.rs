@@ -47,7 +47,8 @@ impl Lateness {
         } else {
             self.others = self.others.max(took.min(*longest));
             if took > *longest {
-                (*worst, *longest) = (id, took);
+                *worst = id;
+                *longest = took;
             }
         }
     }

@@ -21,7 +21,8 @@ impl Path {
     }
 
     pub(crate) fn answered(&mut self) {
-        (self.asked_at, self.helper) = (None, None);
+        self.asked_at = None;
+        self.helper = None;
     }
 
     pub(crate) fn set_delay(&mut self, delay: Duration) {

@@ -167,7 +167,8 @@ impl Table {
 
     /// The records of one bucket that are still sent to others, with their ages.
     pub(crate) fn bucket(&self, bucket: usize, now: Duration) -> impl Iterator<Item = Member> {
-        let (mut first, mut last) = (NodeId([0; 16]), NodeId([0xff; 16]));
+        let mut first = NodeId([0; 16]);
+        let mut last = NodeId([0xff; 16]);
         first.0[0] = (bucket * BUCKET_WIDTH) as u8;
         last.0[0] = (bucket * BUCKET_WIDTH + BUCKET_WIDTH - 1) as u8;
         let entries = self.entries.range(first..=last).map(|(_, entry)| entry);
@@ -202,7 +203,8 @@ impl Table {
             };
         }
         if has_moved {
-            (entry.path, entry.refuses) = (Path::default(), false);
+            entry.path = Path::default();
+            entry.refuses = false;
         }
         if entry.member.nonce != before.nonce {
             let member = entry.member.clone();
@@ -211,7 +213,8 @@ impl Table {
             before.refuted = entry.update_suspicion(before, now);
         }
         if entry.member.is_live() && before.state == State::Dead {
-            (entry.recovered_at, entry.path) = (Some(now), Path::default());
+            entry.recovered_at = Some(now);
+            entry.path = Path::default();
         }
         entry.counted = true;
         entry.hash = hash(&entry.member);

@@ -118,7 +118,8 @@ impl Node {
         let host = config.advertised_host()?;
         let data = data::IdleThread::spawn()?;
         let disk = data.open_folder(&config)?;
-        let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
+        let client_port = clients.local_addr()?.port();
+        let ports = config.advertise_ports;
         let link_port = links.local_addr()?.port();
         let client = format!("{host}:{}", ports.map_or(client_port, |it| it[0]));
         let link = format!("{host}:{}", ports.map_or(link_port, |it| it[2]));
@@ -283,7 +284,9 @@ fn spawn_control(
     stop: StopHandle,
 ) -> Result<thread::JoinHandle<()>, StartError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let (config, gossip, events) = (started.config, started.gossip, started.events);
+    let config = started.config;
+    let gossip = started.gossip;
+    let events = started.events;
     log_access(&config);
     apply_memory_limit(&config);
     let (to_http, http) = driver::http_channel();
@@ -305,7 +308,8 @@ fn spawn_control(
         events: started.for_clients,
     };
     let data = DataThread::start(data, settings, handles)?;
-    let (name, timeout) = (config.name.clone(), config.drain_timeout);
+    let name = config.name.clone();
+    let timeout = config.drain_timeout;
     let shared = Shared {
         config_hash: AtomicU64::new(config.digest()),
         configured: Mutex::new(Configured::of(&config)),
@@ -387,7 +391,8 @@ async fn control(
     status: &Arc<Latch>,
 ) -> Result<(), Fatal> {
     let shared = Arc::new(shared);
-    let (me, events) = (shared.id, shared.events.clone());
+    let me = shared.id;
+    let events = shared.events.clone();
     let follow = control::follow_membership(gossip.watch(), channels.views, me, events);
     let follow = tokio::spawn(follow);
     tokio::spawn(publish_phase(Arc::clone(&shared), Arc::clone(status)));

@@ -101,7 +101,8 @@ pub(crate) struct RestoreArgs {
 struct NotNow(String);
 
 pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
-    let (node, path) = (args.ask.target.node(), &args.file);
+    let node = args.ask.target.node();
+    let path = &args.file;
     ensure!(
         !path.exists() || path.is_file() && DataFile::is_backup(path),
         "{} exists, and is no backup: remove it, or choose another name",
@@ -146,7 +147,8 @@ struct Saved {
 
 impl Saved {
     fn text(&self) -> String {
-        let (tasks, topics) = (counted(self.tasks, "task"), counted(self.topics, "topic"));
+        let tasks = counted(self.tasks, "task");
+        let topics = counted(self.topics, "topic");
         let mut text = format!("saved {tasks} and the values of {topics} in {}", self.file);
         if let Some(previous) = &self.previous {
             text += &format!("\nThe earlier backup has much more data, and stays as {previous}");
@@ -169,9 +171,11 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
     let query = [("partial", if is_last { "true" } else { "false" })];
     let plan = || read::<BackupPlan>(node, http::get(node, "backup", &query)?);
     let before = plan()?;
-    let (clock, file) = (Clock::for_backup(&before), DataFile::create(partial)?);
+    let clock = Clock::for_backup(&before);
+    let file = DataFile::create(partial)?;
     let bar = progress_bar(before.nodes.iter().map(|it| it.size).sum());
-    let (mut tasks, mut topics) = (0, 0);
+    let mut tasks = 0;
+    let mut topics = 0;
     for owner in &before.nodes {
         let mut next = Some(String::new());
         while let Some(cursor) = next {
@@ -184,7 +188,8 @@ fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Sa
             let page: BackupPage = read(node, http::transfer(node, "backup-page", &query, None)?)?;
             let rows = Rows::from_bytes(&BASE64.decode(page.rows)?)?;
             file.add(&rows)?;
-            (tasks, topics) = (tasks + rows.tasks() as u64, topics + rows.topics() as u64);
+            tasks += rows.tasks() as u64;
+            topics += rows.topics() as u64;
             bar.set_position(tasks + topics);
             next = page.next;
         }
@@ -258,7 +263,8 @@ fn missing_in(plan: &BackupPlan) -> BTreeSet<String> {
 }
 
 pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
-    let (node, path) = (args.ask.target.node(), &args.file);
+    let node = args.ask.target.node();
+    let path = &args.file;
     ensure!(
         path.is_file(),
         "{} is no file: name a backup, or the zmesh.redb in a data folder",

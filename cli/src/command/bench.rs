@@ -279,7 +279,8 @@ impl BenchArgs {
             _ => &self.to,
         };
         let reach = |end: &Address| end.reach(self.timeout);
-        let (from, to) = (reach(from)?, to.iter().map(reach).collect::<Result<_>>()?);
+        let from = reach(from)?;
+        let to = to.iter().map(reach).collect::<Result<_>>()?;
         Ok(match access::keys() {
             Some(_) => Path::Rust {
                 from,
@@ -331,7 +332,9 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
         args.to.len() <= 1,
         "requests and tasks go to a worker at one node: give --to once"
     );
-    let (size, count, timeout) = (args.size as usize, args.count(), args.timeout);
+    let size = args.size as usize;
+    let count = args.count();
+    let timeout = args.timeout;
     let said = match args.mode {
         Mode::Request => {
             let (_started, paths) = args.paths()?;

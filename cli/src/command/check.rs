@@ -208,8 +208,10 @@ fn unanswered(node: &Address, level: Level, text: String) -> Box<Finding> {
         _ => NODE_SILENT.remedy,
     };
     let mut finding = NODE_SILENT.found(&node.to_string(), text);
-    (finding.level, finding.status) = (level, level.status().into());
-    (finding.check, finding.remedy) = ("node".into(), remedy.into());
+    finding.level = level;
+    finding.status = level.status().into();
+    finding.check = "node".into();
+    finding.remedy = remedy.into();
     Box::new(finding)
 }
 

@@ -45,7 +45,8 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
     if !args.confirm.ask(&question(&args.prefix, found.as_ref()))? {
         return Ok(Outcome::Negative);
     }
-    let (node, mut all) = (args.ask.target.node(), Deleted::default());
+    let node = args.ask.target.node();
+    let mut all = Deleted::default();
     let mut missing = Missing::default();
     loop {
         let mut query = vec![("prefix", args.prefix.as_str())];
@@ -87,7 +88,8 @@ fn more_than_meant(prefix: &str, found: &Values) -> Option<String> {
     let [first, second, ..] = &found.values[..] else {
         return None;
     };
-    let (prefix, other) = (printable(prefix), printable(&second.topic));
+    let prefix = printable(prefix);
+    let other = printable(&second.topic);
     (printable(&first.topic) == prefix).then(|| {
         format!(
             "warning: {prefix} is a prefix, and also matches {other}. To delete only that topic, \

@@ -148,7 +148,8 @@ fn note_uplink(survey: &Survey, diagnosis: &mut Diagnosis) {
 
 fn text(survey: &Survey, diagnosis: &Diagnosis) -> String {
     let of = |kind: &str, finding: &Finding| {
-        let (text, remedy) = (printable(&finding.text), printable(&finding.remedy));
+        let text = printable(&finding.text);
+        let remedy = printable(&finding.remedy);
         format!("{kind:<8} {text}\n         {remedy}")
     };
     let problems = diagnosis.problems.iter().map(|it| of("PROBLEM", it));

@@ -115,7 +115,8 @@ fn progress(report: &Drain) -> String {
 }
 
 fn summary(report: &Drain) -> String {
-    let (name, seconds) = (printable(&report.node), report.seconds);
+    let name = printable(&report.node);
+    let seconds = report.seconds;
     let dropped = report.dropped_messages.iter();
     let reasons: Vec<String> = dropped
         .map(|(reason, count)| format!("{} {}", printable(reason), thousands(*count)))
@@ -148,7 +149,8 @@ fn summary(report: &Drain) -> String {
          left were {left}"
     )];
     for client in &report.clients {
-        let (peer, kind) = (printable(&client.peer), printable(&client.socket_type));
+        let peer = printable(&client.peer);
+        let kind = printable(&client.socket_type);
         let unread = match client.queued.messages {
             0 => "the last data that it was sent".into(),
             _ => amount(client.queued),

@@ -64,7 +64,8 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let mut all = Values::default();
     let mut after: Option<String> = None;
-    let (mut missing, mut ages) = (Missing::default(), Ages::new());
+    let mut missing = Missing::default();
+    let mut ages = Ages::new();
     loop {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(after.as_deref().map(|after| ("after", after)));

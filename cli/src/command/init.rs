@@ -346,8 +346,11 @@ fn quoted(path: &Path) -> String {
 }
 
 fn next_steps(args: &InitArgs, out: &Path) -> String {
-    let (out, port, count) = (quoted(out), args.port, args.hosts.len());
-    let (last_port, first) = (port + 2, address(&args.hosts[0], port));
+    let out = quoted(out);
+    let port = args.port;
+    let count = args.hosts.len();
+    let last_port = port + 2;
+    let first = address(&args.hosts[0], port);
     let programs = match args.plain_clients {
         PlainClients::Refuse => format!(
             "Programs need {out}/mesh.key: one without it is refused, even on the host of a node.

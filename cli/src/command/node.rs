@@ -186,14 +186,16 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     let bind = settings.node.bind;
     let token = Arc::new(LocalToken::new(bind, node.client_port()));
     token.update(&settings.node.security);
-    let (shared_token, reload) = (Arc::clone(&token), node.reload_handle());
+    let shared_token = Arc::clone(&token);
+    let reload = node.reload_handle();
     let reloader = Reloader::new(sources, settings, filter, shared_token, reload);
     let manager = Arc::new(ServiceManager::default());
     let shared_manager = Arc::clone(&manager);
     let reload = Arc::new(move || shared_manager.reload(|| reloader.reload()));
     #[cfg(unix)]
     let _socket = {
-        let (address, reload) = ((bind, node.client_port()).into(), Arc::clone(&reload));
+        let address = (bind, node.client_port()).into();
+        let reload = Arc::clone(&reload);
         crate::reload::socket::Listening::start(address, move || reload())
             .inspect_err(|error| tracing::info!(%error, "no socket for `zmesh reload`: use SIGHUP"))
     };
@@ -266,7 +268,10 @@ fn stop_on_request(node: &Node, with_stdin: bool) -> Result<()> {
 
 /// Prints the node's addresses for scripts. The node also runs if nobody reads its stdout.
 fn print_ready(node: &Node) -> Result<Printing> {
-    let (name, client, gossip, link) = (node.name(), node.client(), node.gossip(), node.link());
+    let name = node.name();
+    let client = node.client();
+    let gossip = node.gossip();
+    let link = node.link();
     let line = format!("ready name={name} client={client} gossip={gossip} link={link}");
     Printing::start(line, |_| {})
 }

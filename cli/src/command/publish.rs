@@ -84,7 +84,8 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
         payloads => payloads.iter().try_for_each(|it| sender.send(it)),
     };
     let node = crate::client::node(&args.target);
-    let (sent, refused) = (sender.sent, sender.refused);
+    let sent = sender.sent;
+    let refused = sender.refused;
     sender.end(done, || {
         let sent = counted(sent, "message");
         format!("{node} has not received all that was sent ({sent}): is it still running?")

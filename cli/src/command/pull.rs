@@ -120,7 +120,8 @@ fn print_tasks(args: &PullArgs, worker: &Worker) -> Result<Outcome> {
             // Without this, the ack would bring the next task.
             worker.stop();
         }
-        let (id, body) = (printable_bytes(ack.id()), task.body.to_vec());
+        let id = printable_bytes(ack.id());
+        let body = task.body.to_vec();
         if args.ack {
             worker::ack_printed(ack, print(args, &mut output, id, &body))?;
         } else {

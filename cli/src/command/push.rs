@@ -127,7 +127,8 @@ fn push(args: &PushArgs, body: &[Vec<u8>]) -> Result<(u64, u64)> {
         body => sender.send(body),
     };
     let node = crate::client::node(&args.target);
-    let (sent, refused) = (sender.sent, sender.refused);
+    let sent = sender.sent;
+    let refused = sender.refused;
     sender.end(done, || {
         let sent = output::counted(sent, "task");
         format!(

@@ -90,7 +90,8 @@ fn serve(args: &ReplyArgs, server: &Server, credit: usize) -> Result<()> {
 }
 
 fn answer(args: &ReplyArgs, request: &Frames, reply: Reply) -> Result<()> {
-    let (id, request) = (printable_bytes(reply.id()), request.to_vec());
+    let id = printable_bytes(reply.id());
+    let request = request.to_vec();
     let (answer, status) = match &args.command {
         Some(command) => output_of(command, &request)?,
         None => (request.clone(), ExitStatus::default()),

@@ -125,7 +125,8 @@ impl Asking<'_> {
 
     /// Prints each reply, and then how many workers have replied.
     fn ask_all(&mut self, body: &[&[u8]]) -> Result<()> {
-        let (mut replies, mut replied) = (self.client.call_all(&self.args.service, body)?, 0);
+        let mut replies = self.client.call_all(&self.args.service, body)?;
+        let mut replied = 0;
         while let Some(reply) = client::wait(replies.next()) {
             replied += u64::from(reply.is_ok());
             self.print(reply)?;
@@ -152,7 +153,9 @@ impl Asking<'_> {
             }
             Ok(frames) => as_text(&frames.to_vec()),
             Err(error) if client::is_answer(&error) => {
-                let (error, text, id) = (error.code(), error.text(), error.id().unwrap_or(""));
+                let text = error.text();
+                let id = error.id().unwrap_or("");
+                let error = error.code();
                 if !self.args.json {
                     match id {
                         "" => stderr::print(&format!("{error}: {}", printable(text))),

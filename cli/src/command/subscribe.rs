@@ -148,7 +148,8 @@ fn subscribe(args: &SubArgs) -> Result<Subscription> {
         .timeout
         .map_or(NODE_TIMEOUT, |timeout| timeout.min(NODE_TIMEOUT));
     client::reach_or(&args.target, patience, |it, time| it.reach(time).map(drop))?;
-    let (report, has_several) = (client::reporter(&args.target), args.target.has_several());
+    let report = client::reporter(&args.target);
+    let has_several = args.target.has_several();
     let open = AtomicUsize::new(0);
     let options = client::options(&args.target).on_event(move |event| {
         // While another connection stays, its node takes over.

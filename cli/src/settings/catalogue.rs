@@ -213,7 +213,8 @@ pub(crate) const SETTINGS: [Setting; 59] = [
         repeated: false,
         apply: |s, given| {
             let (host, ports) = given.advertised()?;
-            (s.node.advertise, s.node.advertise_ports) = (Some(host), ports);
+            s.node.advertise = Some(host);
+            s.node.advertise_ports = ports;
             Ok(())
         },
         show: |s| match (s.node.advertise.as_deref()?, s.node.advertise_ports) {

@@ -88,7 +88,8 @@ impl Resolved<WorkQueueRule> {
 }
 
 fn resolve<R: Named>(all: &[Written<R>], inherits: bool) -> Result<Resolved<R>> {
-    let (mut rules, mut origins) = (Vec::new(), BTreeMap::new());
+    let mut rules = Vec::new();
+    let mut origins = BTreeMap::new();
     for written in all {
         let (rule, keys) = match inherits {
             true => inherit(written, all),
@@ -110,7 +111,8 @@ fn own_origins<R: Named>(written: &Written<R>) -> KeyOrigins {
 
 /// Takes each key that a rule leaves out from the next wider rule, which has done the same.
 fn inherit<R: Named>(written: &Written<R>, all: &[Written<R>]) -> (R, KeyOrigins) {
-    let (mut rule, mut origins) = (written.rule.clone(), own_origins(written));
+    let mut rule = written.rule.clone();
+    let mut origins = own_origins(written);
     if let Some(wider) = next_wider(written, all) {
         let (wider, wider_origins) = inherit(wider, all);
         for key in left_out(written) {
@@ -147,7 +149,8 @@ fn next_wider<'a, R: Named>(written: &Written<R>, all: &'a [Written<R>]) -> Opti
 /// The rules that use defaults in edition 1, where the next wider rule has other values.
 fn incomplete<R: Named>(all: &[Written<R>]) -> impl Iterator<Item = IncompleteRule> {
     all.iter().filter_map(|written| {
-        let (rule, wider) = (&written.rule, next_wider(written, all)?);
+        let rule = &written.rule;
+        let wider = next_wider(written, all)?;
         let is_dropped =
             |key: &&str| wider.own.contains(key) && wider.rule.value(key) != rule.value(key);
         let dropped = Vec::from_iter(left_out(written).filter(is_dropped));

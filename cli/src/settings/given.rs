@@ -55,7 +55,8 @@ impl Given {
     /// `key=value`.
     pub(crate) fn word(&self, length: RangeInclusive<usize>) -> Result<String, Refusal> {
         let allowed = || {
-            let (min, max) = (length.start(), length.end());
+            let min = length.start();
+            let max = length.end();
             format!("must be text of {min} to {max} bytes without spaces")
         };
         match self {
@@ -118,10 +119,8 @@ impl Given {
             Self::Integer(number) => u64::try_from(*number).unwrap_or(0),
             _ => return Err("must be a size such as 4MiB".into()),
         };
-        let (min, max) = (
-            units::show_size(*range.start()),
-            units::show_size(*range.end()),
-        );
+        let min = units::show_size(*range.start());
+        let max = units::show_size(*range.end());
         usize::try_from(bytes)
             .ok()
             .filter(|_| range.contains(&bytes))
@@ -133,10 +132,8 @@ impl Given {
         let Self::Text(text) = self else {
             return Err("must be a duration with its unit, such as \"5s\"".into());
         };
-        let (min, max) = (
-            units::show_duration(*range.start()),
-            units::show_duration(*range.end()),
-        );
+        let min = units::show_duration(*range.start());
+        let max = units::show_duration(*range.end());
         Some(units::parse_duration(text)?)
             .filter(|duration| range.contains(duration))
             .ok_or_else(|| format!("must be a duration from {min} to {max}"))

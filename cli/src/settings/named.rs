@@ -166,7 +166,8 @@ pub(super) fn of_tables<R: Named>(
             (Some(name), true) => Writer::named(name),
             (name, _) => {
                 let problem = name.map_or("has no", |_| "takes only one");
-                let (table, keys) = (R::NAME, R::SUBJECTS.join(" or "));
+                let table = R::NAME;
+                let keys = R::SUBJECTS.join(" or ");
                 return Err((*at, format!("[[{table}]] {problem} {keys}")));
             }
         };

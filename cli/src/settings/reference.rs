@@ -136,7 +136,8 @@ fn memory_divisor(setting: &Setting) -> Option<u64> {
     };
     let mut fitted = Settings::defaults();
     fitted.node.fit_to_memory(LITTLE_MEMORY);
-    let (usual, lowered) = (bytes(&Settings::defaults())?, bytes(&fitted)?);
+    let usual = bytes(&Settings::defaults())?;
+    let lowered = bytes(&fitted)?;
     (lowered < usual).then(|| LITTLE_MEMORY as u64 / lowered)
 }
 

@@ -96,7 +96,8 @@ pub(super) fn read(path: &Path) -> Result<String> {
 
 /// Reads the key pair in a secret key file.
 pub(crate) fn read_secret(path: &Path) -> Result<KeyPair> {
-    let (name, text) = (path.display(), read(path)?);
+    let name = path.display();
+    let text = read(path)?;
     let pair = KeyPair::parse(&text).map_err(|error| match public_key(&text) {
         Ok(_) if error != KeyError::Mismatch => anyhow!(
             "{name} contains only a public key, and --key needs the secret key: use {name}_secret. \
@@ -146,7 +147,8 @@ fn doubt_about(password: &str) -> Option<&'static str> {
 
 /// Reads the password of the HTTP API.
 pub(crate) fn read_token(path: &Path) -> Result<String> {
-    let (name, text) = (path.display(), read(path)?);
+    let name = path.display();
+    let text = read(path)?;
     let token = text.trim();
     ensure!(
         !token.is_empty(),

@@ -55,9 +55,10 @@ impl Named for ServiceRule {
             "max-deadline" => given
                 .duration(DEADLINES)
                 .map(|it| self.max_deadline = Some(it)),
-            "in-flight" => given
-                .number(IN_FLIGHT)
-                .map(|it| (self.in_flight, self.sets_in_flight) = (it as u32, true)),
+            "in-flight" => given.number(IN_FLIGHT).map(|it| {
+                self.in_flight = it as u32;
+                self.sets_in_flight = true;
+            }),
             "idempotent" => given.boolean().map(|it| self.idempotent = it),
             "breaker" => given.number(FAILURES).map(|it| self.breaker = it as u32),
             "rep-port" => given.port().map(|it| self.rep_port = Some(it)),

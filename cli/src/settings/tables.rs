@@ -32,7 +32,8 @@ impl Table {
     ) -> Result<Self, RefusalAt> {
         let mut keys = Vec::new();
         for (key, value) in table {
-            let (location, key) = (key.span().start, key.get_ref().to_string());
+            let location = key.span().start;
+            let key = key.get_ref().to_string();
             if !known.contains(&key.as_str()) {
                 let shown: String = key.escape_debug().take(80).collect();
                 let hint = misplaced(name, &key).unwrap_or_default();

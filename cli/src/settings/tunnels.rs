@@ -68,7 +68,8 @@ pub(super) fn read(given: &Given) -> Result<Vec<Endpoint>, Refusal> {
 
 pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<Endpoint>, RefusalAt> {
     let each = tables.iter().map(|(at, raw)| {
-        let (table, mut keys) = (Table::of(NAME, *at, raw, &KEYS)?, Keys::default());
+        let table = Table::of(NAME, *at, raw, &KEYS)?;
+        let mut keys = Keys::default();
         for key in KEYS {
             let digits = mode_digits(raw).filter(|_| key == "mode");
             table.read(key, |it| keys.set(key, digits.as_ref().unwrap_or(it)))?;
@@ -108,7 +109,8 @@ fn of_text(text: &str) -> Result<Vec<Endpoint>, Refusal> {
     let mut all: Vec<Keys> = Vec::new();
     for pair in text.split(',').filter(|it| !it.trim().is_empty()) {
         let (key, value) = pair.split_once('=').ok_or(FORM)?;
-        let (key, given) = (key.trim(), Given::Text(value.trim().into()));
+        let key = key.trim();
+        let given = Given::Text(value.trim().into());
         let continues = |it: &mut Keys| key == "mode" || it.name.is_none() || it.end.is_none();
         let mut keys = all.pop_if(continues).unwrap_or_default();
         let named = |refusal| format!("{}: {refusal}", key.escape_debug());

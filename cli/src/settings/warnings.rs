@@ -119,7 +119,8 @@ pub(super) fn replaced_rules(
     let replaced = |name: &&str| {
         let all = [file, variables, flags].into_iter().flatten();
         let mut given = all.filter(|it| it.setting.name == *name);
-        let (first, last) = (given.next()?, given.next_back()?);
+        let first = given.next()?;
+        let last = given.next_back()?;
         Some(format!(
             "{} has no effect, because {} replaces all these rules: list them in one place",
             first.location, last.location
@@ -149,10 +150,8 @@ pub(super) fn overridden_edition(
 /// The package sets this variable, so the author of the file may not know of it.
 pub(super) fn overridden_folder(file: &[Origin], variables: &[Origin]) -> Option<String> {
     let is_folder = |it: &&Origin| it.setting.name == DATA_DIR;
-    let (written, variable) = (
-        file.iter().find(is_folder)?,
-        variables.iter().find(is_folder)?,
-    );
+    let written = file.iter().find(is_folder)?;
+    let variable = variables.iter().find(is_folder)?;
     (written.given.optional_path() != variable.given.optional_path()).then(|| {
         format!(
             "{} has no effect, because {} overrides it: remove one of them. The Debian package \

@@ -75,9 +75,10 @@ impl Named for WorkQueueRule {
         let jobs = &mut self.jobs;
         Some(match key {
             "time" => given.duration(TIMES).map(|it| self.time = it),
-            "attempts" => given
-                .number(ATTEMPTS)
-                .map(|it| (self.attempts, jobs.has_attempts) = (it as u8, true)),
+            "attempts" => given.number(ATTEMPTS).map(|it| {
+                self.attempts = it as u8;
+                jobs.has_attempts = true;
+            }),
             "tasks" => given.number(TASKS).map(|it| self.tasks = Some(it as usize)),
             "size" => given.size(SIZES).map(|it| self.bytes = Some(it)),
             "pull-port" => given.port().map(|it| self.pull_port = Some(it)),
@@ -95,7 +96,8 @@ impl Named for WorkQueueRule {
     }
 
     fn yield_to(&mut self, own: &BTreeSet<&str>) -> Vec<&'static str> {
-        let (jobs, mut changed) = (&mut self.jobs, Vec::new());
+        let jobs = &mut self.jobs;
+        let mut changed = Vec::new();
         if jobs.max_retry_delay.is_some() && jobs.max_retry_delay < jobs.retry_delay {
             if !own.contains("max-retry-delay") {
                 jobs.max_retry_delay = jobs.retry_delay;

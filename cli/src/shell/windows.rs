@@ -39,7 +39,8 @@ impl Group {
     pub(super) fn spawn(command: &mut Command) -> io::Result<(Self, Child)> {
         JOB.as_ref().map_err(io::Error::other)?;
         let child = command.creation_flags(CREATE_NEW_PROCESS_GROUP).spawn()?;
-        let (id, handle) = (child.id(), child.as_handle().try_clone_to_owned()?);
+        let id = child.id();
+        let handle = child.as_handle().try_clone_to_owned()?;
         Ok((Self { id, handle }, child))
     }
 

@@ -266,7 +266,8 @@ fn open_port(endpoint: &Endpoint) -> Option<u16> {
 }
 
 fn open_firewall(service: &str, ports: &str) {
-    let (rule, ports) = (rule(service), format!("localport={ports}"));
+    let rule = rule(service);
+    let ports = format!("localport={ports}");
     let added = [
         "add",
         "rule",

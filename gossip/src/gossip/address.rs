@@ -63,7 +63,8 @@ impl Gossip {
         now: Duration,
     ) -> bool {
         self.enter(now);
-        let (context, trials) = (&mut self.context, &mut self.trials);
+        let context = &mut self.context;
+        let trials = &mut self.trials;
         let is_reached = trials
             .reached_at
             .is_some_and(|at| context.now < at + TRY_ADDRESSES_AFTER);
@@ -170,7 +171,8 @@ impl AddressTrials {
         });
         let current = context.me().gossip.clone();
         for (address, seq) in [(at(ip, &current), candidate.seq), (current, !candidate.seq)] {
-            let (target, nonce) = (NOBODY, 0);
+            let target = NOBODY;
+            let nonce = 0;
             let body = Body::Ping { seq, target, nonce };
             let header = Header {
                 address,

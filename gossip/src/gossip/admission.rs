@@ -54,14 +54,17 @@ pub(super) fn objection(
     partitions: u32,
 ) -> Option<Refusal> {
     if version != PROTOCOL_VERSION {
-        let (joiner, seed) = (version, PROTOCOL_VERSION);
+        let joiner = version;
+        let seed = PROTOCOL_VERSION;
         return Some(Refusal::Version { joiner, seed });
     }
     if cluster != context.cluster {
-        let (joiner, seed) = (cluster.into(), context.cluster.clone());
+        let joiner = cluster.into();
+        let seed = context.cluster.clone();
         return Some(Refusal::Cluster { joiner, seed });
     }
-    let (joiner, seed) = (partitions, context.config.partitions);
+    let joiner = partitions;
+    let seed = context.config.partitions;
     (joiner != seed).then_some(Refusal::Partitions { joiner, seed })
 }
 
@@ -76,7 +79,8 @@ pub(super) fn accept(context: &mut Context, to: &str, via: &str) {
     }
     let parts = loads.len() as u16;
     for (part, load) in (0..).zip(loads) {
-        let (via, verdict) = (via.into(), Verdict::Accept { part, parts });
+        let via = via.into();
+        let verdict = Verdict::Accept { part, parts };
         context.emit(to, Body::JoinAck { via, verdict }, load);
     }
 }

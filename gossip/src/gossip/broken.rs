@@ -20,7 +20,9 @@ pub(super) struct Broken(BTreeMap<u64, Option<(Duration, Duration)>>);
 impl Broken {
     /// Notes a packet. Returns what counts of it.
     pub(super) fn filter(&mut self, context: &Context, mut packet: Packet) -> Option<Packet> {
-        let (from, nonce, now) = (packet.header.from, packet.header.nonce, context.now);
+        let from = packet.header.from;
+        let nonce = packet.header.nonce;
+        let now = context.now;
         if let Some(heard) = self.0.get_mut(&nonce) {
             *heard = Some((heard.map_or(now, |it| it.0), now));
         }

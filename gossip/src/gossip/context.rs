@@ -74,7 +74,8 @@ impl Context {
         seed: u64,
         now: Duration,
     ) -> Result<Self, InvalidMember> {
-        let (cluster, nonce) = (me.cluster.clone(), me.nonce);
+        let cluster = me.cluster.clone();
+        let nonce = me.nonce;
         let member = me.into_record()?;
         let mut table = Table::new(member.id);
         table.merge(&member, now, &config);

@@ -32,7 +32,8 @@ impl Deafness {
     }
 
     pub(super) fn review(&mut self, context: &mut Context) {
-        let (now, since) = (context.now, self.since.unwrap_or(context.now));
+        let now = context.now;
+        let since = self.since.unwrap_or(context.now);
         self.since = context.links.is_any_working(now).then_some(since);
         if self.since.is_some() && now >= since + DEAF_AFTER && !context.me().is_deaf() {
             context.amend(|me| _ = me.fields.insert(FIELD, Vec::new()));

@@ -37,7 +37,8 @@ impl Helpers {
             return;
         }
         context.stats.probes_indirect += 1;
-        let (mut first, count) = (context.proven_helpers(self.target), context.config.helpers);
+        let mut first = context.proven_helpers(self.target);
+        let count = context.config.helpers;
         first.truncate(count);
         let except = [&first[..], &[self.target]].concat();
         first.extend(context.pick(count - first.len(), &except));

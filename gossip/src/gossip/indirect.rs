@@ -48,7 +48,8 @@ impl IndirectProbes {
         address: &str,
     ) {
         if context.table.refuses(target) {
-            let (seq, outcome) = (requester_seq, Outcome::Refused);
+            let seq = requester_seq;
+            let outcome = Outcome::Refused;
             context.reply(header, Body::PingRes { seq, outcome });
             return;
         }

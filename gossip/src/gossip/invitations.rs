@@ -60,7 +60,8 @@ impl Invitations {
             self.next = self.next.max(*at);
         } else if let Some((member, target)) = invitation(context, id) {
             *at = now + interval(context, id);
-            let (to, nonce) = (member.gossip.clone(), member.nonce);
+            let to = member.gossip.clone();
+            let nonce = member.nonce;
             let seq = context.next_seq();
             context.emit(&to, Body::Ping { seq, target, nonce }, Vec::new());
         }

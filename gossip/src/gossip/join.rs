@@ -70,7 +70,8 @@ pub(super) struct Join {
 
 impl Join {
     pub(super) fn new(context: &Context, seeds: Vec<String>) -> Result<Self, InvalidMember> {
-        let (config, now) = (&context.config, context.now);
+        let config = &context.config;
+        let now = context.now;
         config.check_seeds(&seeds)?;
         let seeds = Vec::from_iter(seeds.into_iter().map(|it| Seed::given(it, now)));
         let patience = if seeds.is_empty() {
@@ -219,7 +220,8 @@ impl Join {
     /// it can get more addresses later: in Kubernetes, one name can stand for all nodes.
     pub(super) fn is_me(&mut self, context: &Context, via: &str) {
         if let Some(seed) = self.seed(via) {
-            (seed.is_me, seed.has_me) = (seed.is_one, true);
+            seed.is_me = seed.is_one;
+            seed.has_me = true;
         }
         if let Phase::Asking { until } = &mut self.phase
             && self.seeds.iter().all(|seed| seed.is_me)
@@ -354,7 +356,8 @@ impl Join {
 
     /// Announces this node to the cluster, and to seeds that have not announced themselves.
     fn announce(&mut self, context: &mut Context) {
-        (context.announced, context.lacks_seed) = (true, !self.silent_seeds().is_empty());
+        context.announced = true;
+        context.lacks_seed = !self.silent_seeds().is_empty();
         let epoch = self.older.take().map_or(0, |older| older.epoch + 1);
         context.amend(|me| me.epoch = me.epoch.max(epoch));
         let mut until = context.now;
@@ -426,7 +429,8 @@ impl Seed {
             return;
         }
         self.parts.clear();
-        (self.is_doubted, self.next_lookup) = (false, context.now + LOOKUP_INTERVAL);
+        self.is_doubted = false;
+        self.next_lookup = context.now + LOOKUP_INTERVAL;
         if self.is_one {
             ask(context, &self.address, &self.address);
         } else {

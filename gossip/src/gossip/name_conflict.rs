@@ -58,7 +58,8 @@ impl NameConflict {
                 if (is_established(context), uptime(context)) < (*established, *uptime_ms) {
                     self.challenge(context, header);
                 } else {
-                    let (nonce, client) = (header.nonce, context.me().client.clone());
+                    let nonce = header.nonce;
+                    let client = context.me().client.clone();
                     context.emit(&header.address, Body::Stop { nonce, client }, Vec::new());
                 }
             }

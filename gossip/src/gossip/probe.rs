@@ -34,7 +34,8 @@ struct Probe {
 
 impl Probe {
     fn ping(&self, context: &mut Context, seq: u32) {
-        let (target, nonce) = (self.target, self.nonce);
+        let target = self.target;
+        let nonce = self.nonce;
         context.send_member(target, Body::Ping { seq, target, nonce });
     }
 
@@ -132,7 +133,8 @@ impl Probes {
             sent.inspect(|&sent| note_delay(context, from, sent));
             return sent.is_some();
         };
-        let (sent, once) = (probe.sent, probe.direct_until.is_some());
+        let sent = probe.sent;
+        let once = probe.direct_until.is_some();
         self.waiting.remove(&seq);
         context.health.better();
         note_delay(context, from, sent);
@@ -165,7 +167,8 @@ impl Probes {
         if !probe.helpers.answered(helper, outcome) {
             return;
         }
-        let (target, sent) = (probe.target, probe.sent);
+        let target = probe.target;
+        let sent = probe.sent;
         match outcome {
             Outcome::Ack => {
                 self.waiting.remove(&seq);
@@ -242,7 +245,8 @@ impl Probes {
             return;
         }
         let direct = context.health.stretch(context.ping_timeout(target));
-        let (seq, window) = (context.next_seq(), context.probe_timeout(target));
+        let seq = context.next_seq();
+        let window = context.probe_timeout(target);
         let mut probe = Probe {
             target,
             nonce,

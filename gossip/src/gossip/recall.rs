@@ -75,7 +75,9 @@ impl Recall {
         };
         for (id, it) in &self.sought {
             // The nonce is the proof, so a stranger must not learn it.
-            let (seq, target, nonce) = (context.next_seq(), proof(*id, it.nonce), 0);
+            let seq = context.next_seq();
+            let target = proof(*id, it.nonce);
+            let nonce = 0;
             context.emit(&it.address, Body::Ping { seq, target, nonce }, Vec::new());
         }
     }
@@ -104,7 +106,8 @@ impl Recall {
         let mut known = Vec::from_iter(known.filter(|it| !it.is_forgotten()));
         known.sort_by_key(|it| (!it.is_live(), it.id < context.id));
         let known = known.into_iter().map(|it| {
-            let (nonce, address) = (it.nonce, it.gossip.clone());
+            let nonce = it.nonce;
+            let address = it.gossip.clone();
             (it.id, Sought { nonce, address })
         });
         let unmet = self.sought.iter().map(|(id, it)| (*id, it.clone()));
@@ -117,7 +120,8 @@ impl Gossip {
     /// What the next process of this node needs to find the members without its seeds. `None`
     /// says that this process knows nothing that should replace the stored bytes.
     pub fn to_stored(&self) -> Option<Vec<u8>> {
-        let (context, recall) = (&self.context, &self.recall);
+        let context = &self.context;
+        let recall = &self.recall;
         let has_met = context.table.entries().any(|it| it.member.id != context.id);
         let processes = has_met.then_some(&context.nonce).into_iter();
         let processes = processes.chain(&recall.earlier).take(MAX_PROCESSES);

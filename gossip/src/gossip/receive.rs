@@ -40,7 +40,8 @@ impl Gossip {
     }
 
     fn receive(&mut self, packet: Packet) {
-        let (header, context) = (&packet.header, &mut self.context);
+        let header = &packet.header;
+        let context = &mut self.context;
         match packet.body {
             Body::Join {
                 via,
@@ -80,7 +81,8 @@ impl Gossip {
 
     /// Handles a packet of another node with the same cluster name.
     fn receive_other(&mut self, packet: Packet) {
-        let (header, context) = (&packet.header, &mut self.context);
+        let header = &packet.header;
+        let context = &mut self.context;
         if let Body::Ping {
             seq,
             target: NOBODY,
@@ -183,7 +185,9 @@ impl Gossip {
     }
 
     fn answer(&mut self, header: &Header, body: Body, their_claims: &BTreeMap<NodeId, Claim>) {
-        let (from, to, context) = (header.from, &header.address, &mut self.context);
+        let from = header.from;
+        let to = &header.address;
+        let context = &mut self.context;
         match body {
             Body::JoinAck {
                 via,

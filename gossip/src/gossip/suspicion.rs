@@ -148,7 +148,8 @@ impl Timeout {
             config.tick.as_micros() as u64 * ticks * log10_milli(members).max(1000) / 1000;
         let silent = |&id: &NodeId| {
             let entry = context.table.get(id)?;
-            let (since, nonce) = (entry.suspicion?.since, entry.member.nonce);
+            let since = entry.suspicion?.since;
+            let nonce = entry.member.nonce;
             let long = since + Duration::from_micros(shortest) <= context.now;
             let heard = entry.heard_at >= since || context.links.heard_since(nonce, since);
             (long && !heard).then_some(id)
@@ -171,8 +172,10 @@ impl Timeout {
 
     fn deadline(&self, context: &Context, id: NodeId) -> Option<Duration> {
         let entry = context.table.get(id)?;
-        let (suspicion, accusers) = (entry.suspicion?, &entry.member.accusers);
-        let (links, nonce) = (&context.links, entry.member.nonce);
+        let suspicion = entry.suspicion?;
+        let accusers = &entry.member.accusers;
+        let links = &context.links;
+        let nonce = entry.member.nonce;
         let since = links.silent_since(nonce, suspicion.since);
         let silent = self.silent.iter();
         let silent = silent.filter(|&other| *other != id && !accusers.contains(other));

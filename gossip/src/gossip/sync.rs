@@ -35,7 +35,9 @@ impl AntiEntropy {
 
 /// Sends the records of the buckets that differ, whole buckets to a packet where they fit.
 pub(super) fn answer(context: &mut Context, to: &str, theirs: &[u64]) {
-    let (mut covered, mut load, mut size) = (Vec::new(), Vec::new(), 0);
+    let mut covered = Vec::new();
+    let mut load = Vec::new();
+    let mut size = 0;
     for bucket in 0..BUCKETS {
         if theirs.get(bucket) == Some(&context.table.buckets()[bucket]) {
             continue;

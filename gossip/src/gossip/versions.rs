@@ -31,12 +31,14 @@ impl Gossip {
     /// Handles a packet if it comes from such a process, or lists one as a member of a seed's mesh.
     /// Returns whether it has done so.
     pub(super) fn refuse_version(&mut self, packet: &Packet) -> bool {
-        let (context, header) = (&mut self.context, &packet.header);
+        let context = &mut self.context;
+        let header = &packet.header;
         // Two processes with one name settle that first.
         if header.cluster != context.cluster_hash || header.from == context.id {
             return false;
         }
-        let (own, mut listed) = (context.me().versions.1, None);
+        let own = context.me().versions.1;
+        let mut listed = None;
         for record in &packet.records {
             if context.me().supports_any(record.versions) {
                 continue;
@@ -46,7 +48,8 @@ impl Gossip {
             if record.is_live() && record.id != context.id {
                 listed = Some(record.versions.1);
                 if is_new && !matches!(packet.body, Body::JoinAck { .. }) {
-                    let (name, address) = (record.name.clone(), record.gossip.clone());
+                    let name = record.name.clone();
+                    let address = record.gossip.clone();
                     let reason = refusal(record.versions.1, own);
                     self.admission.report(context, name, address, reason);
                 }
@@ -55,7 +58,8 @@ impl Gossip {
         let sender = self.incompatible.0.get(&header.nonce).copied();
         match (&packet.body, sender, listed) {
             (Body::Join { via, name, .. }, Some(theirs), _) => {
-                let (names, reason) = ((via.clone(), name.clone()), refusal(theirs, own));
+                let names = (via.clone(), name.clone());
+                let reason = refusal(theirs, own);
                 self.admission.refuse(context, header, names, reason);
             }
             (Body::JoinAck { via, .. }, Some(theirs), _)

@@ -132,7 +132,8 @@ impl Client {
     ) -> Result<Option<String>> {
         const COMMAND: &str = "$zmesh.push-tracked";
         let delay = options.after.unwrap_or_default().as_millis().to_string();
-        let (queue, no_key) = (queue.as_ref(), "");
+        let queue = queue.as_ref();
+        let no_key = "";
         let rest = (queue, delay, body);
         let question = match &options.identity {
             Identity::Key(key) => self.keyed(COMMAND, key, rest)?,

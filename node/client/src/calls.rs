@@ -68,10 +68,8 @@ impl Client {
         body: impl Body,
         options: &CallOptions,
     ) -> Result<Frames> {
-        let (service, passing) = (
-            service.as_ref(),
-            if options.retries { RETRIED } else { &[] },
-        );
+        let service = service.as_ref();
+        let passing = if options.retries { RETRIED } else { &[] };
         let Some(deadline) = options.deadline else {
             let question = self.request(service, body)?;
             return self.ask(Lane::Calls, question, passing).await;

@@ -110,7 +110,8 @@ impl Error {
     pub(crate) fn with_request_id(mut self) -> Self {
         let parts = (self.text.strip_suffix(')')).and_then(|it| it.rsplit_once(" (request "));
         if let Some((text, id)) = parts {
-            (self.text, self.id) = (text.into(), Some(id.into()));
+            self.id = Some(id.into());
+            self.text = text.into();
         }
         self
     }

@@ -24,7 +24,8 @@ impl Client {
         topic: impl AsRef<[u8]>,
         after: impl AsRef<str>,
     ) -> Result<Follower> {
-        let (topic, after) = (topic.as_ref(), after.as_ref());
+        let topic = topic.as_ref();
+        let after = after.as_ref();
         if topic.ends_with(b".") || topic.ends_with(b"*") {
             let topic = topic.escape_ascii();
             tracing::warn!(%topic, "this is followed as one topic, not as a prefix");

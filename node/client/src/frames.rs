@@ -161,7 +161,8 @@ impl<'a> Iterator for FrameIter<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
-        let (bytes, (_, body)) = (self.0, frames(self.0, 0..self.0.len()).next()?);
+        let bytes = self.0;
+        let (_, body) = frames(self.0, 0..self.0.len()).next()?;
         self.0 = &bytes[body.end..];
         Some(&bytes[body])
     }

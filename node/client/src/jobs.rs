@@ -238,7 +238,8 @@ impl Jobs {
         };
         let key = id.slice_ref(unmarked(&id));
         if let Some(held) = self.held.get_mut(&key) {
-            (held.id, held.connection) = (id, connection);
+            held.id = id;
+            held.connection = connection;
             return;
         }
         for channel in self.retired.iter_mut().chain([&mut self.current]) {
@@ -299,7 +300,8 @@ impl Jobs {
 
     /// A registration for tasks also says that the worker has room, so a full worker sends none.
     fn join(&mut self, outbox: &mut Outbox) {
-        let (registration, credit) = (&self.registration, self.free_credit());
+        let registration = &self.registration;
+        let credit = self.free_credit();
         let has_room = self.waiting.len() + self.running < registration.credit;
         // A group without members ends, so even a full one joins once its former node has gone.
         let is_missing = self.current.standing == Standing::Unknown && self.retired.is_empty();
@@ -328,7 +330,8 @@ impl Jobs {
 
     /// At a new node, a report claims the task. The time limit runs from the first one.
     fn report_progress(&self, outbox: &mut Outbox) {
-        let (is_on, own) = (self.registration.reports_progress, outbox.number());
+        let is_on = self.registration.reports_progress;
+        let own = outbox.number();
         let is_cared_for = |connection| {
             let mut retired = self.retired.iter();
             retired.any(|it| it.connection == connection && !it.is_cut_off)

@@ -227,7 +227,8 @@ pub(crate) struct Losses {
 
 impl Losses {
     fn add(&mut self, error: Error) {
-        (self.count, self.last) = (self.count + 1, Some(error));
+        self.count += 1;
+        self.last = Some(error);
     }
 
     pub(crate) fn count(&self) -> u64 {

@@ -39,7 +39,8 @@ impl Client {
         passing: &[ErrorKind],
         attempt: impl Fn() -> F,
     ) -> Result<T> {
-        let (mut pause, mut last) = (FIRST_PAUSE, None);
+        let mut pause = FIRST_PAUSE;
+        let mut last = None;
         let attempts = async {
             loop {
                 match attempt().await {

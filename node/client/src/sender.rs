@@ -164,7 +164,8 @@ impl Client {
         let protocol = Unacked::new(self.session.publish_buffer);
         let link = Link::open(self.dialer(socket).with(kind, name), protocol);
         link.connected(self.timeout).await?;
-        let (name, timeout) = (name.to_vec(), self.timeout);
+        let name = name.to_vec();
+        let timeout = self.timeout;
         Ok(Sender {
             link,
             name,

@@ -44,7 +44,8 @@ impl Server {
     }
 
     fn hand_out(&self, (job, body): (Job, Frames)) -> (Frames, Reply) {
-        let (link, job) = (Arc::clone(&self.0), Some(job));
+        let link = Arc::clone(&self.0);
+        let job = Some(job);
         (body, Reply { link, job })
     }
 

@@ -218,7 +218,8 @@ impl Subscription {
                 (self.terms).with_current(|it, connection| it.protocol.note_joined(connection));
             }
             DROPPED => {
-                let (count, reason) = (frames.number(1), printable(frames.at(2)));
+                let count = frames.number(1);
+                let reason = printable(frames.at(2));
                 self.dropped = self.dropped.saturating_add(count);
                 tracing::warn!(count, reason, "messages for this subscriber were dropped");
             }
@@ -272,7 +273,8 @@ impl Subscription {
     }
 
     fn takes_denied(&mut self, frames: &Frames) -> Result<bool> {
-        let (prefix, parts) = (frames.at(1), frames.iter().skip(2));
+        let prefix = frames.at(1);
+        let parts = frames.iter().skip(2);
         let is_name = self.name.as_deref() == Some(prefix);
         self.is_name_denied |= is_name;
         if prefix == TERM || prefix == CURRENT || self.end.is_some() {

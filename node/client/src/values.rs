@@ -67,7 +67,8 @@ impl Client {
         let link = self.session.lane(Lane::Gets);
         let attempt = || async {
             let _turn = self.session.gets.acquire_many(turns).await;
-            let (mut answers, mut values) = (Answers::to(question.clone(), link)?, Map::new());
+            let mut answers = Answers::to(question.clone(), link)?;
+            let mut values = Map::new();
             while let Some(message) = value(answers.next().await?) {
                 values.extend([topic_and_value(message)]);
             }

@@ -242,7 +242,8 @@ impl Worker {
 
     fn hand_out(&self, (job, body): (Job, Frames)) -> (Task, Ack) {
         let task = Task::of(&job.id, body);
-        let (link, job) = (Arc::clone(&self.0), Some(job));
+        let link = Arc::clone(&self.0);
+        let job = Some(job);
         (task, Ack { link, job })
     }
 

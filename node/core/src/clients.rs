@@ -281,7 +281,8 @@ impl Clients {
         kind: ClientKind,
         now: Time,
     ) {
-        let (services, queues) = (&mut patterns.services, &mut patterns.queues);
+        let services = &mut patterns.services;
+        let queues = &mut patterns.queues;
         if self.kinds.insert(client, kind.clone()).is_none() {
             patterns.router.handle_client_opened(client);
         }
@@ -373,7 +374,8 @@ impl Clients {
         messages: &ClientMessages<'_>,
     ) {
         let ClientMessages { chunk, spans, .. } = *messages;
-        let (rights, now) = (&self.rights, context.now);
+        let rights = &self.rights;
+        let now = context.now;
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => {
                 let mut spans = rights.permitted(context, client, Right::Publish, chunk, spans);
@@ -434,8 +436,10 @@ impl Clients {
         excess: &Excess,
         text: String,
     ) {
-        let (services, queues) = (&mut patterns.services, &mut patterns.queues);
-        let (head, now) = (&excess.head, context.now);
+        let services = &mut patterns.services;
+        let queues = &mut patterns.queues;
+        let head = &excess.head;
+        let now = context.now;
         match self.kinds.get(&client) {
             Some(kind) if kind.only_replies() => {
                 return services.handle_excess(client, excess, text, now);

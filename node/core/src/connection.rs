@@ -174,7 +174,8 @@ impl Connection {
     /// Handles an input.
     pub fn handle(&mut self, input: Input, facts: Facts<'_>) {
         let context = &mut Context::new(&mut self.client, facts);
-        let (delivery, caller) = (&mut self.delivery, self.caller.as_mut());
+        let delivery = &mut self.delivery;
+        let caller = self.caller.as_mut();
         match input {
             Input::Filled => {
                 if let Some(caller) = caller {

@@ -141,8 +141,10 @@ impl Core {
         if let Some((peer, event)) = input.link_event() {
             self.take_link_event(peer, event);
         }
-        let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
-        let (clients, router) = (&mut self.base.clients, &mut patterns.router);
+        let context = &mut self.base.context;
+        let patterns = &mut self.base.patterns;
+        let clients = &mut self.base.clients;
+        let router = &mut patterns.router;
         let sessions = &mut context.sessions;
         match input {
             Input::Clock(wall) => patterns.values.handle_clock(wall, now),
@@ -297,7 +299,8 @@ impl Core {
     /// follow the progress.
     pub fn delete_values(&mut self, topics: &[DeletedTopic], now: Time) -> Deletion {
         self.enter(now);
-        let (router, me) = (&mut self.base.patterns.router, self.base.context.mesh.me());
+        let router = &mut self.base.patterns.router;
+        let me = self.base.context.mesh.me();
         self.deletions
             .start(router, &mut self.base.context.sessions, me, topics, now)
     }
@@ -356,7 +359,8 @@ impl Core {
     /// restored, too, under new ids.
     pub fn add_backup(&mut self, mut part: Rows, again: bool, now: Time) -> Added {
         self.enter(now);
-        let (router, groups) = (&mut self.base.patterns.router, part.groups.take());
+        let router = &mut self.base.patterns.router;
+        let groups = part.groups.take();
         router.restore_groups(groups.unwrap_or_default(), part.queues.keys(), now);
         let Patterns { queues, values, .. } = &mut self.base.patterns;
         let has_groups = part.has_group_messages();
@@ -396,10 +400,8 @@ impl Core {
         let now = self.base.context.now;
         self.base.context.mesh.handle_timeout(now);
         self.base.patterns.share_mesh(&mut self.base.context);
-        let (is_tick, was_restoring) = (
-            self.base.patterns.router.next_deadline() <= now,
-            self.is_restoring(),
-        );
+        let is_tick = self.base.patterns.router.next_deadline() <= now;
+        let was_restoring = self.is_restoring();
         if is_tick {
             self.base
                 .patterns

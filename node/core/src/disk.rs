@@ -328,7 +328,8 @@ impl Restored {
     /// omits the queues that are already restored, but repeats all topics. So a topic that an
     /// earlier attempt has added is not counted again as `present`.
     pub fn repeat(&mut self, next: Self) {
-        let (added, topics) = (self.topics.added + next.topics.added, next.topics);
+        let added = self.topics.added + next.topics.added;
+        let topics = next.topics;
         self.add(next);
         self.topics = Outcomes {
             added,

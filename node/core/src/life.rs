@@ -110,7 +110,8 @@ impl Life {
             (true, false) => core.base.patterns.router.retract(DEAF),
             _ => {}
         }
-        (self.members, self.check_at) = (Some(members), now);
+        self.members = Some(members);
+        self.check_at = now;
         core.handle(Input::Topology(topology), now);
     }
 
@@ -124,7 +125,8 @@ impl Life {
     /// end the process after `timeout` at the latest.
     pub fn leave(&mut self, core: &mut Core, timeout: Time, now: Time) {
         if !matches!(self.phase, Phase::Draining(_)) {
-            (self.phase, self.check_at) = (Phase::Draining(Drain::begin(core, timeout, now)), now);
+            self.phase = Phase::Draining(Drain::begin(core, timeout, now));
+            self.check_at = now;
         }
     }
 
@@ -152,7 +154,8 @@ impl Life {
         let news = self.judge(core, now).or_else(|| self.review_rules(core));
         let event = news.or_else(|| match &mut self.phase {
             Phase::Draining(drain) => {
-                let (members, connections) = (self.members.as_ref(), connections(core));
+                let members = self.members.as_ref();
+                let connections = connections(core);
                 let act = drain.advance(core, members, connections, now);
                 act.map(Event::Drain)
             }

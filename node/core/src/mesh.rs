@@ -153,7 +153,8 @@ impl Mesh {
         self.note_record(&topology.record, now);
         let sites = Sites::of(topology);
         if sites != *self.sites {
-            (self.sites, self.is_changed) = (Arc::new(sites), true);
+            self.sites = Arc::new(sites);
+            self.is_changed = true;
         }
         for peer in &topology.peers {
             let contact = self.contacts.entry(peer.instance);
@@ -190,7 +191,8 @@ impl Mesh {
     }
 
     fn set_members(&mut self, topology: &Topology, now: Awake) {
-        let (standings, ring) = (Standing::of_all(topology, &self.sites), &topology.ring);
+        let standings = Standing::of_all(topology, &self.sites);
+        let ring = &topology.ring;
         let standing = |peer: &Instance| standings.get(peer).copied().unwrap_or_default();
         let live = standings.iter().filter(|it| *it.1 == Standing::Alive);
         let live: HashSet<Instance> = live.map(|it| *it.0).collect();
@@ -202,7 +204,9 @@ impl Mesh {
             self.is_changed |= contact.set_standing(standing(peer), now);
         }
         self.contacts.retain(|_, it| it.is_needed());
-        (self.live, self.ring, self.standings) = (live, Arc::clone(ring), Arc::new(standings));
+        self.live = live;
+        self.ring = Arc::clone(ring);
+        self.standings = Arc::new(standings);
     }
 
     /// Updates the state of a peer after an event on one of its links.
@@ -451,7 +455,8 @@ impl Mesh {
         // A joining node has not heard yet which data of absent processes has other copies.
         let is_later = |(at, earlier)| age < earlier + now.saturating_sub(at);
         if self.loss.is_none_or(is_later) && self.is_in_ring() {
-            (self.loss, self.is_changed) = (Some((now, age)), true);
+            self.loss = Some((now, age));
+            self.is_changed = true;
         }
     }
 

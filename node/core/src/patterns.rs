@@ -69,7 +69,8 @@ impl Patterns {
         if !context.mesh.take_changed() {
             return;
         }
-        let (mesh, now) = (&context.mesh, context.now);
+        let mesh = &context.mesh;
+        let now = context.now;
         context
             .outputs
             .extend(mesh.due_barriers().map(Output::Link));

@@ -99,7 +99,8 @@ impl Sessions {
     /// Adds a process to the peer table, and returns its index there. A returning process gets its
     /// former entry, if that still exists.
     pub(crate) fn add(&mut self, instance: Instance, mesh: &Mesh, now: Time) -> Slot {
-        let (mut others, now) = (self.slots[1..].iter(), mesh.awake_time(now));
+        let mut others = self.slots[1..].iter();
+        let now = mesh.awake_time(now);
         let free = others.clone().position(Option::is_none);
         let before = others.position(|it| it.as_ref().is_some_and(|it| it.instance() == instance));
         let slot = before.or(free).map_or(self.slots.len(), |it| it + 1);

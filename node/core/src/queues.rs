@@ -213,7 +213,8 @@ impl Queues {
     /// queues. Does so only if a node has gone, which may have had their other copy, or if parking
     /// is no longer needed.
     fn promote_parked(&mut self, has_node_gone: bool) {
-        let (context, spares) = (&mut self.context, self.replicas.spares_mut());
+        let context = &mut self.context;
+        let spares = self.replicas.spares_mut();
         for (queue, copy) in context.parked.take_due(&context.mesh, has_node_gone) {
             spares.promote(queue, copy, Former::default());
         }

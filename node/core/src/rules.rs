@@ -152,7 +152,8 @@ impl MeshRules {
     /// merges the topic rules again.
     pub(crate) fn handle_settings(&mut self, settings: Settings, flags: Flags, now: Time) {
         if settings != self.own.settings || flags != self.own_flags {
-            (self.own.settings, self.own_flags) = (settings, flags);
+            self.own.settings = settings;
+            self.own_flags = flags;
             self.announce();
             self.merge(now);
         }
@@ -165,7 +166,8 @@ impl MeshRules {
         if let Ok(me) = Member::decode(record)
             && (me.id.0, me.epoch) != (self.own.id, self.own.version.epoch)
         {
-            (self.own.id, self.own.name) = (me.id.0, me.name);
+            self.own.id = me.id.0;
+            self.own.name = me.name;
             self.own.version.epoch = me.epoch;
             self.announce();
         }
@@ -202,7 +204,9 @@ impl MeshRules {
         now: Time,
     ) -> Option<(Vec<MemberRules>, RuleNotes)> {
         let due = self.due.get_mut(&peer)?;
-        let (mut members, mut notes, mut bytes) = (Vec::new(), RuleNotes::default(), 0);
+        let mut members = Vec::new();
+        let mut notes = RuleNotes::default();
+        let mut bytes = 0;
         while bytes < MESSAGE_BYTES
             && let Some(id) = due.others.pop_first()
         {
@@ -237,13 +241,15 @@ impl MeshRules {
         is_present: impl Fn(Instance) -> bool,
         now: Time,
     ) -> bool {
-        let (mut news, mut needs_merge) = (Vec::new(), !notes.former.is_empty());
+        let mut news = Vec::new();
+        let mut needs_merge = !notes.former.is_empty();
         for former in notes.former.0 {
             self.former.note(former, now);
         }
         for (at, rules) in members.into_iter().enumerate() {
             let positions = notes.positions.get(at).map_or(&[][..], Vec::as_slice);
-            let (id, instance) = (rules.id, rules.version.instance);
+            let id = rules.id;
+            let instance = rules.version.instance;
             let is_new = self.is_new(&rules, from, &is_present);
             let known = Known::new(rules, positions, is_present(instance), now);
             // Skip rules that are already known, unless their own member now sends them with other
@@ -282,7 +288,8 @@ impl MeshRules {
         // those of its former process. Old rules that were restored from a disk can have the higher
         // version, if the member's clock was set back.
         let replaces = |known: &MemberRules| {
-            let (old, new) = (known.version.instance, rules.version.instance);
+            let old = known.version.instance;
+            let new = rules.version.instance;
             match (is_present(old), is_present(new)) {
                 (false, true) if new == from => true,
                 (true, false) if rules.absent_ms > 0 => false,

@@ -271,7 +271,9 @@ impl Services {
     }
 
     fn dispatch(&mut self, from: Instance, message: Message) {
-        let (context, asks, pools) = (&mut self.context, &mut self.asks, &mut self.pools);
+        let context = &mut self.context;
+        let asks = &mut self.asks;
+        let pools = &mut self.pools;
         match message {
             Message::Ask { .. } | Message::AskBy { .. } => {
                 leaving::revoke_placement(context, from, &message);
@@ -343,7 +345,8 @@ impl Services {
     /// requester's node. A fence is a marker that follows earlier requests, to show that they have
     /// arrived.
     fn pass_fence(&mut self, mut fence: Fence) {
-        let (context, next) = (&mut self.context, fence.next.take());
+        let context = &mut self.context;
+        let next = fence.next.take();
         let is_opening = next.is_some_and(|it| it != context.owner_of(&fence.service));
         if is_opening && self.pools.has_waiting(&fence.service) {
             // Drop the fence, a marker that must not overtake earlier requests, because requests
@@ -382,7 +385,8 @@ impl Services {
     pub(crate) fn handle_client_rule(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
         if let Some(state) = self.context.clients.get_mut(&client) {
             let scope = rule.as_ref().and_then(|it| Scope::of(it, Right::Serve));
-            (state.rule, state.scope) = (rule.clone(), scope.map(Arc::new));
+            state.rule = rule.clone();
+            state.scope = scope.map(Arc::new);
         }
         if let Some(rule) = rule {
             for read in self.reads.take_forbidden(client, &rule) {

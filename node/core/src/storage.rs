@@ -314,7 +314,8 @@ impl Disk {
     /// mesh without disks, they are sent only after a backup was restored, to say for how long
     /// groups without clients keep their restored messages.
     fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
-        let (mesh, sessions) = (&context.mesh, &context.sessions);
+        let mesh = &context.mesh;
+        let sessions = &context.sessions;
         if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
             self.peers
                 .retain(|it, _| mesh.is_live(*it) || sessions.has_member(*it));
@@ -340,7 +341,8 @@ impl Disk {
         let Patterns { queues, values, .. } = patterns;
         if told.due == Due::News {
             told.due = Due::Status;
-            let (storage, wall) = (self.storage.as_ref(), values.wall(context.now));
+            let storage = self.storage.as_ref();
+            let wall = values.wall(context.now);
             let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
             return Some(Carried::Mesh(Message::DiskNews(Box::new(DiskNews {
                 horizons: self.horizon.tell(&mut told.version),
@@ -396,7 +398,8 @@ impl Disk {
         status: DiskStatus,
         paused_ms: u64,
     ) {
-        let (is_first, now) = (!context.mesh.knows_disks(), context.now);
+        let is_first = !context.mesh.knows_disks();
+        let now = context.now;
         let ms = status.mesh_ms;
         self.horizon.adopt_clock(MeshTime { ms, paused_ms }, now);
         let time = Time::from_millis(status.keeps_groups_ms);

@@ -252,10 +252,8 @@ impl<'a> Tunnels<'a> {
         if peer == self.context.mesh.me() {
             return true;
         }
-        let (epochs, outboxes) = (
-            self.context.sessions.epochs_of(peer),
-            &mut self.state.outboxes,
-        );
+        let epochs = self.context.sessions.epochs_of(peer);
+        let outboxes = &mut self.state.outboxes;
         let has_ended = match epochs {
             Some(epochs) => outboxes.entry(peer).or_default().change_epochs(epochs),
             None => outboxes.remove(&peer).is_some(),

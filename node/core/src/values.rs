@@ -310,7 +310,9 @@ impl LastValues {
         if self.context.mesh.is_unreachable() {
             self.copies.yield_unassigned(&self.context);
         }
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
         self.owner.move_replicas(context, copies, replicas);
         copies.remind_owners(context);
         self.review();
@@ -318,10 +320,8 @@ impl LastValues {
 
     /// The ring or the live nodes have changed. `before` has the peers that were alive until now.
     fn handle_members(&mut self, before: &HashSet<Instance>) {
-        let (is_new, was_alone) = (
-            !self.context.mesh.live().is_subset(before),
-            before.is_empty(),
-        );
+        let is_new = !self.context.mesh.live().is_subset(before);
+        let was_alone = before.is_empty();
         self.owner.retain_live(&self.context);
         self.replicas.retain_live(&mut self.context);
         self.offers.handle_members(&self.context);
@@ -363,7 +363,9 @@ impl LastValues {
     }
 
     fn replicate_all(&mut self, peer: Instance) {
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
         self.owner.replicate_all(context, copies, replicas, peer);
     }
 
@@ -372,7 +374,9 @@ impl LastValues {
     pub fn handle_record(&mut self, record: Record, stamp: Option<Stamp>, now: Time) {
         self.context.now = now;
         self.activate();
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
         let arrival = Arrival::new(record, stamp);
         if context.mesh.is_old(arrival.record.origin) {
             return self.owner.refuse(context, &arrival.record);
@@ -396,7 +400,8 @@ impl LastValues {
 
     /// Notes that a record has reached all nodes with subscribers, so that it can leave the log.
     pub fn handle_finished(&mut self, origin: Instance, record: RecordAck) {
-        let (context, copies) = (&mut self.context, &mut self.copies);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
         self.owner
             .handle_finished(context, copies, origin, record, Log::finish);
     }
@@ -405,7 +410,8 @@ impl LastValues {
     /// ack. It stays in the log, because the next owner must send it to the nodes that count as
     /// dead before any newer record.
     pub(crate) fn handle_reached(&mut self, origin: Instance, record: RecordAck) {
-        let (context, copies) = (&mut self.context, &mut self.copies);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
         self.owner
             .handle_finished(context, copies, origin, record, Log::reach);
     }
@@ -423,7 +429,8 @@ impl LastValues {
     /// A node asks for last values.
     pub fn handle_fetch(&mut self, from: Instance, fetch: &Fetch) {
         self.activate();
-        let (context, copies) = (&mut self.context, &mut self.copies);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
         self.fetches
             .handle(context, copies, &mut self.claims, from, fetch.clone());
     }
@@ -469,7 +476,9 @@ impl LastValues {
     /// Makes this node the owner of the claimed partitions that all peers have given up. Resumes
     /// the writes and reads that have waited for those partitions.
     fn check_claims(&mut self) {
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
         for partition in self.claims.take_over(context, copies).iter() {
             self.offers.note_owned(partition);
             if copies.log(partition).is_some() {

@@ -221,7 +221,8 @@ pub fn encode_head(head: &impl Encode, more: bool) -> Vec<u8> {
 fn encode_with_spare(head: &impl Encode, more: bool, spare: usize) -> Vec<u8> {
     const FITS: &str =
         "encoding into memory fails only above a limit that the core stays far below";
-    let (config, mut size) = (config::<MAX_HEAD_BYTES>(), SizeWriter::default());
+    let config = config::<MAX_HEAD_BYTES>();
+    let mut size = SizeWriter::default();
     bincode::encode_into_writer(head, &mut size, config).expect(FITS);
     let length = size.bytes_written;
     let mut out = Vec::with_capacity(header_bytes(length) + length + spare);
@@ -271,7 +272,8 @@ pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
 /// sender could demand much memory. The decoder's memory limit therefore depends on the frame's
 /// length. A valid list takes at most four times its encoded size.
 pub fn decode_head(chunk: &Bytes, span: &Span) -> Result<Head, WireError> {
-    let (bytes, second) = (span.topic(chunk), second_frame(chunk, span));
+    let bytes = span.topic(chunk);
+    let second = second_frame(chunk, span);
     if bytes.len() <= SMALL_HEAD_BYTES {
         decode_within::<{ 4 * SMALL_HEAD_BYTES }>(bytes, second)
     } else if bytes.len() <= LARGE_HEAD_BYTES {

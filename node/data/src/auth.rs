@@ -159,7 +159,8 @@ impl Guard {
             let any = self.rules.get(ANY_CLIENT)?;
             // Each name has its own share of the limits, and its own message ids.
             Some(name.map_or(Arc::clone(any), |name| {
-                let (name, any) = (name.into(), ClientRule::clone(any));
+                let name = name.into();
+                let any = ClientRule::clone(any);
                 Arc::new(ClientRule { name, ..any })
             }))
         })

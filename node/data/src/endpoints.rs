@@ -104,8 +104,10 @@ impl Running {
             wanted.is_short_form,
             driver.now(),
         ));
-        let ((stop, stopped), (end, ended)) = (watch::channel(()), watch::channel(()));
-        let (driver, shared) = (Rc::clone(driver), Rc::clone(&state));
+        let (stop, stopped) = watch::channel(());
+        let (end, ended) = watch::channel(());
+        let driver = Rc::clone(driver);
+        let shared = Rc::clone(&state);
         spawn_local(async move {
             for mut former in former {
                 // Nothing is ever sent.
@@ -134,7 +136,8 @@ impl Running {
         tracing::info!(endpoint = %state.config, "endpoint removed");
         driver.remove_endpoint(&state);
         drop(stop);
-        let (driver, address) = (Rc::clone(driver), state.config.address.clone());
+        let driver = Rc::clone(driver);
+        let address = state.config.address.clone();
         spawn_local(async move {
             tokio::time::sleep(REMOVAL_TIMEOUT).await;
             driver.close_endpoint(&state, |kind| {

@@ -120,7 +120,8 @@ pub struct Identity {
 /// Binds the gossip socket and starts the thread. The socket is listening when this returns.
 pub fn start(settings: Settings) -> Result<Gossip, StartError> {
     let listener = bind(settings.bind, settings.port)?;
-    let (host, port) = (settings.host, listener.local_addr()?.port());
+    let host = settings.host;
+    let port = listener.local_addr()?.port();
     let address = format!("{host}:{}", settings.advertised_port.unwrap_or(port));
     let me = Me {
         cluster: settings.cluster,

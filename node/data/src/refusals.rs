@@ -73,7 +73,8 @@ impl Refusals {
             // Many subscribers are replaced once when a network has failed.
             Refusal::Replaced(name, _) => (4, name.as_str()),
         };
-        let (key, mut all) = ((key.0, key.1.to_owned()), self.lock());
+        let key = (key.0, key.1.to_owned());
+        let mut all = self.lock();
         if matches!(refusal, Refusal::Replaced(..)) && all.len() >= MAX_NAMES {
             all.retain(|_, it| now.saturating_duration_since(it.times[0]) < threshold(&it.last).1);
             if all.len() >= MAX_NAMES && !all.contains_key(&key) {

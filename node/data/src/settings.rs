@@ -194,10 +194,12 @@ impl NodeConfig {
         let mut work_queues = self.work_queue_rules.clone();
         // Ports can differ between hosts. A rule that only sets a port does not count either.
         for rule in &mut services {
-            (rule.rep_port, rule.sets_in_flight) = (None, false);
+            rule.rep_port = None;
+            rule.sets_in_flight = false;
         }
         for rule in &mut work_queues {
-            (rule.pull_port, rule.jobs.has_attempts) = (None, false);
+            rule.pull_port = None;
+            rule.jobs.has_attempts = false;
         }
         // Beside a rule for a prefix, such a rule restores the defaults.
         let is_prefix = |name: &str| matches!(RuleSubject::of(name), RuleSubject::Prefix(_));

@@ -52,7 +52,8 @@ impl Address {
         if let Ok(socket) = self.text.parse() {
             return Ok(vec![socket]);
         }
-        let (mut found, mut patience) = (self.found.subscribe(), FIRST_LOOKUP);
+        let mut found = self.found.subscribe();
+        let mut patience = FIRST_LOOKUP;
         let is_due = self.found.send_if_modified(|it| {
             if !it.sockets.is_empty() || it.error.is_some() {
                 patience = LATER_LOOKUP;
@@ -79,7 +80,8 @@ impl Address {
 
     /// It has a thread of its own, because a runtime that ends waits for its blocking tasks.
     fn begin_lookup(&self) {
-        let (text, found) = (self.text.clone(), self.found.clone());
+        let text = self.text.clone();
+        let found = self.found.clone();
         let thread = std::thread::Builder::new().name("zmesh look-up".into());
         let started = thread.spawn(move || {
             let sockets = text.to_socket_addrs();
@@ -95,7 +97,10 @@ impl Found {
     fn note(&mut self, result: io::Result<Vec<SocketAddr>>) {
         self.is_pending = false;
         match result {
-            Ok(sockets) => (self.sockets, self.error) = (sockets, None),
+            Ok(sockets) => {
+                self.sockets = sockets;
+                self.error = None;
+            }
             Err(error) => self.error = Some(error.to_string()),
         }
     }
@@ -181,10 +186,8 @@ pub struct Round<T> {
 impl<T: Send + 'static> Round<T> {
     /// A round of the addresses in a range of the list.
     pub fn new(addresses: &[Address], choice: Range<usize>, start: Start) -> Self {
-        let (count, first) = (
-            choice.len(),
-            start.target.index + usize::from(start.is_last),
-        );
+        let count = choice.len();
+        let first = start.target.index + usize::from(start.is_last);
         let step = |index: usize| match addresses[index].ipc_path() {
             Some(_) => Step::Open(
                 Target {

@@ -191,7 +191,8 @@ async fn openapi() -> Response {
 }
 
 async fn readyz(State(shared): Asked) -> Response {
-    let (phase, view) = (*shared.phase.borrow(), Arc::clone(&shared.view.borrow()));
+    let phase = *shared.phase.borrow();
+    let view = Arc::clone(&shared.view.borrow());
     let standby = view.member(shared.id.0).and_then(Member::standby);
     let (status, state) = match (phase, standby) {
         (Phase::Ready, Some(Standby::Unreachable)) => {

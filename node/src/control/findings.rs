@@ -69,8 +69,10 @@ pub(super) struct Sources {
 
 impl Sources {
     pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
-        let (now, edges) = (driver.now(), driver.edges_report(usize::MAX));
-        let (denials, losses) = (driver.lasting_denials(), driver.losses());
+        let now = driver.now();
+        let edges = driver.edges_report(usize::MAX);
+        let denials = driver.lasting_denials();
+        let losses = driver.losses();
         let wildcard = driver.wildcard();
         let requests = driver.waiting_requests();
         let early_ends = driver.early_ends.borrow();

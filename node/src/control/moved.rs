@@ -47,15 +47,14 @@ pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: No
             metrics.add(&PARTITION_MOVES, &[direction, cause.name()], *count);
         }
     }
-    let (gained, lost): (u64, u64) = (moved.gained.values().sum(), moved.lost.values().sum());
+    let gained: u64 = moved.gained.values().sum();
+    let lost: u64 = moved.lost.values().sum();
     let causes = moved.gained.keys().chain(moved.lost.keys());
     let mut causes: Vec<&str> = causes.map(|cause| cause.name()).collect();
     causes.sort_unstable();
     causes.dedup();
-    let (members, owned) = (
-        new.membership.view.len(),
-        new.ring.table().partitions_of(me.0),
-    );
+    let members = new.membership.view.len();
+    let owned = new.ring.table().partitions_of(me.0);
     let node = events.node();
     let text = format!(
         "a view of {members}: {node} gained {gained} partitions and lost {lost}, it owns {owned}"
@@ -73,7 +72,8 @@ pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: No
 
 fn moved(old: &View, new: &View, me: NodeId) -> Moved {
     let mut moved = Moved::default();
-    let (before, after) = (old.ring.table(), new.ring.table());
+    let before = old.ring.table();
+    let after = new.ring.table();
     if before.is_empty() {
         let owned = after.partitions_of(me.0).into();
         moved.gained.insert(Cause::Join, owned);

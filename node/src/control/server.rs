@@ -79,7 +79,8 @@ pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
             break;
         };
         connection.take_slot(permit);
-        let (weak, router) = (Arc::downgrade(&connection), router.clone());
+        let weak = Arc::downgrade(&connection);
+        let router = router.clone();
         let task = tokio::spawn(serve_one(Arc::clone(&shared), router, io, connection));
         served.push((weak, task.abort_handle()));
     }
@@ -96,7 +97,8 @@ async fn open_all(
     opened: mpsc::Sender<Opened>,
 ) {
     // Stalled handshakes must leave room, so the oldest one ends if there are too many.
-    let (mut ordinary, mut reserved) = (VecDeque::new(), VecDeque::new());
+    let mut ordinary = VecDeque::new();
+    let mut reserved = VecDeque::new();
     while let Some(connection) = connections.recv().await {
         let is_tls = connection.is_tls;
         let (handshakes, most): (&mut VecDeque<AbortHandle>, _) =
@@ -104,13 +106,15 @@ async fn open_all(
                 true => (&mut reserved, HTTP_PERMITS / 2),
                 false => (&mut ordinary, shared.web.max_connections.div_ceil(2)),
             };
-        let (shared, opened) = (Arc::clone(&shared), opened.clone());
+        let shared = Arc::clone(&shared);
+        let opened = opened.clone();
         let pass_on = async move {
             let peer = connection.stream.peer_addr().ok().map(canonical);
             match open(&shared, connection).await {
                 Ok(connection) => drop(opened.send(connection).await),
                 Err(error) if is_tls => {
-                    let (reason, peer) = (CloseReason::Tls, peer.map(tracing::field::display));
+                    let reason = CloseReason::Tls;
+                    let peer = peer.map(tracing::field::display);
                     shared.metrics.connection_closed(reason);
                     tracing::debug!(peer, %error, remedy = reason.remedy(), "TLS has failed");
                 }
@@ -130,9 +134,12 @@ async fn open_all(
 
 async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
     let stream = Arc::new(TcpStream::from_std(accepted.stream)?);
-    let (peer, socket) = (canonical(stream.peer_addr()?), Arc::downgrade(&stream));
+    let peer = canonical(stream.peer_addr()?);
+    let socket = Arc::downgrade(&stream);
     let account = shared.web.unread.open({
-        let (socket, metrics, once) = (socket.clone(), shared.metrics.clone(), Once::new());
+        let socket = socket.clone();
+        let metrics = shared.metrics.clone();
+        let once = Once::new();
         move || {
             once.call_once(|| {
                 let reason = CloseReason::SlowSubscriber;
@@ -177,7 +184,8 @@ async fn serve_probes(
     mut probes: mpsc::Receiver<std::net::TcpStream>,
 ) {
     while let Some(stream) = probes.recv().await {
-        let (router, shared) = (router.clone(), Arc::clone(&shared));
+        let router = router.clone();
+        let shared = Arc::clone(&shared);
         tokio::spawn(async move {
             let Ok(stream) = TcpStream::from_std(stream) else {
                 return;
@@ -228,7 +236,8 @@ async fn connection(
         .timer(TokioTimer::new())
         .header_read_timeout(if is_kept { KEEP_ALIVE } else { HEADER_TIMEOUT })
         .max_buf_size(HEADER_BYTES);
-    let (answered, answering) = (AtomicBool::new(false), Arc::new(Mutex::new(())));
+    let answered = AtomicBool::new(false);
+    let answering = Arc::new(Mutex::new(()));
     let io = HalfClosing::new(io, Arc::clone(&answering));
     let router = TowerToHyperService::new(router);
     let service = service_fn(|mut request: hyper::Request<_>| {

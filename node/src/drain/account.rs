@@ -132,7 +132,8 @@ pub(super) fn waits_for(driver: &Driver) -> String {
 fn waiting_clients(driver: &Driver) -> (Amount, Vec<report::DrainClient>) {
     let clients = driver.clients.borrow();
     let waiting = clients.iter().filter_map(|(id, info)| {
-        let (amount, connection) = (waiting_for(driver, *id, info), info.connection.borrow());
+        let amount = waiting_for(driver, *id, info);
+        let connection = info.connection.borrow();
         let is_arriving = connection.awaits_last_data() || connection.is_behind();
         (amount.messages > 0 || is_arriving).then_some((amount, info))
     });
@@ -226,7 +227,8 @@ fn by_reason(report: &report::Drain) -> String {
 pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
     for client in report.clients.iter().take(NAMED) {
         let Amount { messages, bytes } = client.queued;
-        let (peer, socket_type) = (&client.peer, &client.socket_type);
+        let peer = &client.peer;
+        let socket_type = &client.socket_type;
         if gave_up {
             tracing::warn!(
                 peer,
@@ -246,7 +248,8 @@ pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
         }
     }
     for node in report.nodes.iter().take(NAMED) {
-        let (undone, unacked) = (node.undone.messages, node.unacked.messages);
+        let undone = node.undone.messages;
+        let unacked = node.unacked.messages;
         let node = &node.name;
         if gave_up {
             tracing::warn!(node, undone, unacked, "a node has not acked all messages");
@@ -345,7 +348,8 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
         left.push(format!("{} not done by {nodes}", amount(report.undone)));
     }
     if report.unacked.messages > 0 {
-        let (unacked, nodes) = (amount(report.unacked), names(|node| node.unacked));
+        let unacked = amount(report.unacked);
+        let nodes = names(|node| node.unacked);
         left.push(format!("{unacked} not acknowledged by {nodes}"));
     }
     if report.requests > 0 {

@@ -88,7 +88,8 @@ impl DropHistory {
                     if now >= rise.at + REPORTED_FOR {
                         rise.from = rise.counter.total;
                     }
-                    (rise.counter, rise.at) = (counter, now);
+                    rise.counter = counter;
+                    rise.at = now;
                 }
                 Some(_) => {}
             }

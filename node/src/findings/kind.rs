@@ -120,7 +120,8 @@ impl Kind {
     }
 
     pub(super) const fn says(mut self, title: &'static str, remedy: &'static str) -> Self {
-        (self.title, self.remedy) = (title, remedy);
+        self.title = title;
+        self.remedy = remedy;
         self
     }
 

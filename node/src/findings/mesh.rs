@@ -187,10 +187,12 @@ fn no_room(mesh: &Mesh) -> Vec<Finding> {
             (now <= limit && later > limit)
                 .then(|| NO_ROOM_AFTER_LOSS.found(name, text).advise(remedy))
         };
-        let (later, limit) = (tasks_after_a_loss(&tasks, index), it.tasks_limit_bytes);
+        let later = tasks_after_a_loss(&tasks, index);
+        let limit = it.tasks_limit_bytes;
         let tasks =
             limit.and_then(|limit| warn(tasks[index], later, limit, "tasks", "tasks-budget"));
-        let (later, limit) = (values_after_a_loss(&values, index), it.kept.limit_bytes);
+        let later = values_after_a_loss(&values, index);
+        let limit = it.kept.limit_bytes;
         let values = warn(values[index], later, limit, "last values", "kept-size");
         tasks.or(values).or_else(|| no_room_on_disk(&owners, index))
     });
@@ -200,7 +202,8 @@ fn no_room(mesh: &Mesh) -> Vec<Finding> {
 /// A restart also moves data, so the next one would fill such a disk. Of two owners, each has
 /// everything already.
 fn no_room_on_disk(owners: &[&Overview], index: usize) -> Option<Finding> {
-    let (name, disk) = (&owners[index].node.name, owners[index].disk.as_ref()?);
+    let name = &owners[index].node.name;
+    let disk = owners[index].disk.as_ref()?;
     let room = disk.free_bytes?.saturating_add(disk.file_bytes);
     if owners.len() <= 2 {
         return None;
@@ -211,7 +214,8 @@ fn no_room_on_disk(owners: &[&Overview], index: usize) -> Option<Finding> {
     let data = stored_tasks_after_a_loss(&tasks, index) + values_after_a_loss(&values, index);
     let needed = data.saturating_mul(DISK_BYTES_PER_BYTE);
     (needed > room).then(|| {
-        let (needed, room) = (bytes(needed), bytes(room));
+        let needed = bytes(needed);
+        let room = bytes(room);
         let text = format!(
             "after the loss or restart of a node, {name} would need about {needed} on its disk, \
              which has room for {room}"

@@ -89,7 +89,8 @@ impl<'a> Mute<'a> {
 pub(super) fn apply(entries: &[String], findings: &mut [Finding]) {
     for mute in Mute::all(entries) {
         for finding in findings.iter_mut().filter(|it| mute.covers(it)) {
-            (finding.muted, finding.level) = (true, Level::Minor);
+            finding.muted = true;
+            finding.level = Level::Minor;
             finding.status = Level::Minor.status().into();
         }
     }

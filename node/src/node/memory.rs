@@ -4,9 +4,10 @@ use crate::settings::NodeConfig;
 use crate::settings::units::show_size;
 
 pub(super) fn log_memory(config: &NodeConfig) {
-    let (Some(memory), limits) = (config.memory_limit, &config.limits) else {
+    let Some(memory) = config.memory_limit else {
         return;
     };
+    let limits = &config.limits;
     let size = |bytes: usize| show_size(bytes as u64);
     tracing::info!(
         memory_limit = size(memory),

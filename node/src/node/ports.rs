@@ -21,7 +21,8 @@ pub(super) fn supported(bind: IpAddr) -> IpAddr {
 
 /// Logs who can connect to the node.
 pub(super) fn log_access(config: &NodeConfig) {
-    let (bind, security) = (config.bind, &config.security);
+    let bind = config.bind;
+    let security = &config.security;
     let has_key = !security.keys.is_empty();
     let needs_no_key = security.plain_clients == Some(PlainClients::Allow) || security.plain_nodes;
     if has_key && !needs_no_key {
@@ -77,7 +78,8 @@ pub(super) fn bind_error(
 }
 
 pub(super) fn endpoint_error(endpoint: &Endpoint, error: &str) -> ConfigError {
-    let (setting, problem) = (endpoint.setting(), format!("cannot {endpoint}: {error}"));
+    let setting = endpoint.setting();
+    let problem = format!("cannot {endpoint}: {error}");
     ConfigError { setting, problem }
 }
 
@@ -87,7 +89,8 @@ pub(super) fn bind_endpoints(
     endpoints: &[Wanted],
 ) -> Result<Vec<Option<Bound>>, StartError> {
     let bind_one = |wanted: &Wanted| {
-        let (endpoint, name) = (&wanted.endpoint, wanted.endpoint.name().unwrap_or_default());
+        let endpoint = &wanted.endpoint;
+        let name = wanted.endpoint.name().unwrap_or_default();
         match (&endpoint.address, endpoint.role) {
             (_, Role::Connect) => Ok(None),
             (EndpointAddress::Tcp { port, .. }, _) if wanted.is_short_form => {
@@ -95,10 +98,8 @@ pub(super) fn bind_endpoints(
                     Some(_) => ("REP", "rep-port of --service"),
                     None => ("PULL", "pull-port of --work-queue"),
                 };
-                let (what, flag) = (
-                    format!("{what} sockets of {name}"),
-                    format!("{flag} {name}"),
-                );
+                let what = format!("{what} sockets of {name}");
+                let flag = format!("{flag} {name}");
                 Ok(Some(Bound::Tcp(bind(&what, &flag, config, Some(*port))?)))
             }
             _ => Ok(Some(

@@ -28,7 +28,8 @@ impl Address {
     /// Splits the addresses from a message.
     #[inline]
     pub fn take(buffer: &[u8], message: &Span) -> (Self, Span) {
-        let (mut address, mut rest) = (Self::NONE, *message);
+        let mut address = Self::NONE;
+        let mut rest = *message;
         while let Ok(hop @ [0, ..]) = Hop::try_from(rest.topic(buffer)) {
             let behind = rest.topic_end as usize..rest.end as usize;
             let Some((start, next)) = frames(buffer, behind).next() else {
@@ -68,7 +69,8 @@ impl Address {
 
     /// Splits the result of [`Address::join`].
     pub fn split(joined: &[u8]) -> (Self, &[u8]) {
-        let (mut address, mut rest) = (Self::NONE, joined);
+        let mut address = Self::NONE;
+        let mut rest = joined;
         while let Some((hop @ [0, ..], behind)) = rest.split_first_chunk::<5>() {
             address.push(*hop);
             rest = behind;

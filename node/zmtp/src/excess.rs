@@ -29,7 +29,8 @@ pub struct Excess {
 impl Excess {
     /// Keeps the first frames of the message at `at`.
     pub(crate) fn of(buffer: &[u8], at: usize, limit: FrameError, limits: FrameLimits) -> Self {
-        let (mut head, mut count) = (Vec::new(), 1);
+        let mut head = Vec::new();
+        let mut count = 1;
         let mut position = at;
         for _ in 0..HEAD_FRAMES.min(limits.frames) {
             let Some(frame) = frame_at(buffer, position) else {

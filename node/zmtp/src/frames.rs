@@ -320,7 +320,8 @@ pub fn frames(
     let mut at = range.start;
     std::iter::from_fn(move || {
         let frame = frame_at(buffer, at).filter(|_| at < range.end)?;
-        let (start, body) = (at, at + frame.header);
+        let start = at;
+        let body = at + frame.header;
         at = body + frame.length as usize;
         Some((start, body..at))
     })

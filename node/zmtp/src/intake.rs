@@ -214,13 +214,15 @@ impl Intake {
     /// Moves the start of a message to a buffer that has room for all of it. After that, further
     /// frames let it grow as usual: copying it for each would take too long.
     fn move_to_pool(&mut self, pool: &mut Pool) {
-        let (start, need) = (self.partial.len(), self.need);
+        let start = self.partial.len();
+        let need = self.need;
         if need <= self.partial.capacity() || start > ARENA_BYTES {
             return;
         }
         if let Some((mut buffer, filling)) = pool.take(need) {
             buffer.extend_from_slice(&self.partial);
-            (self.partial, self.filling) = (buffer, Some(filling));
+            self.partial = buffer;
+            self.filling = Some(filling);
         }
     }
 

@@ -60,7 +60,8 @@ impl Pool {
     /// A buffer for a message of this size, unless the pool has no room for one.
     pub fn take(&mut self, bytes: usize) -> Option<(BytesMut, Filling)> {
         let mut buffer = self.reuse(bytes).or_else(|| self.allocate(bytes))?;
-        let (capacity, filling) = (buffer.capacity(), Arc::new(()));
+        let capacity = buffer.capacity();
+        let filling = Arc::new(());
         self.bytes += capacity;
         self.buffers.push_back(Kept {
             handle: buffer.split_off(capacity),

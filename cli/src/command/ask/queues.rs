@@ -84,7 +84,8 @@ fn list<T: DeserializeOwned>(
 /// `zmesh queue`: shows or changes one queue.
 pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
     let (name, action) = args.request()?;
-    let (ask, name) = (&args.ask, name.as_str());
+    let ask = &args.ask;
+    let name = name.as_str();
     let is_for_one_letter = matches!(&action, Some(Action::Save(task)) if task.id.is_some());
     ensure!(
         is_for_one_letter || !args.raw,
@@ -114,7 +115,8 @@ fn act_on_task(args: &QueueArgs, name: &str, id: &str, action: &Action) -> Resul
 }
 
 fn act_on_queue(args: &QueueArgs, name: &str, action: &Action) -> Result<Outcome> {
-    let (ask, reason) = (&args.ask, action.reason());
+    let ask = &args.ask;
+    let reason = action.reason();
     let query = bulk::query(name, reason);
     match action {
         Action::Tasks(_) => list(ask, "tasks", &query, waiting_table),
@@ -164,7 +166,8 @@ fn hint_at_group(report: &Queues, name: &str) {
         .filter(|it| it.name.starts_with(&start));
     let queues = Vec::from_iter(queues.map(|it| format!("'{}'", printable(&it.name))));
     if !queues.is_empty() {
-        let (name, queues) = (printable(name), queues.join(" or "));
+        let name = printable(name);
+        let queues = queues.join(" or ");
         stderr::print(&format!("for the group {name}, write {queues}"));
     }
 }

@@ -48,7 +48,8 @@ pub(super) fn table(report: &EffectiveSettings) -> String {
         let origin = it.rule.clone().unwrap_or("default".into());
         table.row([it.key.clone(), it.value.clone(), origin]);
     }
-    let (edition, node) = (report.edition, printable(&report.node));
+    let edition = report.edition;
+    let node = printable(&report.node);
     format!("{table}\nedition {edition} at {node}")
 }
 

@@ -132,7 +132,8 @@ impl Socket {
     fn read(&mut self, need: usize) -> Result<bool> {
         self.flush()?;
         self.buffer.copy_within(self.rest.clone(), 0);
-        (self.rest, self.last) = (0..self.rest.len(), 0..0);
+        self.rest = 0..self.rest.len();
+        self.last = 0..0;
         self.buffer.resize(self.buffer.len().max(need), 0);
         match self.stream.read(&mut self.buffer[self.rest.end..]) {
             Ok(0) => bail!("the node has closed the connection"),

@@ -151,7 +151,8 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
 
 /// The median time to append and sync one page.
 fn sync_time(folder: &Path) -> Result<Duration> {
-    let (mut file, mut times) = (std::fs::File::create(folder.join("probe"))?, Vec::new());
+    let mut file = std::fs::File::create(folder.join("probe"))?;
+    let mut times = Vec::new();
     for _ in 0..51 {
         let start = Instant::now();
         file.write_all(&[1; 4096])?;
@@ -200,7 +201,9 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<Series>)> {
 }
 
 fn acks_per_second(plan: &Plan, pusher: &mut dyn Pusher, body: &[u8]) -> Result<f64> {
-    let (start, mut sent, mut acked) = (Instant::now(), 0, 0);
+    let start = Instant::now();
+    let mut sent = 0;
+    let mut acked = 0;
     while acked < plan.count {
         while sent < plan.count.min(acked + plan.in_flight) {
             pusher.push(sent, body)?;
@@ -233,13 +236,15 @@ impl MeshPusher {
 
 impl Pusher for MeshPusher {
     fn push(&mut self, number: u64, body: &[u8]) -> Result<()> {
-        let (id, queue) = (number.to_le_bytes(), self.queue.as_bytes());
+        let id = number.to_le_bytes();
+        let queue = self.queue.as_bytes();
         let message = [&b"$zmesh.push"[..], &id, queue, body];
         Ok(self.socket.send_multipart(message, 0)?)
     }
 
     fn acks(&mut self) -> Result<u64> {
-        let (mut acks, mut frame) = (0, zmq::Message::new());
+        let mut acks = 0;
+        let mut frame = zmq::Message::new();
         loop {
             match self
                 .socket

@@ -78,7 +78,8 @@ impl Pusher for JetStream {
 
     fn acks(&mut self) -> Result<u64> {
         self.publisher.flush()?;
-        let (start, mut acks) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut acks = 0;
         while acks == 0 || self.replies.wait(0)? {
             if self.replies.receive()? == Received::Message {
                 let answer = || String::from_utf8_lossy(self.replies.payload());

@@ -128,7 +128,8 @@ pub(super) fn disjoint_topics(prefix: &str, count: usize) -> Vec<String> {
 
 /// The size of one part, if `count` things are dealt out to `parts` parts in turn.
 pub(super) fn share(count: u64, parts: usize, part: usize) -> u64 {
-    let (parts, part) = (parts as u64, part as u64);
+    let parts = parts as u64;
+    let part = part as u64;
     count / parts + u64::from(part < count % parts)
 }
 

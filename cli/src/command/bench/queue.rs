@@ -36,7 +36,9 @@ pub(super) struct Plan {
 
 /// Runs the benchmark, and returns the text to print.
 pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
-    let (mut rates, mut acked, mut again) = (Vec::new(), Vec::new(), 0);
+    let mut rates = Vec::new();
+    let mut acked = Vec::new();
+    let mut again = 0;
     for run in 1..=plan.runs {
         let kinds = [(false, "queue", &mut rates), (true, "acked", &mut acked)];
         for (is_acked, name, rates) in kinds.into_iter().filter(|it| plan.with_acks || !it.0) {
@@ -109,12 +111,14 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     pusher.set_sndtimeo(patience)?;
     pusher.set_rcvtimeo(patience)?;
     worker.set_rcvtimeo(patience)?;
-    let (count, body) = (plan.count, vec![b'x'; plan.size]);
+    let count = plan.count;
+    let body = vec![b'x'; plan.size];
     let start = Instant::now();
     let push = if is_acked { push_acked } else { push };
     // The socket stays open, because its messages may still be in flight.
     let pushing = thread::spawn(move || push(&pusher, &queue, &body, count).map(|()| pusher));
-    let (mut first, mut marked) = (0, 0);
+    let mut first = 0;
+    let mut marked = 0;
     let mut id = zmq::Message::new();
     let mut rest = zmq::Message::new();
     while first < count {
@@ -153,7 +157,9 @@ fn encrypted(
     is_acked: bool,
 ) -> Result<(f64, u64)> {
     let [pusher, program] = ends.map(|it| Program::new(options(it, true, plan.timeout)));
-    let (pusher, program, body) = (pusher?, program?, vec![b'x'; plan.size]);
+    let pusher = pusher?;
+    let program = program?;
+    let body = vec![b'x'; plan.size];
     let worker = program.run(program.client.worker(queue, CREDIT))?;
     let push = async || {
         if is_acked {
@@ -168,7 +174,9 @@ fn encrypted(
         }
         sender.flush().await
     };
-    let (start, mut first, mut marked) = (Instant::now(), 0, 0);
+    let start = Instant::now();
+    let mut first = 0;
+    let mut marked = 0;
     thread::scope(|scope| {
         let pushing = scope.spawn(|| Ok(pusher.run(push())?));
         while first < plan.count
@@ -202,7 +210,9 @@ fn push(pusher: &zmq::Socket, queue: &str, body: &[u8], count: u64) -> Result<()
 
 /// Pushes tasks with ids, and returns when all are acked.
 fn push_acked(pusher: &zmq::Socket, queue: &str, body: &[u8], count: u64) -> Result<()> {
-    let (mut sent, mut acked, mut frame) = (0, 0, zmq::Message::new());
+    let mut sent = 0;
+    let mut acked = 0;
+    let mut frame = zmq::Message::new();
     while acked < count {
         for id in sent..count.min(sent + BURST) {
             pusher.send("$zmesh.push", zmq::SNDMORE)?;

@@ -164,7 +164,8 @@ impl Report {
             is_measured.then(|| (rate.speed().median, late.spread(|run| run.p50_us).median))
         };
         let ratio = |names: [&'static str; 2]| {
-            let (own, other) = (medians(names[0])?, medians(names[1])?);
+            let own = medians(names[0])?;
+            let other = medians(names[1])?;
             Some((names, own.0 / other.0, own.1 / other.1))
         };
         COMPARED.into_iter().filter_map(ratio).collect()

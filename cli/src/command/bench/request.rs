@@ -134,7 +134,8 @@ fn measure(plan: &Plan, subjects: &[Subject<'_>]) -> Result<Results> {
             }
             rates.push(format!("{} {}", subject.name(), shown.join(" ")));
         }
-        let (runs, rates) = (plan.runs, rates.join(", "));
+        let runs = plan.runs;
+        let rates = rates.join(", ");
         stderr::print(&format!("request {number}/{runs} {rates}"));
     }
     Ok(results)
@@ -150,7 +151,8 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
     let systems = Systems::of(&paths);
     let mut subjects = Vec::from_iter(paths.iter().map(Subject::Path));
     subjects.push(Subject::Proxy);
-    let (systems, results) = (systems.with_proxy(), measure(plan, &subjects)?);
+    let systems = systems.with_proxy();
+    let results = measure(plan, &subjects)?;
     Ok(match as_json {
         true => results.json(plan, &systems).to_string(),
         false => results.text(plan, &systems),
@@ -174,7 +176,8 @@ fn through_mesh(plan: &Plan, from: SocketAddr, to: SocketAddr, service: String) 
 
 fn through_proxy(plan: &Plan) -> Result<Run> {
     let context = zmq::Context::new();
-    let (front, back) = (context.socket(zmq::ROUTER)?, context.socket(zmq::DEALER)?);
+    let front = context.socket(zmq::ROUTER)?;
+    let back = context.socket(zmq::DEALER)?;
     let listen = |socket: &zmq::Socket| -> Result<String> {
         socket.set_linger(0)?;
         socket.bind("tcp://127.0.0.1:*")?;
@@ -188,7 +191,8 @@ fn through_proxy(plan: &Plan) -> Result<Run> {
     let Way::Proxy { requester, worker } = &way else {
         bail!("it was just made");
     };
-    let (requester, worker) = (socket(&context, requester)?, socket(&context, worker)?);
+    let requester = socket(&context, requester)?;
+    let worker = socket(&context, worker)?;
     let passing = thread::spawn(move || zmq::proxy(&front, &back));
     let working = thread::spawn(move || echo(&worker));
     let run = ask(plan, &mut (&requester, &way));
@@ -257,7 +261,8 @@ fn ask(plan: &Plan, requester: &mut impl Requester) -> Result<Run> {
     let mut sent = vec![Instant::now(); 1];
     let mut times = Vec::with_capacity(plan.count as usize);
     let all = warm_up + plan.count;
-    let (mut next, mut answered) = (1, 0);
+    let mut next = 1;
+    let mut answered = 0;
     let mut start = Instant::now();
     while answered < all {
         while next <= all && next - 1 - answered < plan.in_flight {

@@ -45,7 +45,8 @@ impl Session {
     }
 
     fn connect_directly(plan: &Plan) -> Result<Self> {
-        let (mut publishers, mut endpoints) = (Vec::new(), Vec::new());
+        let mut publishers = Vec::new();
+        let mut endpoints = Vec::new();
         for socket in sockets(zmq::PUB, plan.publishers)? {
             socket.set_backlog(plan.subscribers.max(BACKLOG).try_into()?)?;
             socket.bind("tcp://127.0.0.1:*")?;
@@ -142,14 +143,16 @@ impl Session {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let (silent, waited) = (silent.len(), plan.timeout.as_secs_f64());
+                let silent = silent.len();
+                let waited = plan.timeout.as_secs_f64();
                 bail!(
                     "{silent} of {paths} paths from publishers to subscribers are silent after \
                      {waited} s: do `zmesh members --node HOST:PORT` of both ends agree?"
                 );
             }
             for path in silent {
-                let (publisher, topic) = (path / plan.topics.len(), path % plan.topics.len());
+                let publisher = path / plan.topics.len();
+                let topic = path % plan.topics.len();
                 self.publishers[publisher].probe(&plan.topics[topic], path as u64)?;
             }
             self.listen(&mut heard, step)?;

@@ -109,7 +109,8 @@ impl Started {
             .collect::<Result<Vec<_>, _>>()?;
         let routes = Vec::from_iter(free[3..].iter().map(|it| format!("nats://{it}")));
         for (client, route) in free.iter().zip(&routes) {
-            let (mut command, port) = (Command::new("nats-server"), client.port().to_string());
+            let mut command = Command::new("nats-server");
+            let port = client.port().to_string();
             command.args([
                 "-a",
                 "127.0.0.1",

@@ -74,7 +74,9 @@ pub(super) fn start(nodes: &[Ready]) -> Result<Demo> {
             let mut quotes = at(number).subscribe_raw([prefix])?;
             runtime.spawn(async move { while client::receive(&mut quotes).await.is_ok() {} });
         }
-        let (orders, server, worker) = (at(0), at(1), at(2));
+        let orders = at(0);
+        let server = at(1);
+        let worker = at(2);
         runtime.spawn(async move { server.serve(SERVICE, 1, reply).await });
         runtime.spawn(async move { worker.work(QUEUE, 1, finish).await });
         spawn(move || publish(&clients))?;
@@ -117,7 +119,8 @@ fn trade(mesh: &Client, stop: &Receiver<()>) {
         let order = format!(r#"{{"order":{number},"buy":"{symbol}"}}"#);
         let delay = Duration::from_secs(if number % 10 == 9 { 10 } else { 0 });
         let options = PushOptions::default().after(delay);
-        let (asker, request) = (mesh.clone(), order.clone());
+        let asker = mesh.clone();
+        let request = order.clone();
         client::runtime().spawn(async move { asker.call(SERVICE, request).await });
         // While its node is down, orders are lost.
         let _ = client::wait(mesh.push_with(QUEUE, order, &options));

@@ -62,7 +62,8 @@ fn shared_publishers(mesh: &Mesh) -> Vec<Finding> {
         }
     }
     let findings = by_publisher.iter().filter_map(|(publisher, connected)| {
-        let (names, address) = (doubling_nodes(connected), publisher.address);
+        let names = doubling_nodes(connected);
+        let address = publisher.address;
         (!names.is_empty()).then(|| {
             let names = names.join(" ");
             Finding::new(
@@ -96,7 +97,8 @@ fn alternate(one: &Endpoint, other: &Endpoint) -> bool {
 
 /// Whether some message crosses both endpoints.
 fn overlap(one: &Endpoint, other: &Endpoint) -> bool {
-    let (one, other) = (&one.prefixes, &other.prefixes);
+    let one = &one.prefixes;
+    let other = &other.prefixes;
     let is_shared = |a: &String| other.iter().any(|b| a.starts_with(b) || b.starts_with(a));
     one.is_empty() || other.is_empty() || one.iter().any(is_shared)
 }

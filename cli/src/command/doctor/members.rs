@@ -69,7 +69,8 @@ fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::current::
 fn wrong_mesh(survey: &Survey) -> impl Iterator<Item = Finding> {
     let found = nodes(survey).filter(|it| !standby::is_alone(&survey.mesh.members, it));
     found.filter(|it| !it.silent_seeds.is_empty()).map(|node| {
-        let (name, seeds) = (&node.name, node.silent_seeds.join(" "));
+        let name = &node.name;
+        let seeds = node.silent_seeds.join(" ");
         Finding::new(
             format!("{name} may be in the wrong mesh: no seed has let it in ({seeds})"),
             "a --seed is the gossip address of a running node, by default its client port + 1",
@@ -110,7 +111,8 @@ fn clocks(survey: &Survey) -> Option<Finding> {
     let mut all = Vec::from_iter(known.iter().map(|(_, ahead)| *ahead));
     all.extend(known.len().is_multiple_of(2).then_some(0));
     all.sort_unstable();
-    let (median, apart) = (all[all.len() / 2], most - least);
+    let median = all[all.len() / 2];
+    let apart = most - least;
     (apart >= APART).then(|| {
         Finding::new(
             match median - least > most - median {

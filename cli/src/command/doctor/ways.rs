@@ -90,7 +90,8 @@ fn between(target: &Target, attempts: &Tried, all: &BTreeMap<Target, Tried>) -> 
 }
 
 fn remedy(target: &Target, attempts: &Tried, errors: &str, no_port: bool) -> String {
-    let (peer, port) = (&target.peer, &target.port);
+    let peer = &target.peer;
+    let port = &target.port;
     let reached = !attempts.reached.is_empty();
     let errors = errors.to_lowercase();
     if errors.contains("lookup") || errors.contains("name or service") || errors.contains("resolv")
@@ -184,7 +185,8 @@ fn of_other_node(
         Ok(other) => other,
         Err(failure) => return Vec::from_iter(unexamined(survey, address, failure)),
     };
-    let (node, mesh) = (&other.node, &survey.mesh);
+    let node = &other.node;
+    let mesh = &survey.mesh;
     if node.cluster != mesh.cluster {
         return vec![Finding::new(
             format!(
@@ -253,7 +255,8 @@ fn unexamined(survey: &Survey, address: &Address, failure: &Failure) -> Option<F
 
 /// The finding for a node with the name or the address of a member, as on a cloned host.
 fn duplicate(survey: &Survey, address: &Address, other: &OtherNode) -> Option<Finding> {
-    let (name, gossip) = (&other.node.name, &other.node.gossip);
+    let name = &other.node.name;
+    let gossip = &other.node.gossip;
     if other.has_namesake {
         return Some(Finding::new(
             format!("{name} at {address} is not a member: another process has its name"),

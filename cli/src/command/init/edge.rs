@@ -61,7 +61,8 @@ pub(super) fn write_files(args: &InitArgs, out: &Path, name: &str, hub: PublicKe
     write(&out.join(format!("{name}.key")), &pair.public_file(), false)?;
     write(&out.join(SECRET), &pair.secret_file(), true)?;
     write(&out.join(HUB_KEY), &hub.file(), false)?;
-    let (mut settings, mut installed) = (settings(args, name), vec![SECRET, HUB_KEY]);
+    let mut settings = settings(args, name);
+    let mut installed = vec![SECRET, HUB_KEY];
     if let Some(proxy) = args.route.uplink_proxy.as_deref() {
         settings += &format!("uplink-proxy = {}\n", Value::from(proxy));
     }
@@ -105,7 +106,8 @@ pub(super) fn next_steps(route: &RouteArgs, out: &Path, name: &str) -> String {
         Some(_) => format!("{SECRET} {PROXY_PASSWORD}"),
         None => SECRET.into(),
     };
-    let (out, public) = (quoted(out), format!("{name}.key"));
+    let out = quoted(out);
+    let public = format!("{name}.key");
     format!(
         "{out}/{SETTINGS:<20} the settings of the edge
 {out}/{SECRET:<20} its secret key, for this edge only

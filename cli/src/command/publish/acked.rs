@@ -62,7 +62,8 @@ impl<'a> Acked<'a> {
             },
             Err(error) if client::is_answer(&error) => {
                 self.failed = true;
-                let (code, reason) = (error.code(), error.text());
+                let code = error.code();
+                let reason = error.text();
                 if !self.args.json {
                     stderr::print(&format!("{code}: {reason} (message {id})"));
                     return Ok(());

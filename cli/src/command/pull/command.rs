@@ -28,7 +28,9 @@ struct Ended {
 }
 
 pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Outcome> {
-    let (mut received, ended, mut outcome) = (0, AtomicU64::new(0), Outcome::Done);
+    let mut received = 0;
+    let ended = AtomicU64::new(0);
+    let mut outcome = Outcome::Done;
     let next = || {
         let mut idle_since = Instant::now();
         while args.count != Some(received) {
@@ -72,7 +74,8 @@ fn work(args: &PullArgs, command: &str, task: &Task, ack: &Ack) -> Result<Option
     let running = Running::start(command, input, |it| it.envs(variables).stderr(pipe))?;
     loop {
         if let Some(output) = running.wait(CHECK_EVERY)? {
-            let (status, last_line) = (output.status, errors.finish());
+            let status = output.status;
+            let last_line = errors.finish();
             return Ok(Some(Ended { status, last_line }));
         }
         if ack.expired().now_or_never().is_some() {

@@ -23,7 +23,8 @@ impl LastLine {
     /// Also returns the pipe for the command.
     pub(super) fn start() -> io::Result<(Self, PipeWriter)> {
         let (reader, writer) = io::pipe()?;
-        let (tail, (open, end)) = (Arc::default(), mpsc::channel());
+        let tail = Arc::default();
+        let (open, end) = mpsc::channel();
         let shared = Arc::clone(&tail);
         std::thread::Builder::new().spawn(move || {
             pass_on(reader, &shared);

@@ -106,7 +106,8 @@ impl<'a> Pusher<'a> {
     }
 
     fn send_window(&mut self) -> Result<()> {
-        let (timeout, mut progress_at) = (self.args.timeout.unwrap_or(TIMEOUT), Instant::now());
+        let timeout = self.args.timeout.unwrap_or(TIMEOUT);
+        let mut progress_at = Instant::now();
         let mut reason = NO_ANSWER.to_string();
         while !self.window.is_empty() {
             let Some(left) = timeout.checked_sub(progress_at.elapsed()) else {
@@ -171,7 +172,8 @@ async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, Pushed) {
     if let Some(delay) = args.after {
         options = options.after(delay);
     }
-    let (queue, body) = (&args.queue, &task.1);
+    let queue = &args.queue;
+    let body = &task.1;
     let pushed = match args.track {
         true => client.push_tracked(queue, body, &options).await,
         false => client.push_with(queue, body, &options).await.map(|()| None),

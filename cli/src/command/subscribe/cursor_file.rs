@@ -20,7 +20,8 @@ impl CursorFile {
     /// Also returns the saved cursor, which is empty without a file. Refuses a file with other
     /// content, which would be overwritten.
     pub(super) fn open(path: &Path) -> Result<(Self, String)> {
-        let (name, mut content) = (path.display(), Vec::new());
+        let name = path.display();
+        let mut content = Vec::new();
         let remedy = "name a new file with --cursor-file";
         ensure!(
             path.is_file() || !path.exists(),
@@ -40,7 +41,8 @@ impl CursorFile {
         let cursor =
             cursor.with_context(|| format!("{name} contains no cursor: delete it, or {remedy}"))?;
         // A symbolic link must stay a link.
-        let (path, written) = (path.canonicalize().unwrap_or_else(|_| path.into()), None);
+        let path = path.canonicalize().unwrap_or_else(|_| path.into());
+        let written = None;
         Ok((Self { path, written }, cursor.into()))
     }
 

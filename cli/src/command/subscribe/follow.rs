@@ -50,7 +50,8 @@ pub(super) fn run(args: &SubArgs, path: &Path) -> Result<Outcome> {
         shell::exit(2);
     })?;
     stderr::print(&format!("subscribed: following exactly the topic {topic}"));
-    let (mut output, mut printed_at) = (Output::stdout(), Instant::now());
+    let mut output = Output::stdout();
+    let mut printed_at = Instant::now();
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 && !IS_STOPPED.load(Ordering::Relaxed) {
         let printed = print_batch(args, &mut follower, &mut output, &mut left)?;

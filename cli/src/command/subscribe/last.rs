@@ -14,7 +14,8 @@ pub(super) fn run(args: &SubArgs) -> Result<Outcome> {
     let patience = args.timeout.unwrap_or(NODE_TIMEOUT);
     let reader = ValueReader::connect(&args.target, patience)?;
     let mut output = Output::stdout();
-    let (mut count, most) = (0, args.count.unwrap_or(u64::MAX));
+    let mut count = 0;
+    let most = args.count.unwrap_or(u64::MAX);
     for prefix in apart(prefixes(args)) {
         let mut kept = reader.ask(prefix.as_bytes())?;
         while count < most {

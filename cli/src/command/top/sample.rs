@@ -126,7 +126,8 @@ impl History {
 
     /// The findings of the last snapshot, and the losses since the earlier one.
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let (before, mesh) = (self.before.iter(), &self.now.mesh);
+        let before = self.before.iter();
+        let mesh = &self.now.mesh;
         let mut found = findings::shown(mesh);
         found.extend(before.flat_map(|it| findings::between(&it.mesh, mesh)));
         findings::sort(&mut found);
@@ -181,7 +182,8 @@ pub(super) fn line(finding: &Finding) -> String {
 
 /// A one-line summary of the mesh.
 pub(super) fn headline(history: &History) -> String {
-    let (sample, mesh) = (&history.now, &history.now.mesh);
+    let sample = &history.now;
+    let mesh = &history.now.mesh;
     let in_state = |state| mesh.members.iter().filter(|it| it.state == state).count();
     let mut views: Vec<&str> = sample.overviews().map(|it| &*it.node.view_hash).collect();
     views.sort_unstable();

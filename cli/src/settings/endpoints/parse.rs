@@ -97,7 +97,8 @@ fn of_text(text: &str) -> Result<Vec<EndpointSetting>, Refusal> {
     for pair in text.split(',').filter(|it| !it.trim().is_empty()) {
         // A Z85 key can contain `=`, and a prefix can end with a space.
         let (key, value) = pair.split_once('=').ok_or(FORM)?;
-        let (key, given) = (key.trim(), Given::Text(value.into()));
+        let key = key.trim();
+        let given = Given::Text(value.into());
         let named = |refusal| format!("{}: {refusal}", key.escape_debug());
         let mut roles = [Role::Bind, Role::Connect].into_iter();
         if let Some(role) = roles.find(|role| role.name() == key) {

@@ -178,7 +178,8 @@ fn service() -> Table {
 }
 
 fn work_queue() -> Table {
-    let (rule, limits) = (WorkQueueRule::named(""), Limits::default());
+    let rule = WorkQueueRule::named("");
+    let limits = Limits::default();
     let bytes = rule.bytes.unwrap_or(limits.queue_bytes);
     let mut keys = vec![
         key("name", "", "Exact name of the queue."),
@@ -246,7 +247,8 @@ fn work_queue() -> Table {
 
 /// The keys for tasks that fail.
 fn retries(rule: &WorkQueueRule) -> [Key; 6] {
-    let (usual, longest) = (time(MAX_RETRY_DELAY), time(MAX_TASK_TIME));
+    let usual = time(MAX_RETRY_DELAY);
+    let longest = time(MAX_TASK_TIME);
     [
         key(
             "time",

@@ -33,7 +33,8 @@ impl Context {
 
     /// Whether a member answers this node directly, as far as is known.
     pub(crate) fn reaches(&self, id: NodeId) -> bool {
-        let (entry, least) = (self.table.get(id), self.config.probe_window);
+        let entry = self.table.get(id);
+        let least = self.config.probe_window;
         entry.is_some_and(|it| !it.refuses && !it.path.is_silent(least, self.now))
     }
 

@@ -104,7 +104,8 @@ impl Context {
     /// Counts a change and reports it as an event.
     fn report(&mut self, member: &Member, before: Option<Before>) {
         let restarted = before.is_some_and(|before| before.nonce != member.nonce);
-        let (name, address) = (member.name.clone(), member.gossip.clone());
+        let name = member.name.clone();
+        let address = member.gossip.clone();
         if before.is_none() && member.is_live() {
             self.event(Event::Discovered { name, address });
         } else if restarted && member.is_live() {

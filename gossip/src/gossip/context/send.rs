@@ -119,7 +119,8 @@ impl Context {
         if !self.announced || self.rumors.is_empty() {
             return Vec::new();
         }
-        let (mut records, mut forgotten) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut forgotten = Vec::new();
         let own = self.rumors.is_waiting(self.id).then_some(self.id);
         let others = self.rumors.waiting().filter(|&id| id != self.id);
         for id in own.into_iter().chain(others) {

@@ -14,7 +14,8 @@ const PARTITION_SUSPECTS: usize = 3;
 impl Context {
     /// How long a ping to a member may take, before local health stretches this time.
     pub(crate) fn ping_timeout(&self, id: NodeId) -> Duration {
-        let (shortest, longest) = (self.config.direct_min, self.config.direct_max);
+        let shortest = self.config.direct_min;
+        let longest = self.config.direct_max;
         let entry = self.table.get(id);
         entry.map_or(longest, |entry| entry.rtt.timeout(shortest, longest))
     }
@@ -45,7 +46,8 @@ impl Context {
     /// A packet has arrived. If this node was isolated, the silence does not count against
     /// suspects.
     pub(crate) fn end_isolation(&mut self) {
-        let (silence, isolated) = (self.silence(), self.is_isolated());
+        let silence = self.silence();
+        let isolated = self.is_isolated();
         self.heard_at = self.now;
         if !isolated {
             return;

@@ -45,11 +45,13 @@ impl Page {
 
     pub(super) fn pop(&mut self) -> Option<Entry> {
         if std::mem::take(&mut self.has_gap) {
-            let (message, cursor) = (None, self.end.clone());
+            let message = None;
+            let cursor = self.end.clone();
             return Some(Entry { message, cursor });
         }
         let cursor = str::from_utf8(self.messages.get(0)?).unwrap_or_default();
-        let (cursor, count) = (cursor.into(), self.messages.number(1) as usize);
+        let cursor = cursor.into();
+        let count = self.messages.number(1) as usize;
         let message = Some(Message(self.messages.take(count.saturating_add(2)).skip(2)));
         Some(Entry { message, cursor })
     }

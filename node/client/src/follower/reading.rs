@@ -23,7 +23,8 @@ pub(super) async fn run(
     mut cursor: String,
     pages: mpsc::Sender<Result<Page>>,
 ) {
-    (client.timeout, client.retries) = (READ_TIMEOUT, true);
+    client.timeout = READ_TIMEOUT;
+    client.retries = true;
     let mut is_stalled = false;
     while let Ok(room) = pages.reserve().await {
         let turn = client.session.reads.acquire().await;

@@ -116,7 +116,8 @@ impl Dialer {
         count_failure: impl Fn(),
     ) -> Opened {
         self.claim(&[]);
-        let (mut refusals, mut patience) = (0, HANDSHAKE_TIMEOUT);
+        let mut refusals = 0;
+        let mut patience = HANDSHAKE_TIMEOUT;
         loop {
             let round = self.round(last, patience).await;
             let is_ready = |it: &Opened| it.connection.outbox.notice() == Notice::Ready;
@@ -163,7 +164,9 @@ impl Dialer {
         };
         let open = |target, has_choice| self.clone().open(target, has_choice, patience);
         let mut round = Round::new(&self.nodes.addresses, self.choice.clone(), start);
-        let (mut errors, mut fallback, mut is_taken) = (BTreeMap::<_, Error>::new(), None, false);
+        let mut errors = BTreeMap::<_, Error>::new();
+        let mut fallback = None;
+        let mut is_taken = false;
         while let Some((Target { index, .. }, outcome)) = round.next(open).await {
             let address = &self.nodes.addresses[index].text;
             let opened = match outcome {

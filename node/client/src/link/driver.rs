@@ -35,7 +35,8 @@ const RESET_TICKS: u32 = TICKS_PER_SECOND / 2;
 const MAX_PATIENCE: u32 = 8 * SILENT_TICKS;
 
 pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
-    let (runtime, phase) = (dialer.nodes.runtime.clone(), dialer.nodes.phase.subscribe());
+    let runtime = dialer.nodes.runtime.clone();
+    let phase = dialer.nodes.phase.subscribe();
     let driver = Driver {
         reporter: Reporter::new(&dialer),
         dialer,
@@ -170,7 +171,8 @@ impl<P: Protocol> Driver<P> {
 
     /// The budget of tokio ends the loop if the node sends without a pause.
     fn read(&mut self, context: &mut Context<'_>) {
-        let (mut has_room, mut index) = (self.shared.lock().protocol.has_room(), 0);
+        let mut has_room = self.shared.lock().protocol.has_room();
+        let mut index = 0;
         while has_room && let Some(inbox) = self.inboxes.get_mut(index) {
             let connection = inbox.number();
             let arrived = match inbox.poll_read(context) {
@@ -265,7 +267,8 @@ impl<P: Protocol> Driver<P> {
             false => SILENT_TICKS,
         };
         state.is_in_doubt = is_in_doubt;
-        (self.former, self.monitor) = (is_in_doubt.then_some((outbox, 0)), None);
+        self.former = is_in_doubt.then_some((outbox, 0));
+        self.monitor = None;
         drop(state);
         self.tell(event);
     }
@@ -299,7 +302,9 @@ impl<P: Protocol> Driver<P> {
         let search = self.search.get_or_insert_with(|| {
             let flag = Arc::clone(&self.is_connected);
             let count_failure = self.reporter.round_counter();
-            let (dialer, shared, last) = (self.dialer.clone(), Arc::clone(&self.shared), self.node);
+            let dialer = self.dialer.clone();
+            let shared = Arc::clone(&self.shared);
+            let last = self.node;
             // A node can accept a client and close at once, again and again.
             let was_brief = self.connections > 1 && self.ticks < TICKS_PER_SECOND;
             Box::pin(async move {
@@ -331,9 +336,11 @@ impl<P: Protocol> Driver<P> {
     }
 
     fn begin(&mut self, opened: Opened) {
-        let (mut inbox, mut outbox) = (opened.connection.inbox, opened.connection.outbox);
+        let mut inbox = opened.connection.inbox;
+        let mut outbox = opened.connection.outbox;
         self.tell(Event::Connected(outbox.node().into()));
-        (self.node, self.ticks) = (Some(outbox.peer.target), 0);
+        self.node = Some(outbox.peer.target);
+        self.ticks = 0;
         self.connections += 1;
         inbox.set_number(self.connections);
         self.inboxes.push(inbox);
@@ -346,7 +353,8 @@ impl<P: Protocol> Driver<P> {
         // A node that has seen a PING sends PONGs while it throttles the client.
         outbox.ping();
         state.protocol.handle_connect(&mut outbox);
-        (state.outbox, state.failure) = (Some(outbox), None);
+        state.outbox = Some(outbox);
+        state.failure = None;
         state.fill();
         state.outboxes().for_each(Outbox::write);
         state.wake();
@@ -364,7 +372,8 @@ impl<P: Protocol> Drop for Driver<P> {
         let mut state = self.shared.lock();
         let is_unread = state.outboxes().any(|it| it.confirmed() < it.sent());
         state.is_in_doubt |= is_unread;
-        (state.outbox, state.retired) = (None, Vec::new());
+        state.outbox = None;
+        state.retired = Vec::new();
         let is_cut_off = P::LINGERS && (state.is_in_doubt || state.protocol.has_unsent());
         if is_cut_off {
             state.losses.add(unconfirmed());
@@ -383,7 +392,8 @@ impl<P: Protocol> Drop for Driver<P> {
 
 /// Returns the retired connections that should end.
 fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)> {
-    let (mut ended, has_node) = (Vec::new(), state.node().is_some());
+    let mut ended = Vec::new();
+    let has_node = state.node().is_some();
     if !state.protocol.has_room() {
         return ended;
     }

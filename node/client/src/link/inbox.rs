@@ -124,7 +124,8 @@ impl Inbox {
         if !self.rest.is_empty() {
             return Poll::Ready(Ok(Some(self.until_notice(Vec::new()))));
         }
-        let (mut commands, mut has_read) = (Vec::new(), false);
+        let mut commands = Vec::new();
+        let mut has_read = false;
         let mut receive = |buffer: &mut BytesMut| {
             let Poll::Ready(count) = pin!(self.reader.read_buf(buffer)).poll(context) else {
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -160,7 +161,8 @@ impl Inbox {
 
     /// Takes the messages up to the next notice, which changes the meaning of later ones.
     fn until_notice(&mut self, commands: Vec<Vec<u8>>) -> Arrived {
-        let (rest, seen) = (&mut self.rest, std::mem::take(&mut self.seen));
+        let rest = &mut self.rest;
+        let seen = std::mem::take(&mut self.seen);
         let mut spans = rest.spans.as_slice().iter().enumerate().skip(seen);
         let found = match self.listener {
             Listener::Deaf => None,
@@ -168,7 +170,8 @@ impl Inbox {
                 spans.find_map(|(at, it)| Some((at, self.listener.read(&rest.chunk[it.range()])?)))
             }
         };
-        let (mut batch, mut notice) = (Batch::default(), None);
+        let mut batch = Batch::default();
+        let mut notice = None;
         batch.connection = rest.connection;
         match found {
             None => std::mem::swap(&mut batch, rest),

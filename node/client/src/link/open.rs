@@ -126,10 +126,8 @@ impl Attempt<'_> {
         let shaken = timeout(self.patience, shaken).await;
         // A node closes without a reason, but greets first unless it is full or leaving.
         let has_greeted = stream.reader().limit() < u64::MAX;
-        let (shaken, address) = (
-            shaken.map_err(|_| self.failed(HANGS))?,
-            &self.address().text,
-        );
+        let shaken = shaken.map_err(|_| self.failed(HANGS))?;
+        let address = &self.address().text;
         let (remote, cipher, metadata) = shaken.map_err(|error| match error {
             HandshakeError::Refused(reason) => Denied.because(reason),
             HandshakeError::Closed(_) if !has_greeted => self.failed(STOPS),

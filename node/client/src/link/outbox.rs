@@ -83,7 +83,8 @@ impl Outbox {
 
     /// Passes it to the task of a link.
     pub(super) fn attach(&mut self, number: u64, driver: Waker) {
-        (self.number, self.driver) = (number, driver);
+        self.number = number;
+        self.driver = driver;
     }
 
     /// The question does not count as a message, because its loss costs nothing.
@@ -290,7 +291,8 @@ impl Outbox {
             return std::mem::swap(&mut self.queued, &mut self.writing);
         };
         for (start, body) in frames(&self.queued, 0..self.queued.len()) {
-            let (flags, body) = (self.queued[start], &self.queued[body]);
+            let flags = self.queued[start];
+            let body = &self.queued[body];
             cipher.seal(flags, body.len(), &mut self.writing, |it| {
                 it.extend_from_slice(body)
             });

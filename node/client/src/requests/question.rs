@@ -115,7 +115,8 @@ pub(super) fn number_of(id: &[u8]) -> u128 {
 }
 
 pub(crate) fn digest(parts: &[&[u8]]) -> u128 {
-    let (mut hasher, mut bytes) = (blake3::Hasher::new(), [0; 16]);
+    let mut hasher = blake3::Hasher::new();
+    let mut bytes = [0; 16];
     for part in parts {
         hasher
             .update(&(part.len() as u64).to_le_bytes())

@@ -70,7 +70,8 @@ impl Window {
     }
 
     pub(super) fn note_ack(&mut self) {
-        (self.pause_ticks, self.ticks_left) = (0, 0);
+        self.pause_ticks = 0;
+        self.ticks_left = 0;
         self.limit = self.limit.map(|it| MAX_PUSHES.min(it + 1));
     }
 

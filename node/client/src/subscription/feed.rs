@@ -136,7 +136,8 @@ impl Feed {
         outboxes: impl Iterator<Item = &'a mut Outbox>,
     ) {
         self.farewell.extend_from_slice(farewell);
-        (self.is_draining, self.quiet_ticks) = (true, 0);
+        self.is_draining = true;
+        self.quiet_ticks = 0;
         self.greeting.clear();
         outboxes.for_each(|it| self.take_leave(it));
     }

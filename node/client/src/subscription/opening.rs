@@ -82,7 +82,8 @@ impl Client {
     /// `$zmesh.ready`, but at all nodes if the client may have a name. No edge waits for it.
     #[doc(hidden)]
     pub async fn subscribe_all(&self, prefixes: &[&[u8]]) -> Result<Subscription> {
-        let (dialers, name) = (self.dialer("SUB").each().await, self.subscriber_name());
+        let dialers = self.dialer("SUB").each().await;
+        let name = self.subscriber_name();
         if dialers.len() > 1 {
             // Nodes of 0.2.0 report only the denials before the name.
             let topics = [&[CASUAL, DENIED, DROPPED], prefixes, &[&name, TERM, READY]].concat();
@@ -98,7 +99,8 @@ impl Client {
     }
 
     async fn subscribe_as(&self, kind: Kind, prefixes: &[&[u8]]) -> Result<Subscription> {
-        let (dialers, name) = (self.dialer("SUB").each().await, self.subscriber_name());
+        let dialers = self.dialer("SUB").each().await;
+        let name = self.subscriber_name();
         let topics = [&[CURRENT, DENIED, READY, DROPPED], &widest(prefixes)[..]].concat();
         let topics = &topics[usize::from(kind != Kind::Watcher)..];
         if dialers.len() > 1 {

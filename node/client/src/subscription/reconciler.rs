@@ -68,7 +68,9 @@ impl Reconciler {
     /// The next messages are from this source.
     pub(super) fn handle_source(&mut self, source: Source) {
         if std::mem::replace(&mut self.source, source) != source {
-            (self.phase, self.marks, self.is_repeating) = (Phase::Unsure, 0, false);
+            self.phase = Phase::Unsure;
+            self.marks = 0;
+            self.is_repeating = false;
         }
     }
 
@@ -112,7 +114,8 @@ impl Reconciler {
         self.is_repeating = word == b"begin" && self.snapshot > 0;
         match word {
             b"begin" => {
-                (self.phase, self.snapshot) = (Phase::Begun, self.snapshot + 1);
+                self.phase = Phase::Begun;
+                self.snapshot += 1;
                 self.begun.extend(first);
             }
             b"pending" => self.pending.extend(first),
@@ -137,7 +140,8 @@ impl Reconciler {
         if self.phase == Phase::Begun && (is_alone || !self.is_caught_up) {
             let gone = self.topics.extract_if(|_, it| it.1 < self.snapshot);
             (self.changes).extend(gone.map(|(topic, _)| Change::Deleted { topic }));
-            (self.phase, self.reconciled_topics) = (Phase::Reconciled, self.topics.len());
+            self.phase = Phase::Reconciled;
+            self.reconciled_topics = self.topics.len();
         }
         if self.begun.contains(&self.source) {
             self.catch_up();

@@ -149,7 +149,8 @@ impl Terms {
             ready!(cursor.poll_passed(number));
         }
         let cursor = &mut self.cursors[index];
-        (self.current, self.connection) = (index, cursor.rest.connection());
+        self.current = index;
+        self.connection = cursor.rest.connection();
         self.batch = std::mem::take(&mut cursor.rest);
         let head = cursor.head.take().expect("it was chosen for its head");
         for cursor in &self.cursors {
@@ -160,7 +161,9 @@ impl Terms {
 
     /// No link has a message. Is ready if none will come.
     fn poll_end(&mut self, is_ready: bool) -> Poll<Error> {
-        let (mut failure, mut has_hope, mut is_drained) = (None, false, true);
+        let mut failure = None;
+        let mut has_hope = false;
+        let mut is_drained = true;
         for cursor in &self.cursors {
             let state = cursor.link.lock();
             is_drained &= state.protocol.is_drained();

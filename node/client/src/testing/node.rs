@@ -112,7 +112,8 @@ impl Process {
 
         let stdout = process.0.stdout.take().expect("it is piped");
         let reading = spawn_blocking(move || {
-            let (mut reader, mut line) = (BufReader::new(stdout), String::new());
+            let mut reader = BufReader::new(stdout);
+            let mut line = String::new();
             reader
                 .read_line(&mut line)
                 .map(|_| (line, reader.into_inner()))

@@ -46,7 +46,8 @@ impl Base {
         client: ClientId,
         prefix: &[u8],
     ) -> Result<(), SubscribeError> {
-        let (rights, router) = (self.clients.rights_mut(), &mut self.patterns.router);
+        let rights = self.clients.rights_mut();
+        let router = &mut self.patterns.router;
         rights.subscribe(&mut self.context, router, client, prefix)
     }
 

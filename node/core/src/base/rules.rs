@@ -52,7 +52,8 @@ impl Base {
             || self.rules.protected(),
         );
         if has_changed {
-            let (topics, kept_size) = (self.rules.applied(), self.rules.kept_size());
+            let topics = self.rules.applied();
+            let kept_size = self.rules.kept_size();
             self.patterns.router.handle_topic_rules(topics);
             self.patterns
                 .values

@@ -25,7 +25,8 @@ pub(crate) fn notify_joined(
 /// Sends a publisher the ack for its message `id`. If the message came through a ZeroMQ proxy, `id`
 /// begins with the return address of the publisher.
 pub(crate) fn notify_published(replies: &mut Replies, client: ClientId, id: &[u8], receivers: u32) {
-    let ((address, id), receivers) = (Address::split(id), receivers.to_string());
+    let (address, id) = Address::split(id);
+    let receivers = receivers.to_string();
     let frames = [b"$zmesh.published", id, receivers.as_bytes()];
     replies.send(client, &address, &frames);
 }

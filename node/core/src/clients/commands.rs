@@ -23,7 +23,8 @@ impl Clients {
         (client, is_req): (ClientId, bool),
         messages: &ClientMessages<'_>,
     ) {
-        let (identity, now) = (messages.identity, context.now);
+        let identity = messages.identity;
+        let now = context.now;
         // Collect consecutive pushes, so that they go to the queues' owners together.
         let mut pushes = Vec::new();
         for span in messages.spans {
@@ -33,7 +34,8 @@ impl Clients {
                 self.handle_dealer_message(context, patterns, client, messages, span);
                 continue;
             };
-            let (replies, queues) = (&mut self.replies, &mut patterns.queues);
+            let replies = &mut self.replies;
+            let queues = &mut patterns.queues;
             match command.accept(context, replies, &self.rights, client, identity) {
                 Some(Accepted::Push(push)) => {
                     self.pacing.note_write(client, now);
@@ -58,7 +60,8 @@ impl Clients {
         messages: &ClientMessages<'_>,
         span: &Span,
     ) {
-        let (chunk, now) = (messages.chunk, context.now);
+        let chunk = messages.chunk;
+        let now = context.now;
         let (address, content) = Address::take(chunk, span);
         if command::is_about_requests(content.topic(chunk)) {
             let services = &mut patterns.services;
@@ -97,7 +100,8 @@ impl Clients {
                         rights.message_key(client, &publisher, &id)
                     }
                 };
-                let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
+                let id = address.join(&id);
+                let parts = (&topic[..], &rest[..]);
                 self.pacing.note_write(client, now);
                 let router = &mut patterns.router;
                 router.handle_acked_publish(&mut context.sessions, client, id, key, parts, now);
@@ -121,7 +125,8 @@ impl Clients {
         command: Command,
     ) {
         let Patterns { router, queues, .. } = patterns;
-        let (replies, now) = (&mut self.replies, context.now);
+        let replies = &mut self.replies;
+        let now = context.now;
         match command {
             Command::Notices => self.begin_notices(patterns, client),
             Command::Sync { id } => {

@@ -40,13 +40,15 @@ impl Enveloped {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
-        let (mut frame, mut skipped) = (next()?, 0);
+        let mut frame = next()?;
+        let mut skipped = 0;
         if !command::is_queue_command(frame.1) {
             // The first frame is no push or cancel command, so look for one behind an envelope.
             // That is an empty frame, before which a REQ socket may put a request number.
             let may_be_req = is_req || !address.is_empty();
             if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && may_be_req {
-                (frame, skipped) = (next()?, 1);
+                frame = next()?;
+                skipped = 1;
             }
             frame = frame.1.is_empty().then(next)??;
             skipped += 1;
@@ -116,10 +118,8 @@ impl Enveloped {
 
     /// Answers a command that exceeds the size limits with the error `text`.
     pub(crate) fn refuse_excess(self, replies: &mut Replies, client: ClientId, text: &str) {
-        let (id, envelope) = (
-            self.command.map_or_else(|it| it.id, |it| it.0),
-            self.envelope,
-        );
+        let id = self.command.map_or_else(|it| it.id, |it| it.0);
+        let envelope = self.envelope;
         let id = PushId { envelope, id };
         refuse_push(replies, client, &id, "bad_request", text);
     }

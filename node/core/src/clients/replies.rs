@@ -105,7 +105,8 @@ impl Replies {
             if queue.memory() < BEHIND_BYTES {
                 continue;
             }
-            let (last, messages) = (before.get(client), queue.stats().messages);
+            let last = before.get(client);
+            let messages = queue.stats().messages;
             let unchanged = last.filter(|it| it.messages == messages);
             let behind = Behind {
                 since: last.map_or(now, |it| it.since),

@@ -87,7 +87,8 @@ impl QueueCommand {
 impl Push {
     fn parse(message: &Parts<'_>) -> Result<Self, String> {
         let first = message.first();
-        let (is_tracked, has_key) = (first == PUSH_TRACKED, first == PUSH_KEYED);
+        let is_tracked = first == PUSH_TRACKED;
+        let has_key = first == PUSH_KEYED;
         let at = 2 + usize::from(has_key || is_tracked);
         let queue = message.get(at).ok_or(FORMATS)?;
         let key = (message.get(2)).filter(|it| has_key || is_tracked && !it.is_empty());

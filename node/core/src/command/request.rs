@@ -20,7 +20,8 @@ pub(super) fn request(message: &Parts<'_>) -> Result<Command, Wrong> {
     if name.len() > MAX_NAME_BYTES {
         return Err(NAME_RULE.into());
     }
-    let (name, body) = (Bytes::copy_from_slice(&name), message.from(3));
+    let name = Bytes::copy_from_slice(&name);
+    let body = message.from(3);
     Ok(match message.first() {
         b"$zmesh.request" => Command::Request {
             name,

@@ -123,7 +123,9 @@ impl Arrivals {
 
     /// Notes what has arrived, and asks the client if only that can tell.
     pub(super) fn check(&mut self, context: &mut Context, receipts: &Receipts) {
-        let (client, sent, acks) = (&*context.client, context.socket.sent, context.host().acks);
+        let client = &*context.client;
+        let sent = context.socket.sent;
+        let acks = context.host().acks;
         let acked = acks.filter(|it| !it.is_all);
         let acked = acked.map_or(sent, |it| it.bytes.saturating_sub(HANDSHAKE_BYTES));
 

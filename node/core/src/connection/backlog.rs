@@ -41,7 +41,8 @@ impl Backlog {
         arrivals: &mut Arrivals,
         receipts: &Receipts,
     ) {
-        let (core, id) = (context.core, context.client.id);
+        let core = context.core;
+        let id = context.client.id;
         if *self == Self::Unknown {
             *self = Self::Queued(core.backlog_end(id));
         }

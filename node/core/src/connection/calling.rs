@@ -110,7 +110,8 @@ impl Caller {
             }
             return;
         }
-        (self.last_reply, self.expected_until) = (LastReply::Queued, None);
+        self.last_reply = LastReply::Queued;
+        self.expected_until = None;
         let entrance = context.client.profile.entrance.clone();
         context.output(Output::Dismissed(entrance));
 
@@ -130,7 +131,8 @@ impl Caller {
     }
 
     fn is_last(&self, context: &Context) -> bool {
-        let (core, phase) = (context.core, context.client.phase);
+        let core = context.core;
+        let phase = context.client.phase;
         // A worker of this node may have made the request, and need further ones to reply.
         let is_nested = || (core.services()).is_serving_since(self.asked_at.unwrap_or_default());
         (phase >= DrainPhase::Callers || self.is_stopped)

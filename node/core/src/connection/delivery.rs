@@ -137,7 +137,8 @@ impl Delivery {
         if context.client.phase < DrainPhase::Workers {
             return;
         }
-        let (id, now) = (context.client.id, context.now);
+        let id = context.client.id;
+        let now = context.now;
         let has_tasks = self.has_unconfirmed_tasks()
             || self.tasks.awaits_ack()
             || context.core.queues().in_flight_of(id) > 0;
@@ -223,7 +224,8 @@ impl Delivery {
     /// stopped. The reset then makes libzmq discard the messages behind it. So subscribers and
     /// silent members get a PONG instead, if they show that they are not of an earlier release.
     pub(super) fn send_heartbeat(&mut self, context: &mut Context) {
-        let (core, id) = (context.core, context.client.id);
+        let core = context.core;
+        let id = context.client.id;
         let is_member = core.queues().is_silent(id) && core.has_notices(id);
         let needs_no_answer = is_member || core.router().subscribes(id, TERM_TOPIC);
         match &self.pulling {

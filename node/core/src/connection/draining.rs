@@ -166,7 +166,8 @@ impl Draining {
         all: impl Iterator<Item: DerefMut<Target = Connection>>,
         now: Time,
     ) {
-        (self.phase, self.since) = (phase, now);
+        self.phase = phase;
+        self.since = now;
         for mut connection in all {
             connection.client.phase = phase;
             let kind = connection.client.kind();

@@ -76,7 +76,8 @@ impl Heartbeats {
     /// Only clients that wait for the node get such PINGs. If a program has ended after sending, a
     /// PING would make its kernel drop the unsent data.
     fn ping_if_idle(&self, context: &mut Context, delivery: &mut Delivery) {
-        let (client, socket) = (&context.client, context.socket);
+        let client = &context.client;
+        let socket = context.socket;
         let is_idle = socket.is_drained
             && socket.unwritten == 0
             && context.now >= self.idle_since.1 + IDLE_AFTER;
@@ -119,7 +120,8 @@ impl Heartbeats {
 
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
     fn is_awaited(&self, context: &Context) -> bool {
-        let (core, id) = (context.core, context.client.id);
+        let core = context.core;
+        let id = context.client.id;
         let works = core.services().serves(id) || core.queues().works(id) || core.works_for_hub(id);
         context.client.kind().uses_requests()
             && (works || self.is_stalled || context.client.phase >= DrainPhase::Workers)
@@ -152,7 +154,8 @@ impl Heartbeats {
 }
 
 fn waits_for_node(context: &Context) -> bool {
-    let (core, id) = (context.core, context.client.id);
+    let core = context.core;
+    let id = context.client.id;
     match context.client.kind() {
         ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Member(_) => true,
         ClientKind::Publisher | ClientKind::Pusher => false,
@@ -167,7 +170,8 @@ fn waits_for_node(context: &Context) -> bool {
 /// that it would not reach a PING. The node cannot know which replies a client has read, but it
 /// knows which requests and tasks a worker has finished.
 fn may_be_behind(context: &Context) -> bool {
-    let (core, id) = (context.core, context.client.id);
+    let core = context.core;
+    let id = context.client.id;
     let work = core.services().in_flight_of(id) + core.queues().in_flight_of(id);
     core.services().asks(id) || !core.router().has_published_all(id) || work > MOST_UNREAD
 }

@@ -23,7 +23,8 @@ impl HostCheck {
     /// Replaces the connection of an endpoint if the program's host is gone. Returns whether the
     /// old connection stays.
     fn keeps_dialed_connection(&mut self, context: &mut Context) -> bool {
-        let (id, opening) = (context.client.id, context.client.profile.opening);
+        let id = context.client.id;
+        let opening = context.client.profile.opening;
         if opening == Opening::Accepted {
             return true;
         }

@@ -98,7 +98,8 @@ impl Receipts {
     /// The client has a name: its acks are wanted from now on.
     pub(super) fn begin(&mut self, context: &mut Context) {
         let is_new = !std::mem::replace(&mut self.is_wanted, true);
-        let (client, answers_pings) = (&context.client, context.client.profile.answers_pings);
+        let client = &context.client;
+        let answers_pings = context.client.profile.answers_pings;
         if is_new && client.sends_pings && answers_pings && !client.is_half_closed() {
             context.send(heartbeat::numbered_ping(0));
         }
@@ -128,7 +129,8 @@ impl Receipts {
 
     fn ask(&mut self, context: &mut Context) {
         if context.socket.has_room && self.asked < self.written {
-            (self.asked, self.asked_bytes) = (self.written, self.last_write.1);
+            self.asked = self.written;
+            self.asked_bytes = self.last_write.1;
             let ping = heartbeat::numbered_ping(self.asked);
             match context.client.profile.route {
                 Route::Ipc => context.send(spaced(&ping)),
@@ -142,7 +144,8 @@ impl Receipts {
         if !self.is_waiting() {
             return;
         }
-        let (client, host) = (&context.client, context.host());
+        let client = &context.client;
+        let host = context.host();
         let is_asked = client.profile.answers_pings
             && !client.is_half_closed()
             && (client.sends_pings || host.acks.is_none());

@@ -52,7 +52,8 @@ impl Sender {
     /// Whether the large message is still arriving that the client had begun when the node began
     /// to stop. ZeroMQ would drop it at the end of the connection.
     pub(super) fn is_within_large_message(&mut self, context: &Context) -> bool {
-        let (socket, now) = (context.socket, context.now);
+        let socket = context.socket;
+        let now = context.now;
         if !socket.is_read {
             return false;
         }

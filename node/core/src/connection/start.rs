@@ -67,9 +67,11 @@ impl Start {
             if self.held_until > Some(now) {
                 break;
             } else if interest == Interest::Wanted && is_backlog {
-                (self.taken, self.next_at) = (self.taken + 1, now + START_PACE);
+                self.taken += 1;
+                self.next_at = now + START_PACE;
             }
-            (start, self.held_until) = (end, None);
+            start = end;
+            self.held_until = None;
         }
         match start {
             0 => Err(Write::Blocked),
@@ -79,7 +81,8 @@ impl Start {
 
     /// Reports a program that has taken from a backlog, and has ended soon after its start.
     pub(super) fn handle_closed(&self, context: &mut Context) {
-        let (client, now) = (&context.client, context.now);
+        let client = &context.client;
+        let now = context.now;
         let is_short = self.began_at.is_some_and(|at| now < at + SHORT_CONNECTION);
         if !is_short || self.taken < 2 || client.is_half_closed() {
             return;

@@ -32,7 +32,8 @@ impl Standstill {
 
     fn observe(&mut self, position: Option<u64>, now: Time) {
         if self.position != position {
-            (self.position, self.since) = (position, now);
+            self.position = position;
+            self.since = now;
         }
         self.is_stuck = position.is_some() && now >= self.since + STUCK_AFTER;
     }

@@ -36,7 +36,8 @@ impl Tasks {
     /// The last segment ends here at the latest.
     pub(super) fn limit_position(&mut self, end: u64) {
         if let Some(last) = self.unwritten.back_mut().filter(|it| it.end > end) {
-            (last.end, last.is_shortened) = (end, true);
+            last.end = end;
+            last.is_shortened = true;
         }
     }
 

@@ -114,12 +114,14 @@ impl Ids {
     /// origin. Returns the latest timestamp that [`Self::insert`] has recorded for any of the
     /// affected origins.
     pub(crate) fn forget_oldest(&mut self, count: usize) -> Time {
-        let (left, mut used_at) = (self.ranges.saturating_sub(count), Time::ZERO);
+        let left = self.ranges.saturating_sub(count);
+        let mut used_at = Time::ZERO;
         let mut origins = Vec::from_iter(&mut self.origins);
         origins.sort_by_key(|it| it.used_at);
         for numbers in origins {
             while self.ranges > left && numbers.ranges.pop_lowest().is_some() {
-                (self.ranges, used_at) = (self.ranges - 1, numbers.used_at);
+                self.ranges -= 1;
+                used_at = numbers.used_at;
             }
         }
         self.origins.retain(|it| it.ranges.len() > 0);

@@ -74,7 +74,8 @@ impl Core {
     }
 
     pub(super) fn next_records(&mut self, peer: Instance) -> Option<Carried> {
-        let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
+        let mesh = &self.base.context.mesh;
+        let now = self.base.context.now;
         let records = self.base.absences.take_records(mesh, peer, now)?;
         let attestation = Trailing(Vec::from_iter(self.base.absences.attestation_for(peer)));
         let follows_loss = self.base.absences.follows_loss(peer);
@@ -92,7 +93,8 @@ impl Core {
         if let Some(it) = &attestation {
             self.base.rules.handle_min_copies(peer, it.min_copies);
         }
-        let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
+        let mesh = &self.base.context.mesh;
+        let now = self.base.context.now;
         self.base
             .absences
             .handle_records(mesh, peer, records, attestation, now);
@@ -112,12 +114,11 @@ impl Core {
         if self.is_newly_used() {
             self.base.absences.note_use();
         }
-        let (is_restoring, context, all) = (
-            self.is_restoring(),
-            &mut self.base.context,
-            &self.base.patterns,
-        );
-        let (mesh, now) = (&context.mesh, context.now);
+        let is_restoring = self.is_restoring();
+        let context = &mut self.base.context;
+        let all = &self.base.patterns;
+        let mesh = &context.mesh;
+        let now = context.now;
         let holdings = Holdings {
             writes: all.queues.committed() + all.values.own_records(),
             sources: all.values.only_sources().collect(),

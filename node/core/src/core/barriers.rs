@@ -49,7 +49,8 @@ impl Core {
     /// Sends a new answer to each peer whose barrier this node has answered without agreeing, if
     /// this node agrees by now.
     pub(super) fn review_barriers(&mut self) {
-        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
+        let mesh = &self.base.context.mesh;
+        let sessions = &self.base.context.sessions;
         let all = &mut self.barriers.0;
         all.retain(|it, _| mesh.state_of(*it).is_any_up() || sessions.has_member(*it));
         let open = all.iter().filter(|it| it.1.is_answered && !it.1.agrees);
@@ -59,7 +60,8 @@ impl Core {
     }
 
     fn answer_barrier(&mut self, peer: Instance, is_due: bool) {
-        let (mesh, patterns) = (&self.base.context.mesh, &mut self.base.patterns);
+        let mesh = &self.base.context.mesh;
+        let patterns = &mut self.base.patterns;
         let Some(barrier) = self.barriers.0.get_mut(&peer) else {
             return;
         };
@@ -87,7 +89,8 @@ impl Core {
         let barrier =
             barrier.filter(|it| !it.is_answered && self.base.patterns.may_answer_barrier(peer))?;
         barrier.is_answered = true;
-        let (number, agrees) = (barrier.number, barrier.agrees);
+        let number = barrier.number;
+        let agrees = barrier.agrees;
         if !agrees {
             self.answer_barrier(peer, false);
         }

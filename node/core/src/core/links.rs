@@ -134,7 +134,8 @@ impl Core {
         self.enter(now);
         self.take_link_event(peer, LinkEvent::Accepted);
         let router = &mut self.base.patterns.router;
-        let (sessions, mesh) = (&mut self.base.context.sessions, &self.base.context.mesh);
+        let sessions = &mut self.base.context.sessions;
+        let mesh = &self.base.context.mesh;
         let Some(slot) = router.handle_sign_of_life(sessions, peer, now) else {
             return Ok(());
         };
@@ -149,7 +150,8 @@ impl Core {
 
     fn dispatch(&mut self, peer: Instance, message: Carried, now: Time) {
         let is_data = matches!(message, Carried::Queue(_) | Carried::Values(_));
-        let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
+        let context = &mut self.base.context;
+        let patterns = &mut self.base.patterns;
         match message {
             Carried::Request(message) => patterns.services.handle_message(peer, message, now),
             Carried::Queue(message) => patterns.queues.handle_message(peer, message, now),
@@ -214,7 +216,8 @@ impl Core {
         now: Time,
     ) -> Result<(), BadMessage> {
         self.enter(now);
-        let (sessions, mesh) = (&mut self.base.context.sessions, &self.base.context.mesh);
+        let sessions = &mut self.base.context.sessions;
+        let mesh = &self.base.context.mesh;
         if let Some(ack) = sessions.handle_ack(peer, &message, mesh, now)? {
             self.base.patterns.router.handle_ack(sessions, &ack, now);
         }

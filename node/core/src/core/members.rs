@@ -16,10 +16,8 @@ impl Core {
     }
 
     pub(super) fn review_groups(&mut self) {
-        let (is_cut_off, now) = (
-            self.base.absences.is_outnumbered(self.mesh()),
-            self.base.context.now,
-        );
+        let is_cut_off = self.base.absences.is_outnumbered(self.mesh());
+        let now = self.base.context.now;
         let has_met_all = self.base.absences.has_met_all(self.mesh());
         let Patterns { router, queues, .. } = &mut self.base.patterns;
         let meets_new_mesh = || self.base.absences.meets_new_mesh(&self.base.context.mesh);
@@ -64,7 +62,8 @@ impl Core {
         client: ClientId,
         prefix: &[u8],
     ) -> Result<(), SubscribeError> {
-        let (rights, now) = (self.base.clients.rights_mut(), self.base.context.now);
+        let rights = self.base.clients.rights_mut();
+        let now = self.base.context.now;
         let parts = rights.narrowed(&mut self.base.context, client, prefix);
         let Some(member) = self.base.clients.members_mut().get_mut(client) else {
             return Ok(());

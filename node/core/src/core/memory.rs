@@ -12,9 +12,11 @@ const MOST_KEY_BYTES: usize = 3 * MOST_KEYS * KEY_BYTES;
 impl Core {
     /// The memory of the tables whose budgets no setting names.
     pub fn tables(&self) -> Vec<Usage> {
-        let (budgets, values) = (self.budgets, self.values());
+        let budgets = self.budgets;
+        let values = self.values();
         let keys = values.key_bytes() + self.other_key_bytes();
-        let (tombstones, partitions) = (values.tombstones(), values.partition_bytes());
+        let tombstones = values.tombstones();
+        let partitions = values.partition_bytes();
         let key_budget = budgets.key_bytes(self.queues().held_bytes());
         let mut tables = vec![
             Usage::new("keys", keys, key_budget.min(MOST_KEY_BYTES)),
@@ -62,9 +64,11 @@ impl Core {
     pub(super) fn review_keys(&mut self) {
         let now = self.base.context.now;
         self.base.patterns.router.expire_keys(now);
-        let (budgets, others) = (self.budgets, self.other_key_bytes());
+        let budgets = self.budgets;
+        let others = self.other_key_bytes();
         let tasks = self.queues().held_bytes();
-        let (patterns, pacing) = (&mut self.base.patterns, &mut self.base.clients.pacing);
+        let patterns = &mut self.base.patterns;
+        let pacing = &mut self.base.clients.pacing;
         let room = budgets.held_key_bytes(tasks).saturating_sub(others);
         patterns.values.limit_held_keys(room);
 

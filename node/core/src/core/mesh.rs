@@ -48,7 +48,8 @@ impl Core {
     }
 
     pub(super) fn take_topology(&mut self, topology: Topology) {
-        let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
+        let context = &mut self.base.context;
+        let patterns = &mut self.base.patterns;
         self.base.rules.handle_record(&topology.record);
         let gossiped = self.base.rules.read_gossiped(&topology);
         self.base

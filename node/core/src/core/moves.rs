@@ -47,18 +47,22 @@ impl Core {
     pub fn review_move(&mut self, now: Time) -> Option<Move> {
         self.enter(now);
         let earlier = self.course.take();
-        let (queues, values, mesh) = (self.queues(), self.values(), self.mesh());
+        let queues = self.queues();
+        let values = self.values();
+        let mesh = self.mesh();
         if !mesh.has_successor() {
             return None;
         }
         let [tasks, topics] =
             [queues.moving(), values.moving()].map(|it| it.unreplicated + it.handing_off);
-        let (left, stats) = (tasks + topics, values.stats());
+        let left = tasks + topics;
+        let stats = values.stats();
         let is_placed = queues.is_settled() && (stats.topics == 0 || values.has_claimed());
         if left.items == 0 && is_placed {
             return None;
         }
-        let (now, held_bytes) = (mesh.awake_time(now), queues.held_bytes() + stats.bytes);
+        let now = mesh.awake_time(now);
+        let held_bytes = queues.held_bytes() + stats.bytes;
         let reports = values.progress_reports();
         let stalled = earlier.filter(|it| {
             left.bytes >= it.left_bytes

@@ -73,7 +73,8 @@ impl Core {
             ..
         } = &mut self.base.patterns;
         let context = &mut self.base.context;
-        let (mesh, now) = (&context.mesh, context.now);
+        let mesh = &context.mesh;
+        let now = context.now;
         let replies = self.base.clients.replies_mut();
         match name_missing_replica(inner, mesh) {
             Inner::Began(peer) => {

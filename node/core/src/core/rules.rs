@@ -25,7 +25,8 @@ impl Core {
         if !self.knows_all_rules() {
             return Vec::new();
         }
-        let (mut removed, mut searched) = (self.base.rules.removed(now), 0);
+        let mut removed = self.base.rules.removed(now);
+        let mut searched = 0;
         removed.retain(|(prefix, _)| {
             let all = self.base.rules.applied().iter().map(|it| &it.prefix);
             let longer = Vec::from_iter(all.filter(|it| *it != prefix && it.starts_with(prefix)));
@@ -54,7 +55,8 @@ impl Core {
         members: Vec<MemberRules>,
         notes: RuleNotes,
     ) {
-        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
+        let mesh = &self.base.context.mesh;
+        let sessions = &self.base.context.sessions;
         let is_present = |it| mesh.is_live(it) || sessions.has_member(it);
         let has_changed =
             self.base
@@ -72,7 +74,8 @@ impl Core {
     /// Updates the merged topic rules of all members. Call it when members come or go, and on each
     /// tick, because the rules of absent members expire.
     pub(super) fn review_rules(&mut self) {
-        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
+        let mesh = &self.base.context.mesh;
+        let sessions = &self.base.context.sessions;
         let is_present = |it| mesh.is_live(it) || sessions.has_member(it);
         self.base
             .context
@@ -97,7 +100,8 @@ impl Core {
     /// Always empty at an edge: knowing the rules would not help a node without a link to get its
     /// values to the hub.
     pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
-        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
+        let mesh = &self.base.context.mesh;
+        let sessions = &self.base.context.sessions;
         let is_rules = |it: &Carried| matches!(it, Carried::Mesh(Message::Rules(..)));
         let may_lack = |peer| {
             !sessions.has_member(peer)

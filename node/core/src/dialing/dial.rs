@@ -214,7 +214,8 @@ impl Dial {
         if self.chosen() != Some(attempt) {
             return;
         }
-        let (route, overdue_at) = (attempt.route(), now + LINK_OVERDUE_AFTER);
+        let route = attempt.route();
+        let overdue_at = now + LINK_OVERDUE_AFTER;
         let old = self.link.replace(Link {
             attempt,
             overdue_at,
@@ -227,9 +228,12 @@ impl Dial {
             (true, Route::Direct) => self.probation.end(now),
             _ => {}
         }
-        (self.phase, self.refusal) = (Phase::Idle, Refusal::after_link(route));
-        (self.retry_at, self.pause) = (now + MAX_REDIAL_PAUSE, MAX_REDIAL_PAUSE);
-        (self.preferred, self.tries_plain) = (route.relay(), false);
+        self.phase = Phase::Idle;
+        self.refusal = Refusal::after_link(route);
+        self.retry_at = now + MAX_REDIAL_PAUSE;
+        self.pause = MAX_REDIAL_PAUSE;
+        self.preferred = route.relay();
+        self.tries_plain = false;
         self.failed_handshakes = 0;
     }
 
@@ -273,7 +277,8 @@ impl Dial {
     /// a relay. Without this, a direct route that connects but completes no handshake would always
     /// win the race against the relays.
     fn note_failed_handshake(&mut self, route: Route, failure: Failure, now: Time) {
-        (self.phase, self.tries_plain) = (Phase::Idle, !self.tries_plain);
+        self.phase = Phase::Idle;
+        self.tries_plain = !self.tries_plain;
         self.back_off(now);
         let counts = route == Route::Direct && failure != Failure::OtherProcess;
         self.failed_handshakes = self.failed_handshakes.saturating_add(counts.into());
@@ -438,6 +443,7 @@ impl Dial {
     }
 
     fn back_off(&mut self, now: Time) {
-        (self.retry_at, self.pause) = (now + self.pause, MAX_REDIAL_PAUSE.min(2 * self.pause));
+        self.retry_at = now + self.pause;
+        self.pause = MAX_REDIAL_PAUSE.min(2 * self.pause);
     }
 }

@@ -81,7 +81,8 @@ impl Search {
     /// Shortens the wait for the next round of this relay search. Call it when a change suggests
     /// that a relay may reach the peer now.
     pub(super) fn hurry(&mut self, now: Time) {
-        (self.next_at, self.pause) = (self.next_at.min(now + FIRST_RELAY_PAUSE), FIRST_RELAY_PAUSE);
+        self.next_at = self.next_at.min(now + FIRST_RELAY_PAUSE);
+        self.pause = FIRST_RELAY_PAUSE;
     }
 
     /// Delays a round that is due, because earlier attempts have not begun yet. Returns only a
@@ -124,8 +125,10 @@ impl Search {
         let size = size.min(usable.len());
         let first = relays.offset + self.asked;
         let turns = (first..first + size).map(|it| usable[it % usable.len()]);
-        (self.asked, self.rounds) = (self.asked + size, self.rounds.saturating_add(1));
-        (self.next_at, self.pause) = (now + self.pause, MAX_RELAY_PAUSE.min(2 * self.pause));
+        self.asked += size;
+        self.rounds = self.rounds.saturating_add(1);
+        self.next_at = now + self.pause;
+        self.pause = MAX_RELAY_PAUSE.min(2 * self.pause);
         self.proven = relays.proven;
         let proven = relays.proven.filter(|it| usable.contains(it));
         proven.into_iter().chain(turns).collect()

@@ -81,7 +81,8 @@ impl SelfTest {
         if self.asked.is_empty() {
             self.shuffle(&mut relays);
             relays.truncate(FIRST);
-            (self.next_at, self.has_evidence) = (now + SELF_TEST_PAUSE, false);
+            self.next_at = now + SELF_TEST_PAUSE;
+            self.has_evidence = false;
         }
         for relay in relays {
             self.asked.insert(relay);
@@ -99,7 +100,8 @@ impl SelfTest {
     pub(super) fn stop(&mut self, outputs: &mut Outputs) {
         outputs.close(self.racing.drain(..));
         self.asked.clear();
-        (self.since, self.has_failed) = (None, false);
+        self.since = None;
+        self.has_failed = false;
     }
 
     pub(super) fn handle_reached(&mut self, attempt: Attempt, outputs: &mut Outputs) {
@@ -114,7 +116,8 @@ impl SelfTest {
     pub(super) fn handle_opened(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
         if self.racing.contains(&attempt) {
             self.stop(outputs);
-            (self.since, self.next_at) = (Some(now), now + SELF_TEST_PAUSE);
+            self.since = Some(now);
+            self.next_at = now + SELF_TEST_PAUSE;
         }
     }
 

@@ -45,7 +45,8 @@ impl Rows {
 impl QueueRows {
     fn absorb(&mut self, later: Self) {
         if later.replaces_finished {
-            (self.finished, self.replaces_finished) = (BTreeMap::new(), true);
+            self.finished = BTreeMap::new();
+            self.replaces_finished = true;
         }
         self.finished.extend(later.finished);
         let mut tasks = BTreeMap::from_iter(self.tasks.drain(..));
@@ -57,7 +58,8 @@ impl QueueRows {
 impl PartitionRows {
     fn absorb(&mut self, mut later: Self) {
         if !later.keeps_seen {
-            (self.seen, self.keeps_seen) = (later.seen, false);
+            self.seen = later.seen;
+            self.keeps_seen = false;
         }
         for (name, rows) in later.topics {
             let Some(earlier) = self.topics.get_mut(&name) else {

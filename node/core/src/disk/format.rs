@@ -135,7 +135,8 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             is_adjacent && task.is_none() && next.is_none()
         });
         for run in runs {
-            let (((origin, first), _), ((_, last), task)) = (&run[0], &run[run.len() - 1]);
+            let ((origin, first), _) = &run[0];
+            let ((_, last), task) = &run[run.len() - 1];
             if first < last {
                 // A range takes a quarter of the time of its single rows.
                 let from = self.key(TASK, Some(name), &[*origin, *first]).key.clone();
@@ -183,7 +184,8 @@ impl Rows {
     /// Encodes these rows as changes to the database, and calls `write` for each change. The caller
     /// must apply them all atomically.
     pub fn write<E>(&self, write: impl FnMut(Write<'_>) -> Result<(), E>) -> Result<(), E> {
-        let (key, value) = (Vec::new(), Vec::new());
+        let key = Vec::new();
+        let value = Vec::new();
         let mut writer = Writer { key, value, write };
         writer.key(HEADER, None, &[]);
         match &self.header.extension {

@@ -57,7 +57,8 @@ impl Carriers {
         epoch: Epoch,
         client: ClientId,
     ) -> Vec<ClientId> {
-        let (node, client) = (context.base.mesh().me().0, client.0);
+        let node = context.base.mesh().me().0;
+        let client = client.0;
         let carriers = vec![Carrier {
             rule,
             epoch,
@@ -87,7 +88,9 @@ impl Carriers {
     }
 
     fn fence(&self, context: &mut Context<'_>, mut end: Carrier, own: &mut Vec<ClientId>) {
-        (end.epoch.number, end.node, end.client) = (u64::MAX, u64::MAX, u32::MAX);
+        end.epoch.number = u64::MAX;
+        end.node = u64::MAX;
+        end.client = u32::MAX;
         let earlier = self.all.range(..=&end).rev().map(|it| it.0);
         let mut series =
             earlier.take_while(|it| it.rule == end.rule && it.epoch.edge == end.epoch.edge);
@@ -95,7 +98,8 @@ impl Carriers {
             return;
         };
         for former in series.filter(|it| it.epoch < newest.epoch) {
-            let (node, client) = (Instance(former.node), ClientId(former.client));
+            let node = Instance(former.node);
+            let client = ClientId(former.client);
             if !context.base.patterns.router.fence(node, client) {
                 continue;
             }
@@ -123,7 +127,8 @@ impl Carriers {
         }
         self.next_renewal = context.now + CARRIER_RENEW_EVERY;
         self.all.retain(|carrier, until| {
-            let (node, client) = (Instance(carrier.node), ClientId(carrier.client));
+            let node = Instance(carrier.node);
+            let client = ClientId(carrier.client);
             if node == context.base.mesh().me() && context.common.owner_of(client).is_some() {
                 *until = context.now + CARRIER_LIFETIME;
                 context.broadcast(&Notice::Carriers(vec![carrier.clone()]));

@@ -351,7 +351,8 @@ impl Edge {
             return false;
         }
         context.common.hub_start = self.clock.start(context);
-        let (sessions, rules) = (&mut self.sessions, &mut self.rules);
+        let sessions = &mut self.sessions;
+        let rules = &mut self.rules;
         self.former_requests
             .extend(self.requests.take_former(sessions));
         self.former_requests
@@ -366,7 +367,8 @@ impl Edge {
             self.messages
                 .review(context, &mut self.facts, rules.local());
         }
-        let (last_get, writes) = (self.proxies.last_get(), self.keeper.writes());
+        let last_get = self.proxies.last_get();
+        let writes = self.keeper.writes();
         let flushed = self.flushes.advance(context, last_get, writes);
         self.proxies.advance(context, sessions, flushed);
         sessions.flush(context, &mut self.uplink, &mut self.moving);
@@ -376,7 +378,8 @@ impl Edge {
     /// Tells the other nodes about this node's subscriptions and services, and asks the hub for the
     /// topics that any node wants.
     fn review_now(&mut self, context: &mut Context<'_>) {
-        let (local, mut count) = (self.rules.local(), 0);
+        let local = self.rules.local();
+        let mut count = 0;
         let own = context
             .base
             .router()

@@ -62,9 +62,11 @@ impl Interest {
     /// has changed. Does nothing while an earlier request is unanswered.
     pub(super) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         if !std::mem::replace(&mut self.is_waiting, true) {
-            let (added, removed) = (wanted.without(&self.asked), self.asked.without(wanted));
+            let added = wanted.without(&self.asked);
+            let removed = self.asked.without(wanted);
             stream.send(&Frame::Subscribe { added, removed });
-            (self.asked, self.confirmed) = (Rc::clone(wanted), self.confirmed.and(wanted));
+            self.asked = Rc::clone(wanted);
+            self.confirmed = self.confirmed.and(wanted);
         }
     }
 
@@ -151,7 +153,8 @@ impl Subscriber {
     /// messages, a notice that messages were dropped, or an answer to a subscription or write.
     pub(super) fn take(&mut self, context: &mut Context<'_>, bytes: usize) -> Option<Frame> {
         self.place_answers(context);
-        let (mut parts, mut length) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut length = 0;
         while length < bytes
             && self.placed.front().is_none_or(|it| it.0 > self.taken)
             && let Some(segment) = context

@@ -79,7 +79,8 @@ impl Lanes {
             && let Some(name) = self.turns.pop_front()
         {
             let lane = self.all.get_mut(&name).expect("it has a turn");
-            let (before, end) = (lane.bytes, stream.len() + turn);
+            let before = lane.bytes;
+            let end = stream.len() + turn;
             while stream.len() < end && !lane.frames.is_empty() {
                 lane.write(stream, turn);
             }
@@ -118,7 +119,8 @@ impl Lane {
         }
         self.offset = end;
         if end == frame.len() {
-            (self.bytes, self.offset) = (self.bytes - end, 0);
+            self.bytes -= end;
+            self.offset = 0;
             self.frames.pop_front();
         }
     }

@@ -107,7 +107,8 @@ impl<T> Asked<T> {
         invariant("only waiting requests count as waiting bytes", || {
             self.waiting.is_empty() == (self.waiting_bytes == 0)
         });
-        let (mut expired, mut goes_on) = (Vec::new(), true);
+        let mut expired = Vec::new();
+        let mut goes_on = true;
         while std::mem::take(&mut goes_on) {
             self.waiting.retain(|service, line| {
                 let (first, _) = &line[0];

@@ -170,7 +170,9 @@ impl Stream {
 
     /// Resends all unacked data and the last ack, because the connection has changed.
     pub(super) fn rewind(&mut self) {
-        (self.in_flight, self.fastest, self.must_report) = (0, None, true);
+        self.in_flight = 0;
+        self.fastest = None;
+        self.must_report = true;
     }
 
     /// The next ack or piece of data to send. If `compresses` is `None`, only a slow uplink gets
@@ -199,7 +201,8 @@ impl Stream {
         }
         let compresses = compresses.unwrap_or_else(|| self.is_slow());
         let (offset, bytes, at) = self.unacked.get_mut(self.in_flight)?;
-        (self.in_flight, *at) = (self.in_flight + 1, now);
+        self.in_flight += 1;
+        *at = now;
         let packed = (compresses && bytes.len() >= MIN_PACKED_BYTES)
             .then(|| lz4_flex::block::compress(bytes));
         let packed = packed.filter(|it| it.len() < bytes.len());

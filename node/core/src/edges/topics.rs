@@ -41,7 +41,8 @@ impl Filter<'_> {
     /// Returns a test of whether a topic crosses the uplink. The test caches its last result,
     /// because consecutive messages often share a topic.
     fn matcher<'a>(self) -> impl FnMut(&'a [u8]) -> bool {
-        let (passes_all, mut last) = (self.passes_all(), (None, true));
+        let passes_all = self.passes_all();
+        let mut last = (None, true);
         move |topic| {
             if !passes_all && last.0 != Some(topic) {
                 let passes = self.rules.keep_of(topic) == 0 && !self.local.covers(topic);
@@ -60,16 +61,20 @@ impl Filter<'_> {
         {
             return (chunk, false);
         }
-        let (mut passes, mut has_dropped) = (self.matcher(), false);
-        let (mut selected, mut start) = (Vec::new(), 0);
+        let mut passes = self.matcher();
+        let mut has_dropped = false;
+        let mut selected = Vec::new();
+        let mut start = 0;
         // Ignore the parser's result: `chunk` comes from a subscriber's queue, so it contains only
         // whole messages, and parsing cannot fail.
         let _ = for_each_message(&chunk, 0..chunk.len(), WIDEST, |span| {
-            let (range, crosses) = (span.range(), passes(span.topic(&chunk)));
+            let range = span.range();
+            let crosses = passes(span.topic(&chunk));
             let fits = range.len() <= limits.message_bytes && span.frames as usize <= limits.frames;
             if !crosses || !fits {
                 selected.extend_from_slice(&chunk[start..range.start]);
-                (start, has_dropped) = (range.end, has_dropped || crosses);
+                start = range.end;
+                has_dropped = has_dropped || crosses;
             }
         });
         if start == 0 {
@@ -113,7 +118,8 @@ impl Gaps {
     fn take(&mut self, now: Time) -> bool {
         let is_due = self.is_pending && self.not_before <= now;
         if is_due {
-            (self.is_pending, self.not_before) = (false, now + GAP_REPORT_PAUSE);
+            self.is_pending = false;
+            self.not_before = now + GAP_REPORT_PAUSE;
         }
         is_due
     }
@@ -157,7 +163,8 @@ impl Topics {
         wanted: &Rc<Prefixes>,
         filter: Filter<'_>,
     ) -> Result<bool, Broken> {
-        let (client, mut has_changed) = (self.client(), false);
+        let client = self.client();
+        let mut has_changed = false;
         self.is_new &= !wanted.is_empty();
         while stream.has_frame()
             && !self.moving.has_passed
@@ -166,7 +173,8 @@ impl Topics {
         {
             has_changed |= matches!(frame, Frame::Subscribe { .. } | Frame::Subscribed(_));
             if self.is_new && matches!(frame, Frame::Messages(_) | Frame::Subscribed(_)) {
-                (self.is_new, self.incoming.is_pending) = (false, true);
+                self.is_new = false;
+                self.incoming.is_pending = true;
                 self.report_gap(context, wanted);
             }
             match frame {
@@ -226,7 +234,8 @@ impl Topics {
                 }
                 Frame::Gap => self.outgoing.is_pending = true,
                 answer => {
-                    (has_confirmed, self.moving.owes_answer) = (true, false);
+                    has_confirmed = true;
+                    self.moving.owes_answer = false;
                     stream.send(&answer);
                 }
             }

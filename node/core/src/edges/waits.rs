@@ -20,7 +20,8 @@ pub(super) fn merged(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
     for wait in waits {
         all.entry((wait.is_to_edge, wait.item, wait.reason))
             .and_modify(|it: &mut Wait| {
-                (it.count, it.age) = (it.count.saturating_add(wait.count), it.age.max(wait.age));
+                it.count = it.count.saturating_add(wait.count);
+                it.age = it.age.max(wait.age);
             })
             .or_insert(wait);
     }

@@ -204,17 +204,20 @@ impl Drain {
                 core.base.patterns.queues.hurry(LastTasks::Marked, now);
             }
             Act::AnnounceHandOff => {
-                (self.awaited, self.has_announced) = (others, true);
+                self.awaited = others;
+                self.has_announced = true;
                 self.requests_until = now;
             }
             Act::CloseCallers => self.requests_until = now,
             Act::PauseSlowWorkers => {
-                (self.pause, self.requests_until) = (Some(Pause::SlowSince(now)), now)
+                self.pause = Some(Pause::SlowSince(now));
+                self.requests_until = now;
             }
             Act::PauseWorkers => self.pause = Some(Pause::AllSince(now)),
             Act::CloseSenders => {
                 core.base.patterns.queues.hurry(LastTasks::OfSenders, now);
-                (self.senders.are_all_closing, self.senders.were_closing) = (true, true)
+                self.senders.are_all_closing = true;
+                self.senders.were_closing = true;
             }
             Act::RetireWorkers => {
                 self.left_jobs = Some(core.queues().jobs());
@@ -235,7 +238,8 @@ impl Drain {
     }
 
     fn facts(&self, core: &Core, others: &[Instance], connections: Connections) -> Facts {
-        let (mesh, services) = (core.mesh(), core.services());
+        let mesh = core.mesh();
+        let services = core.services();
 
         let is_awaited = |it: &Instance| self.awaits(*it) && mesh.is_awaited(*it);
         Facts {

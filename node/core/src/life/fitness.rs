@@ -73,7 +73,8 @@ impl Fitness {
     /// Starts this node's count of recoveries from failures at `returns`, which is carried over
     /// from its previous process. So a crash loop counts as flapping.
     pub(super) fn inherit(&mut self, returns: u8, now: Time) {
-        (self.returns, self.working_since) = (returns.min(MOST_RETURNS), now);
+        self.returns = returns.min(MOST_RETURNS);
+        self.working_since = now;
         self.is_waiting = true;
     }
 
@@ -156,7 +157,8 @@ impl Fitness {
         if has_failed || pause.is_some() || now >= mesh.received_at() + SELF_ABSENT_AFTER {
             let begin = pause.map_or(now, |it| it.resumed_at);
             let first = self.absence.map_or(begin, |(first, _)| first);
-            (self.absence, self.working_since) = (Some((first, now)), now);
+            self.absence = Some((first, now));
+            self.working_since = now;
         } else if let Some((first, last)) = self.absence {
             let was_missed =
                 std::mem::take(&mut self.had_failed) || mesh.suspected_at() >= Some(first);
@@ -183,10 +185,8 @@ impl Fitness {
 /// Whether some peer still receives gossip, and so can take over the partitions of this node, which
 /// receives none. This node can learn that only over its links.
 fn has_hearing_peer(core: &Core) -> bool {
-    let (mesh, deaf) = (
-        core.mesh(),
-        Vec::from_iter(core.router().announcers_of(DEAF)),
-    );
+    let mesh = core.mesh();
+    let deaf = Vec::from_iter(core.router().announcers_of(DEAF));
     let mut peers = mesh.current().filter(|it| mesh.is_answering(*it));
     peers.any(|it| !deaf.contains(&it) && mesh.state_of(it).standing() != Standing::Unreachable)
 }

@@ -152,10 +152,8 @@ impl Steps {
     /// Limits the drain's waits, so that time remains for the last steps before the process ends
     /// after `timeout`.
     pub fn within(self, timeout: Time) -> Self {
-        let (end, reserve) = (
-            self.since.saturating_add(timeout),
-            DRAIN_RESERVE.min(timeout / 4),
-        );
+        let end = self.since.saturating_add(timeout);
+        let reserve = DRAIN_RESERVE.min(timeout / 4);
         Self {
             patience_ends: end - reserve,
             service_ends: end - reserve / 3,
@@ -190,7 +188,8 @@ impl Steps {
                 Step::Withdrawal => (Step::Flush, Some(Act::CloseSubscribers)),
                 Step::Flush | Step::Over => (Step::Over, Some(Act::Leave)),
             };
-            (self.step, self.since) = (next, now);
+            self.step = next;
+            self.since = now;
             if act.is_some() {
                 return act;
             }
@@ -200,7 +199,8 @@ impl Steps {
 
     fn is_through(&self, facts: &Facts, now: Time) -> bool {
         let waited = now.saturating_sub(self.since);
-        let (gives_up, must_close) = (now >= self.patience_ends, now >= self.service_ends);
+        let gives_up = now >= self.patience_ends;
+        let must_close = now >= self.service_ends;
         // The last steps check again that this node has left the ring. A node without peers passes
         // that check in the first step, but may have met a peer since.
         let is_done = facts.is_drained && !facts.is_in_view;

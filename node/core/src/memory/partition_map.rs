@@ -129,7 +129,8 @@ impl<K: RadixKey, T> PartitionMap<K, T> {
 
 impl<T> Level<T> {
     fn new() -> Self {
-        let (mask, items) = (0, Vec::new());
+        let mask = 0;
+        let items = Vec::new();
         Self { mask, items }
     }
 

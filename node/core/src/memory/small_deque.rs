@@ -17,7 +17,8 @@ pub(crate) struct SmallDeque<T> {
 
 impl<T> Default for SmallDeque<T> {
     fn default() -> Self {
-        let (first, rest) = (None, None);
+        let first = None;
+        let rest = None;
         Self { first, rest }
     }
 }
@@ -106,7 +107,8 @@ impl<T> SmallDeque<T> {
 impl<T> FromIterator<T> for SmallDeque<T> {
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
         let mut items = items.into_iter().fuse();
-        let (first, mut rest) = (items.next(), VecDeque::from_iter(items));
+        let first = items.next();
+        let mut rest = VecDeque::from_iter(items);
         rest.shrink_to_fit();
         let rest = (!rest.is_empty()).then(|| Box::new(rest));
         Self { first, rest }

@@ -296,7 +296,8 @@ impl Absences {
     /// the name to `disks` if the data is on an absent or lost disk.
     fn judge(&mut self, mesh: &mut Mesh, id: Instance, now: Time) {
         let one = &self.processes[&id];
-        let (is_away, record) = (one.away.is_some(), &one.record);
+        let is_away = one.away.is_some();
+        let record = &one.record;
         let had_last_copies = is_away && self.had_last_copies(record);
         let has_last_copies = had_last_copies && record.may_return();
         let is_lost = is_away && self.has_lost_copies(record);
@@ -311,7 +312,8 @@ impl Absences {
         one.had_last_copies = had_last_copies;
         one.record.fate.is_lost |= is_lost;
         one.returned_at = is_back.then(|| one.returned_at.unwrap_or(now));
-        let (fate, name) = (one.record.fate, || one.record.name().into());
+        let fate = one.record.fate;
+        let name = || one.record.name().into();
         let is_lost = one.record.is_loss_open();
         // Void the cursors at once, because a restart of the whole mesh would forget the loss. With
         // replicas, the other disks may yet vouch for the data.
@@ -352,14 +354,16 @@ impl Absences {
             let fate = it.record.fate;
             if mesh.is_live(*id) {
                 if it.away.take().is_some() {
-                    (it.record.fate, it.shared) = (fate.reset(), None);
+                    it.record.fate = fate.reset();
+                    it.shared = None;
                     returned.push(*id);
                 }
                 let is_known = it.is_heard && it.record.statement.version > 0;
                 it.is_current = (is_known || it.is_current)
                     && mesh.gap_of(*id) != Some(Gap::Pause)
                     && !mesh.is_unreachable();
-                (it.was_live, it.is_returning) = (true, mesh.gap_of(*id) == Some(Gap::Cut));
+                it.was_live = true;
+                it.is_returning = mesh.gap_of(*id) == Some(Gap::Cut);
                 continue;
             }
             // Count the process as absent, because gossip does not report it alive. The exception
@@ -430,7 +434,8 @@ impl Absences {
     /// Whether a process may have had data without a replica. That is also assumed if no node was
     /// in contact with it when it disappeared, because it may have continued alone.
     fn had_only_copy(&self, one: &Record) -> bool {
-        let (statement, fate) = (&one.statement, one.fate);
+        let statement = &one.statement;
+        let fate = one.fate;
         let earlier = self.roster.first_process(one.name());
         statement.has_only_copy
             || statement.is_merging && earlier.is_none_or(|it| it == one.process)

@@ -39,7 +39,8 @@ impl Barrier {
     /// Schedules a new barrier to the peer, so that answers to earlier barriers no longer count.
     /// With a `gap`, the peer's messages count as old until it answers.
     pub(super) fn raise(&mut self, gap: Option<Gap>) {
-        (self.phase, self.gap) = (Phase::Due, self.gap.max(gap));
+        self.phase = Phase::Due;
+        self.gap = self.gap.max(gap);
     }
 
     pub(super) fn gap(self) -> Option<Gap> {

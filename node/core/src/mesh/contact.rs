@@ -157,7 +157,8 @@ impl Contact {
     }
 
     fn change(&mut self, now: Awake, change: impl FnOnce(&mut Self)) -> bool {
-        let (before, barrier) = (self.state, self.barrier);
+        let before = self.state;
+        let barrier = self.barrier;
         change(self);
         let is_down = !self.state.is_up() || !self.state.is_accepted();
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));

@@ -55,7 +55,8 @@ impl Mesh {
     }
 
     pub(super) fn review_news(&mut self, now: Time) {
-        let (was_awaiting, is_in_ring) = (self.awaits_news(), self.is_in_ring());
+        let was_awaiting = self.awaits_news();
+        let is_in_ring = self.is_in_ring();
         let is_away = self.was_away() || !is_in_ring;
         if self.news.is_current && !is_away {
             return;

@@ -92,7 +92,8 @@ pub(super) struct Site {
 
 impl Site {
     fn of(member: &Member) -> Self {
-        let (zone, host) = (member.zone.clone(), host(&member.link).into());
+        let zone = member.zone.clone();
+        let host = host(&member.link).into();
         Self { zone, host }
     }
 
@@ -125,7 +126,8 @@ pub(super) struct Sites {
 
 impl Sites {
     pub(super) fn of(topology: &Topology) -> Self {
-        let (mut sites, mut staying) = (Self::default(), None);
+        let mut sites = Self::default();
+        let mut staying = None;
         let Ok(own) = Member::decode(&topology.record) else {
             return sites;
         };
@@ -134,8 +136,10 @@ impl Sites {
             let Ok(member) = Member::decode(&peer.record) else {
                 continue;
             };
-            let (node, site) = (peer.instance, Site::of(&member));
-            let (distance, standby) = (sites.own.distance(&site), member.standby());
+            let node = peer.instance;
+            let site = Site::of(&member);
+            let distance = sites.own.distance(&site);
+            let standby = member.standby();
             // Allow a peer that has given up its partitions as the replica of last resort, even if
             // its disk fails. It is better to delay acks than to ack data without a replica.
             let is_reserve = !member.leaving && standby.is_some_and(|it| it < Standby::Unreachable);

@@ -145,7 +145,8 @@ impl Mesh {
     /// Schedules barriers for the change to the new `ring`. If this node may gain partitions, every
     /// peer gets one. If not, only the peers that have yet to agree to an earlier barrier get one.
     pub(super) fn note_ring(&mut self, ring: &Ring) {
-        let (old, new) = (&self.ring, BTreeSet::from_iter(ring.members()));
+        let old = &self.ring;
+        let new = BTreeSet::from_iter(ring.members());
         let gains = old.members().any(|it| !new.contains(&it))
             || new.contains(&self.me) && old.members().all(|it| it != self.me);
         let barriers = self.contacts.values_mut().map(|it| &mut it.barrier);
@@ -173,7 +174,8 @@ impl Mesh {
     }
 
     pub(super) fn review(&mut self, now: Time) {
-        let (before, awake) = (self.recovery, self.awake_time(now));
+        let before = self.recovery;
+        let awake = self.awake_time(now);
         let live = self.contacts.values();
         let live = || {
             live.clone()
@@ -190,10 +192,8 @@ impl Mesh {
             || before.is_isolated && has_dissent
             || (was_isolated && !before.was_isolated)
         {
-            let (until, is_pause) = (
-                awake + AGREEMENT_TIMEOUT,
-                away.is_some_and(|it| it.is_pause),
-            );
+            let until = awake + AGREEMENT_TIMEOUT;
+            let is_pause = away.is_some_and(|it| it.is_pause);
             // This node is or just was cut off from all peers, so restart the wait for their
             // barrier answers. Do not extend a wait after a pause, which must end even if no peer
             // answers.

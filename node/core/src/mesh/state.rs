@@ -110,7 +110,10 @@ impl PeerState {
 
     pub(super) fn handle(&mut self, event: LinkEvent) {
         match event {
-            LinkEvent::Up => (self.is_up, self.is_refused) = (true, false),
+            LinkEvent::Up => {
+                self.is_up = true;
+                self.is_refused = false;
+            }
             LinkEvent::Down => self.is_up = false,
             LinkEvent::Refused => self.is_refused = true,
             LinkEvent::Accepted => {

@@ -24,7 +24,8 @@ pub(crate) struct Text {
 
 impl Text {
     pub(crate) fn of((node, number, attempt): Fields) -> Self {
-        let (bytes, start) = ([0; MAX_BYTES], MAX_BYTES);
+        let bytes = [0; MAX_BYTES];
+        let start = MAX_BYTES;
         let mut text = Self { bytes, start };
         if attempt > 0 {
             text.prepend_number::<10>(attempt.into(), 1);
@@ -40,7 +41,8 @@ impl Text {
 
     /// Appends two decimal numbers, each after a space.
     pub(crate) fn with_numbers(&self, numbers: [u32; 2]) -> Self {
-        let (bytes, start) = ([0; MAX_BYTES], MAX_BYTES);
+        let bytes = [0; MAX_BYTES];
+        let start = MAX_BYTES;
         let mut text = Self { bytes, start };
         for number in numbers.into_iter().rev() {
             text.prepend_number::<10>(number.into(), 1);
@@ -96,7 +98,8 @@ pub(crate) fn parse(text: &[u8]) -> Option<Fields> {
 
 /// The number at the start of `text`, and the rest of the text.
 fn split_number<const BASE: u32>(text: &[u8]) -> Option<(u64, &[u8])> {
-    let (mut number, mut length) = (0_u64, 0);
+    let mut number = 0_u64;
+    let mut length = 0;
     for digit in text.iter().map_while(|it| char::from(*it).to_digit(BASE)) {
         number = number.checked_mul(BASE.into())?.checked_add(digit.into())?;
         length += 1;

@@ -65,7 +65,8 @@ impl Asking {
     pub(super) fn take(&mut self, now: Time) -> bool {
         let is_due = std::mem::take(&mut self.is_due);
         if is_due {
-            (self.asked_at, self.inputs) = (now, 0);
+            self.asked_at = now;
+            self.inputs = 0;
         }
         is_due
     }

@@ -34,7 +34,8 @@ impl Incoming {
     ) -> Result<bool, BadMessage> {
         let begins = epoch > self.epoch;
         if begins {
-            (self.epoch, self.last) = (epoch, next.saturating_sub(1));
+            self.epoch = epoch;
+            self.last = next.saturating_sub(1);
         }
         if epoch < self.epoch || next == SessionSeq::ZERO || next > self.last + 1 {
             return Err(BadMessage::Missing);

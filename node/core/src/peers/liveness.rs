@@ -64,7 +64,8 @@ impl Liveness {
 
     /// Restarts the two timeouts after which a silent peer counts as stalled and loses its session.
     pub(super) fn restart(&mut self, now: Awake) {
-        (self.progress_at, self.taken_at) = (now, now);
+        self.progress_at = now;
+        self.taken_at = now;
     }
 
     pub(super) fn end_stall(&mut self) {

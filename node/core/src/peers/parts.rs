@@ -30,7 +30,8 @@ bincode::impl_borrow_decode!(Part);
 /// Encodes a message, and cuts it into parts of [`PART_BYTES`].
 pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
     let mut parts = VecDeque::new();
-    let (mut body, mut left) = (Vec::new(), PART_BYTES);
+    let mut body = Vec::new();
+    let mut left = PART_BYTES;
     wire::encode(message, |mut bytes| {
         while bytes.len() > left {
             body.push(bytes.split_to(left));

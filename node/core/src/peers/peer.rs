@@ -188,7 +188,8 @@ impl Peer {
             self.was_unreachable = state.standing() == Standing::Unreachable;
         }
         if state.standing() != Standing::Unknown {
-            (self.unknown_since, self.has_left) = (None, state.standing() == Standing::Left);
+            self.unknown_since = None;
+            self.has_left = state.standing() == Standing::Left;
         }
     }
 
@@ -231,7 +232,8 @@ impl Peer {
             self.has_left |= now >= since + UNKNOWN_MEMBER_TIMEOUT;
         }
         if self.is_member {
-            let (is_up, has_acked_all) = (self.state.is_up(), is_idle && self.session.is_empty());
+            let is_up = self.state.is_up();
+            let has_acked_all = is_idle && self.session.is_empty();
             self.liveness.check_stall(is_up, has_acked_all, now);
         }
     }
@@ -242,7 +244,8 @@ impl Peer {
             || !self.is_member && self.session.is_empty(),
         );
         invariant("each session has a higher epoch", || epoch > self.epoch());
-        (self.is_member, self.session) = (true, Session::new(epoch));
+        self.is_member = true;
+        self.session = Session::new(epoch);
         self.liveness.restart(now);
     }
 

@@ -86,7 +86,8 @@ impl Session {
     }
 
     fn begin_at(&self, sent: usize) -> Rc<Carried> {
-        let (epoch, next) = (self.epoch, self.first + sent as u64);
+        let epoch = self.epoch;
+        let next = self.first + sent as u64;
         Rc::new(Carried::Session(sessions::Message::Begin { epoch, next }))
     }
 

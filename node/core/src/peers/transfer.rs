@@ -96,7 +96,8 @@ impl Sessions {
             return Err(BadMessage::Direction);
         };
         Ok(self.find(from).map(|slot| {
-            let (peer, now) = (self.get_mut(slot), mesh.awake_time(now));
+            let peer = self.get_mut(slot);
+            let now = mesh.awake_time(now);
             let has_returned = peer.note_received(now);
             let (first, put_off) = peer.take_acked(epoch, number, now);
             Ack {

@@ -223,7 +223,8 @@ impl Context {
     /// so that the publishers can continue. Returns whether all these messages fit within the limit
     /// on exempt bytes.
     pub(super) fn exempt(&mut self, slot: Slot) -> bool {
-        let (room, mut resumed) = (self.room_to_exempt(slot), Vec::new());
+        let room = self.room_to_exempt(slot);
+        let mut resumed = Vec::new();
         let peer = self.peers.get_mut(slot);
         let has_room = peer.exempt(room, |it| it.await_less(&mut self.publishers, &mut resumed));
         self.wake(resumed);

@@ -162,7 +162,8 @@ impl Remote {
     /// body and the bookkeeping of each unacked or unsent batch for the peer's subscribers, so that
     /// it can be counted as lost.
     fn end(&mut self, unacked: Vec<(SessionSeq, Rc<Carried>)>) -> Vec<(Vec<Bytes>, Tally)> {
-        let (mut lost, mut unacked) = (Vec::new(), unacked.into_iter());
+        let mut lost = Vec::new();
+        let mut unacked = unacked.into_iter();
         for (number, on_ack) in std::mem::take(&mut self.traffic.on_acks) {
             if let OnAck::Published(tally) = on_ack {
                 let message = unacked.find(|it| it.0 == number).map(|it| it.1);
@@ -177,8 +178,10 @@ impl Remote {
             }
         }
         let traffic = &mut self.traffic;
-        (traffic.due, traffic.answers) = (Due::default(), Answers::default());
-        (traffic.exempt_bytes, traffic.speed) = (0, Speed::Fast);
+        traffic.due = Due::default();
+        traffic.answers = Answers::default();
+        traffic.exempt_bytes = 0;
+        traffic.speed = Speed::Fast;
         (traffic.flush, traffic.pause) = Default::default();
         lost.extend(traffic.outgoing.end());
         lost
@@ -209,7 +212,8 @@ impl Remote {
         ranges: &[Range<usize>],
         may_exempt: bool,
     ) {
-        let (header, is_droppable) = (addition.header, addition.policy.is_some());
+        let header = addition.header;
+        let is_droppable = addition.policy.is_some();
         self.traffic
             .given
             .add(header.messages.into(), header.length as usize);
@@ -262,7 +266,8 @@ impl Remote {
     /// `room` bytes. Calls `each` for every record in them. Returns whether all batches are exempt
     /// now.
     pub(crate) fn exempt(&mut self, room: usize, mut each: impl FnMut(&Flight)) -> bool {
-        let (mut exempt, mut is_full) = (0, false);
+        let mut exempt = 0;
+        let mut is_full = false;
         for tally in self.tallies_mut().filter(|tally| !tally.exempt) {
             if tally.bytes > room - exempt {
                 is_full = true;

@@ -162,7 +162,8 @@ impl Router {
         }
         sessions.handle_tick(&mut context.outputs, now);
         context.clients.compact();
-        let (budget, stats) = (context.limits.queue_budget, &mut context.stats);
+        let budget = context.limits.queue_budget;
+        let stats = &mut context.stats;
         for client in context.clients.close_stalled(budget, stats, now) {
             context.outputs.push_back(Output::CloseClient(client));
         }
@@ -210,7 +211,8 @@ impl Router {
     /// Sends the messages that were held back to form larger records and are now due. After a pause
     /// of this node, sends nothing until it knows the current subscriptions of its peers.
     fn send_accumulated(&mut self) {
-        let (context, origin) = (&mut self.context, &mut self.origin);
+        let context = &mut self.context;
+        let origin = &mut self.origin;
         let is_paused = || self.members.joining.is_paused() || context.has_stood_still();
         if origin.is_accumulating() && !is_paused() {
             origin.send_accumulated(context, &mut self.owner, &mut self.receiver);
@@ -230,7 +232,8 @@ impl Router {
 
     /// Membership has changed.
     pub fn handle_topology(&mut self, sessions: &mut Sessions, topology: Topology, now: Time) {
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         let before = Arc::clone(&context.ring);
         self.members
             .handle_topology(sessions, context, in_flight, topology);
@@ -336,7 +339,8 @@ impl Router {
     /// A client unsubscribes from `prefix`. If `prefix` is the name of a group, the client leaves
     /// that group.
     pub fn handle_unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
-        let (context, subscriptions) = (&mut self.context, &mut self.subscriptions);
+        let context = &mut self.context;
+        let subscriptions = &mut self.subscriptions;
         subscriptions.unsubscribe(context, client, prefix);
         if prefix == names::CURRENT_TOPIC {
             context.snapshots.forget(client);

@@ -181,7 +181,8 @@ pub(crate) fn denied(prefix: &[u8], allowed: &[Vec<u8>]) -> Segment {
 /// at this place in its queue. `total` is the number that its connection has lost so far, and
 /// `prefix` names the queue rule of the dropped messages.
 pub(crate) fn dropped(count: u64, reason: DropReason, total: u64, prefix: &[u8]) -> Segment {
-    let (count, total) = (count.to_string(), total.to_string());
+    let count = count.to_string();
+    let total = total.to_string();
     let frames = [
         DROPPED_TOPIC,
         count.as_bytes(),

@@ -211,7 +211,8 @@ impl Queues {
         now: Time,
     ) {
         self.enter(now);
-        let (context, workers) = (&mut self.context, &mut self.workers);
+        let context = &mut self.context;
+        let workers = &mut self.workers;
         let at = (context.me, client);
         let reporter = Reporter { at, scope };
         match command {

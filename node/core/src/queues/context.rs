@@ -159,7 +159,8 @@ impl Context {
         if !self.is_rebalancing() {
             self.arriving = PartitionSet::default();
         }
-        let (former, ring) = (Arc::clone(self.mesh.ring()), mesh.ring());
+        let former = Arc::clone(self.mesh.ring());
+        let ring = mesh.ring();
         self.mesh = mesh.clone();
         self.expire_incoming();
         self.review_notices();
@@ -169,7 +170,8 @@ impl Context {
         let is_mine = |ring: &Ring, it| ring.owner(it) == Some(self.me);
         let new = Partition::all().filter(|it| is_mine(ring, *it) && !is_mine(&former, *it));
         self.arriving.extend(new.map(PartitionId::from));
-        (self.last_owner, self.arriving_until) = (None, self.awake_time() + AGREEMENT_TIMEOUT);
+        self.last_owner = None;
+        self.arriving_until = self.awake_time() + AGREEMENT_TIMEOUT;
         Some(former)
     }
 
@@ -341,7 +343,9 @@ impl Context {
     /// Tells a publisher's node that the work queue of a group is full. The notice is a `Committed`
     /// message with the flag `full` and the task number 0, so it acks no task.
     pub(super) fn report_full(&mut self, to: Instance, queue: &Bytes) {
-        let (queue, number, full) = (queue.clone(), 0, Trailing(vec![true]));
+        let queue = queue.clone();
+        let number = 0;
+        let full = Trailing(vec![true]);
         self.send(
             to,
             Message::Committed {

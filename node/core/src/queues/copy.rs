@@ -304,12 +304,14 @@ fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usize) -> usize
     }
     let mut sizes: Vec<usize> = sizes.collect();
     sizes.sort_unstable();
-    let (mut left, mut count) = (limit, sizes.len());
+    let mut left = limit;
+    let mut count = sizes.len();
     for size in sizes {
         if size > left / count {
             break;
         }
-        (left, count) = (left - size, count - 1);
+        left -= size;
+        count -= 1;
     }
     left / count.max(1)
 }

@@ -67,7 +67,8 @@ impl Queues {
         (clocks, now): (Clocks, Time),
     ) -> bool {
         self.enter(now);
-        let (context, owner) = (&mut self.context, &mut self.owner);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
         owner.expect_copy(context, context.me, queue, Amount::default());
         for piece in rows::take_pieces(stored, ids, most, clocks) {
             context.witnessed.restore(queue, &piece.finished, now);
@@ -90,7 +91,8 @@ impl Queues {
     /// Adds the rows for the queues' pending changes to the next `batch` for the disk. New
     /// idempotency keys go into `recent`.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
-        let (seq, parked) = (self.context.last_seq(), &self.context.parked);
+        let seq = self.context.last_seq();
+        let parked = &self.context.parked;
         let witnessed = &self.context.witnessed;
         let copies = |queue: &Bytes| {
             let (mut copies, stores) = copies_of(queue, &self.owner, &self.replicas, parked);
@@ -131,7 +133,8 @@ pub(super) fn copies_of<'a>(
     replicas: &'a Replicas,
     parked: &'a Parked,
 ) -> Copies<'a> {
-    let (owned, spares) = (owner.copy_of(queue), replicas.spares().of_queue(queue));
+    let owned = owner.copy_of(queue);
+    let spares = replicas.spares().of_queue(queue);
     let mut replicas = replicas.of_queue(queue);
     replicas.extend(spares);
     let copies = Vec::from_iter(owned.into_iter().chain(replicas.iter().map(|it| it.0)));

@@ -34,8 +34,10 @@ impl Queues {
     }
 
     pub(super) fn dispatch(&mut self, from: Instance, message: Message) {
-        let (context, owner) = (&mut self.context, &mut self.owner);
-        let (pushes, workers) = (&mut self.pushes, &mut self.workers);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
+        let pushes = &mut self.pushes;
+        let workers = &mut self.workers;
         match message {
             Message::Tasks {
                 queue,
@@ -111,7 +113,8 @@ impl Queues {
 
     /// Passes a message about the replication, hand-off or parking of a queue to its handler.
     fn dispatch_copy(&mut self, from: Instance, message: Message) {
-        let (context, owner) = (&mut self.context, &mut self.owner);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
         match message {
             Message::Replicate {
                 queue,
@@ -170,7 +173,8 @@ impl Queues {
     }
 
     fn handle_verdict(&mut self, from: Instance, ticket: u64, verdict: Verdict) {
-        let (context, ticket) = (&mut self.context, Ticket(ticket));
+        let context = &mut self.context;
+        let ticket = Ticket(ticket);
         match context.handle_noticed(from, ticket) {
             Some(queue) => self.owner.advance(context, &queue),
             None => (self.inquiries).handle_verdict(context, from, ticket, verdict),
@@ -201,7 +205,8 @@ impl Queues {
     }
 
     fn handle_committed(&mut self, queue: &Bytes, number: u64) {
-        let (context, pushes) = (&mut self.context, &mut self.pushes);
+        let context = &mut self.context;
+        let pushes = &mut self.pushes;
         pushes.identify(context, &mut self.inquiries, queue, number);
         pushes.release(context, queue, number, Outcome::Committed);
     }
@@ -212,7 +217,8 @@ impl Queues {
     }
 
     fn handle_finished(&mut self, queue: &Bytes, ids: Vec<FinishedIds>) {
-        let (parked, now) = (&mut self.context.parked, self.context.now);
+        let parked = &mut self.context.parked;
+        let now = self.context.now;
         if let Some(journal) = &mut self.context.journal {
             parked.handle_finished(journal, queue, &ids, now);
         }
@@ -223,7 +229,9 @@ impl Queues {
     }
 
     fn dispatch_job(&mut self, from: Instance, job: Job) {
-        let (context, owner, workers) = (&mut self.context, &mut self.owner, &mut self.workers);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
+        let workers = &mut self.workers;
         match job {
             Job::Working {
                 queue,

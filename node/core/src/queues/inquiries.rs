@@ -164,7 +164,8 @@ impl Inquiries {
     }
 
     fn ask(&mut self, context: &mut Context, mut open: Open, round: Round) {
-        let (mesh, owner) = (&context.mesh, context.owner_of(&open.queue));
+        let mesh = &context.mesh;
+        let owner = context.owner_of(&open.queue);
 
         let (inquiry, asked) = match round {
             Round::Owner | Round::OwnerAgain | Round::Found(_) => {
@@ -197,7 +198,8 @@ impl Inquiries {
         // Wait only for the answers of live nodes, because nothing was sent to a dead one. If a
         // dead owner stayed listed and came back before the next tick, the inquiry would wait for
         // its answer in vain.
-        (open.round, open.asked) = (round, asked);
+        open.round = round;
+        open.asked = asked;
         open.is_postponed = false;
         open.asked.retain(|it| context.mesh.is_live(*it));
         self.open.insert(self.last_ticket, open);

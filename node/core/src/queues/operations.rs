@@ -151,7 +151,8 @@ impl Queues {
     /// then [`BulkStep::next`] of the previous result.
     pub fn bulk_step(&mut self, queue: &Bytes, bulk: &Bulk, after: u64, now: Time) -> BulkStep {
         self.enter(now);
-        let (context, after) = (&mut self.context, Order::from_key(after));
+        let context = &mut self.context;
+        let after = Order::from_key(after);
         let step = self.owner.bulk_step(context, queue, bulk, after);
         self.dispatch_local();
         step
@@ -232,7 +233,8 @@ impl Queues {
         now: Time,
     ) -> Option<u64> {
         self.enter(now);
-        let (context, owner) = (&mut self.context, &mut self.owner);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
         let change = owner.add_backup(context, (queue, stored), (clocks, again), restored);
         self.dispatch_local();
         change.map(|it| it.0)

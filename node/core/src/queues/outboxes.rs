@@ -64,7 +64,8 @@ impl Queues {
                     State::Delayed(at) => millis_until(at, self.context.now),
                     _ => 0,
                 };
-                let (id, previous) = ((id.origin, id.number), task.first().saturating_sub(1));
+                let id = (id.origin, id.number);
+                let previous = task.first().saturating_sub(1);
                 (
                     task.order.key(),
                     task.state() != State::Uncommitted,
@@ -145,7 +146,8 @@ impl Queues {
                 .iter()
                 .map(|&(origin, number)| TaskId { origin, number }),
         );
-        let (me, context) = (self.context.me, &mut self.context);
+        let me = self.context.me;
+        let context = &mut self.context;
         match refusal {
             None => self
                 .owner

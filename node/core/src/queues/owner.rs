@@ -171,7 +171,8 @@ impl QueueOwner {
         (tasks, acked): (Vec<NewEntry>, &[AckedTask]),
     ) {
         let has_bodies = !acked.is_empty() || tasks.iter().any(|it| !it.task.body.is_empty());
-        let (admission, queues) = (&mut self.admission, &self.queues);
+        let admission = &mut self.admission;
+        let queues = &self.queues;
         if !admission.accepts_tasks(context, queues, queue, from, has_bodies) {
             // This node refuses the queue, so ignore the tasks. The pusher's node keeps them, and
             // stops reading from the pusher when it has too many. For a group, tell that node that
@@ -339,7 +340,8 @@ impl QueueOwner {
                     gone.extend(tasks);
                 }
                 None => {
-                    let (groups, queues) = (&mut self.groups, &self.queues);
+                    let groups = &mut self.groups;
+                    let queues = &self.queues;
                     gone.extend(groups.give_up(context, queues, queue, tasks, &mut review));
                 }
             }

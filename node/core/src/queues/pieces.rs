@@ -53,7 +53,8 @@ impl Queues {
         let Some(stored) = self.complete(queue, &mut piece) else {
             return;
         };
-        let (context, owner) = (&mut self.context, &mut self.owner);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
         owner.adopt_finished(context, &self.replicas, queue, &piece);
         context.with_stored(stored, |it| {
             owner.handle_piece(it, from, queue, seq, last, piece)
@@ -120,10 +121,8 @@ impl Queues {
         let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
         let mut omitted = std::mem::take(&mut piece.omitted.0).into_iter().peekable();
         for (at, mut entry) in std::mem::take(&mut piece.tasks).into_iter().enumerate() {
-            let (id, is_omitted) = (
-                entry.task.id,
-                omitted.next_if(|it| at == (*it).into()).is_some(),
-            );
+            let id = entry.task.id;
+            let is_omitted = omitted.next_if(|it| at == (*it).into()).is_some();
             match stores.iter().find_map(|it| it.get(id)) {
                 Some(own) if is_omitted || own.body == entry.task.body.0 => {
                     entry.task.body = own.body.clone().into();
@@ -154,7 +153,8 @@ impl Queues {
     /// Does one step of the background work on replicas that have ended: merges promoted replicas
     /// into this node's own queues, and drops the replicas that their owners no longer need.
     pub(super) fn advance_spares(&mut self) {
-        let (context, owner) = (&mut self.context, &mut self.owner);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
         for (queue, amount) in self.replicas.spares_mut().take_promoted() {
             owner.expect_copy(context, context.me, &queue, amount);
         }

@@ -208,7 +208,8 @@ impl Pushes {
         client: ClientId,
         all: Vec<AckedPush>,
     ) {
-        let (mut queues, now) = (Vec::new(), context.now);
+        let mut queues = Vec::new();
+        let now = context.now;
         // Refuse the pushes if this node is leaving or the client has far too many uncommitted
         // tasks. Back-pressure alone is not enough, because it does not stop pushes that were
         // already read from the socket.

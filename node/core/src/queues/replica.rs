@@ -275,7 +275,8 @@ impl Replicas {
     pub(super) fn refuse_change(&mut self, context: &mut Context, key: PeerQueue) {
         let replica = self.queues.entry(key.clone()).or_default();
         if replica.seq != NO_REPLICA || !replica.is_reported {
-            (replica.seq, replica.is_reported) = (NO_REPLICA, true);
+            replica.seq = NO_REPLICA;
+            replica.is_reported = true;
             confirm(context, key, NO_REPLICA);
         }
     }

@@ -324,7 +324,8 @@ impl Queues {
     }
 
     pub(crate) fn tables(&self) -> Vec<Usage> {
-        let (context, limits) = (&self.context, &self.context.limits);
+        let context = &self.context;
+        let limits = &self.context.limits;
         let witnessed = context.witnessed.copies().map(|it| it.1);
         let copies = self.copies().chain(witnessed);
         let finished = copies.map(QueueCopy::finished_bytes).sum();

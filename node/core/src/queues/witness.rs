@@ -14,7 +14,8 @@ use crate::wire::queues::{Change, FinishedIds, Message, Piece, Verdict};
 impl Queues {
     /// A node tells of a command for a queue.
     pub(super) fn handle_notice(&mut self, asker: Asker, queue: &Bytes, ids: Vec<FinishedIds>) {
-        let (context, from) = (&mut self.context, asker.node());
+        let context = &mut self.context;
+        let from = asker.node();
         let (_, stores) = copies_of(queue, &self.owner, &self.replicas, &context.parked);
         let has_tasks = stores.iter().any(|it| it.len() > 0);
         let rows = context.witnessed.note(queue, &ids, context.now);

@@ -119,7 +119,8 @@ impl Workers {
     /// Returns to a queue's owner the tasks that still wait to be written to a slow worker that
     /// does not ack. The owner has asked for them, because another worker is idle.
     pub(super) fn handle_recall(&mut self, context: &mut Context, key: WorkerKey) {
-        let (queue, client) = (&key.queue, &key.client);
+        let queue = &key.queue;
+        let client = &key.client;
         let is_closed = self.is_closed(*client, queue);
         let Some(worker) = self.clients.get_mut(client) else {
             return;

@@ -224,7 +224,8 @@ fn describe(difference: &Difference) -> String {
             format!("; {value} applies for another {} min", left.div_ceil(60))
         }
     };
-    let (setting, sides) = (&difference.setting, sides.join(", "));
+    let setting = &difference.setting;
+    let sides = sides.join(", ");
     format!("{setting} differs{subject}: {sides}{result}")
 }
 

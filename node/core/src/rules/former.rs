@@ -90,7 +90,8 @@ impl Former {
         }
         let former = self.lists.keys().map(Vec::as_slice);
         let lists = Vec::from_iter([&topics[..]].into_iter().chain(former));
-        let (mut applied, before) = (Vec::new(), std::mem::take(&mut self.removed));
+        let mut applied = Vec::new();
+        let before = std::mem::take(&mut self.removed);
         for_each_prefix(&lists, |prefix, rules| {
             let former = rules[1..].iter().zip(self.lists.values());
             let until = former.filter(|it| keeps(*it.0)).map(|it| *it.1).max();

@@ -34,7 +34,8 @@ impl MeshRules {
     /// members have the same rules, because many large gossip records would delay the news of
     /// failures.
     pub(crate) fn to_gossiped(&self) -> Option<Vec<u8>> {
-        let (version, topics) = (self.own.version, &self.own.settings.topics);
+        let version = self.own.version;
+        let topics = &self.own.settings.topics;
         let precedes = |it: &&Known| {
             let is_older = it.until.is_none() && it.rules.version < version;
             let is_alike = !it.differs_from(&self.own) && it.flags == self.own_flags;

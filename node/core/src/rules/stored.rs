@@ -37,7 +37,8 @@ impl MeshRules {
         let merged = [FormerRules { topics, age_ms: 0 }].into_iter();
         let merged = merged.chain(self.former.export(now)).map(|it| {
             let mut rules = MemberRules::unnamed(MERGED);
-            (rules.settings.topics, rules.absent_ms) = (it.topics, it.age_ms);
+            rules.settings.topics = it.topics;
+            rules.absent_ms = it.age_ms;
             (rules, Positions::new())
         });
         let keeps = |it: &(MemberRules, _)| it.0.settings.topics.iter().any(|it| it.keep > 0);
@@ -56,11 +57,13 @@ impl MeshRules {
     /// the stored merged rules count as recently replaced. Returns whether the topic rules that
     /// this node applies have changed.
     pub(crate) fn restore(&mut self, mut stored: &[u8], now: Time) -> bool {
-        let (mut members, mut notes) = (Vec::new(), RuleNotes::default());
+        let mut members = Vec::new();
+        let mut notes = RuleNotes::default();
         while let Ok((member, length)) = bincode::decode_from_slice(stored, encoding()) {
             let (rules, positions): (MemberRules, Positions) = member;
             if rules.version.instance == MERGED {
-                let (topics, age_ms) = (rules.settings.topics, rules.absent_ms);
+                let topics = rules.settings.topics;
+                let age_ms = rules.absent_ms;
                 notes.former.push(FormerRules { topics, age_ms });
             } else {
                 members.push(rules);

@@ -180,7 +180,8 @@ impl Asks {
         if ask.survey.is_some() {
             return self.end(context, number, Err((code, text)));
         }
-        let (service, sent) = (ask.service.clone(), ask.sent);
+        let service = ask.service.clone();
+        let sent = ask.sent;
         let is_lost = code == Code::WorkerLost;
         if is_lost {
             self.count_failure(context, &service, number, sent);

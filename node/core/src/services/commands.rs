@@ -28,7 +28,8 @@ impl Services {
     ) {
         self.context.now = now;
         let sender = self.sender(client);
-        let (context, workers) = (&mut self.context, &mut self.workers);
+        let context = &mut self.context;
+        let workers = &mut self.workers;
         let state = context.clients.get_mut(&client);
         let rule = state.as_ref().and_then(|it| it.rule.clone());
         if matches!(sender, Sender::Rep | Sender::Router) {
@@ -47,7 +48,8 @@ impl Services {
 
     /// Executes a client's command, as far as the client has the permission.
     fn handle_verb(&mut self, client: ClientId, rule: Option<&ClientRule>, verb: Verb) {
-        let (context, workers) = (&mut self.context, &mut self.workers);
+        let context = &mut self.context;
+        let workers = &mut self.workers;
         let permitted = match rule {
             Some(rule) => context.permitted(client, rule, verb),
             None => Some(verb),
@@ -108,9 +110,11 @@ impl Services {
     pub fn handle_excess(&mut self, client: ClientId, excess: &Excess, text: String, now: Time) {
         self.context.now = now;
         let sender = self.sender(client);
-        let (context, workers) = (&mut self.context, &mut self.workers);
+        let context = &mut self.context;
+        let workers = &mut self.workers;
         let lost = format!("the worker's answer was dropped: {text}");
-        let (head, span) = (&excess.head, &excess.span);
+        let head = &excess.head;
+        let span = &excess.span;
         if matches!(sender, Sender::Rep | Sender::Router) {
             workers.finish_unchanged(context, client, span.topic(head), Err(lost));
             return self.dispatch_local();

@@ -51,7 +51,8 @@ impl Services {
         credit: u32,
         now: Time,
     ) {
-        let (context, workers) = (&mut self.context, &mut self.workers);
+        let context = &mut self.context;
+        let workers = &mut self.workers;
         context.now = now;
         let has_ids = match socket {
             Socket::ReconnectingRep { has_ids } => has_ids,
@@ -110,7 +111,9 @@ impl Services {
     }
 
     pub(super) fn dispatch_waiting(&mut self, from: Instance, waiting: Waiting) {
-        let (context, asks, workers) = (&mut self.context, &mut self.asks, &mut self.workers);
+        let context = &mut self.context;
+        let asks = &mut self.asks;
+        let workers = &mut self.workers;
         match waiting {
             Waiting::Unanswered(mut requests) => {
                 requests.retain(|it| !asks.open.contains_key(&it.number));
@@ -169,7 +172,8 @@ impl Client {
     /// reply.
     pub(super) fn request(&self, chunk: &Bytes, span: &Span) -> Option<Request> {
         let Target { service, errors } = self.target.as_ref()?;
-        let (range, mut envelope) = (span.range(), Vec::new());
+        let range = span.range();
+        let mut envelope = Vec::new();
         let mut start = range.start;
         for (_, frame) in frames(chunk, range.clone()).take(MOST_ADDRESSES) {
             if frame.len() > MAX_ADDRESS_BYTES || frame.end == range.end {

@@ -157,10 +157,8 @@ impl Services {
         chunk: &Bytes,
         span: &Span,
     ) -> Option<Bytes> {
-        let (prefix, rule) = (
-            self.parse_get(client, chunk, span)?.prefix,
-            &self.context.clients.get(&client)?.rule,
-        );
+        let prefix = self.parse_get(client, chunk, span)?.prefix;
+        let rule = &self.context.clients.get(&client)?.rule;
         rule.as_ref()
             .is_none_or(|it| it.allows(Right::Subscribe, &prefix))
             .then_some(prefix)

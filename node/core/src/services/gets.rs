@@ -126,7 +126,8 @@ impl Open {
     /// Passes the last values in a page from a node to the client. Skips the `doubted` partitions,
     /// whose values are outdated or which that node may no longer own.
     fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
-        let (mut found, now) = (Vec::new(), context.now);
+        let mut found = Vec::new();
+        let now = context.now;
         if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
             self.until = now + GET_TIMEOUT;
             self.fruitless.clear();
@@ -278,7 +279,8 @@ impl Gets {
     /// Whether the node's budget for replies has room for more values of the get `self.open[at]`.
     /// A get's first values may exceed it by a quarter, so that long gets hold up no short ones.
     fn has_room(&self, context: &Context, at: usize) -> bool {
-        let (open, budget) = (&self.open[at], context.budgets.reply_bytes());
+        let open = &self.open[at];
+        let budget = context.budgets.reply_bytes();
         let extra = if open.count == 0 { budget / 4 } else { 0 };
         let client = context.clients.get(&open.client);
         let unread = client.map_or(0, |it| it.out.memory_of_all());

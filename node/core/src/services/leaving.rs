@@ -93,7 +93,8 @@ impl Services {
     /// would hang if this node stopped. A client with several open requests may never become idle,
     /// so only those count that it had made by `time`.
     pub(crate) fn expects_worker(&self, time: Time, now: Time) -> bool {
-        let (context, mesh) = (&self.context, &self.context.mesh);
+        let context = &self.context;
+        let mesh = &self.context.mesh;
         let is_recent = |at: Time| now < at + WORKER_EXPECTED_FOR;
         let may_restart = self.node_gone_at.is_some_and(is_recent)
             || mesh.live().iter().any(|it| mesh.is_peer_draining(*it));

@@ -61,7 +61,8 @@ impl WorkerCommand {
     pub(super) fn read(version: Version, message: &Parts<'_>) -> Self {
         let command = message.get(1).unwrap_or_default();
         let answer = |last| {
-            let (id, empty) = (message.get(2), message.get(3));
+            let id = message.get(2);
+            let empty = message.get(3);
             match (id, empty) {
                 (Some(id), Some(empty)) if empty.is_empty() => Self::Answer {
                     id,

@@ -92,7 +92,8 @@ impl Pools {
                 continue;
             }
             self.bytes -= OVERHEAD_BYTES + service.len();
-            let (question, body) = (Bytes::from_static(IS_SERVED), last_frame(&service));
+            let question = Bytes::from_static(IS_SERVED);
+            let body = last_frame(&service);
             let patience = Patience(REGISTRATION_GRACE);
             let message = Message::passed_on(id, patience, Margin::NONE, question, body.into());
             context.send(owner, message);

@@ -282,7 +282,8 @@ impl Pools {
             }
             return context.fail_busy(id);
         }
-        let (worker, patience) = (client, Patience(until.saturating_sub(context.now)));
+        let worker = client;
+        let patience = Patience(until.saturating_sub(context.now));
         let margin = context.withdrawn.margin_of(id, margin);
         let work = match caller {
             Some(caller) => Message::WorkBy {

@@ -310,7 +310,8 @@ impl Reads {
 
     /// Fetches pages for the reads that wait for their turn, as far as there is room.
     fn give_turns(&mut self, context: &mut Context) {
-        let (owners, budget) = (self.open.owners_with_turns(), context.budgets.page_bytes());
+        let owners = self.open.owners_with_turns();
+        let budget = context.budgets.page_bytes();
         if !owners.is_empty() && !self.pages.has_room(budget) {
             self.pages.release();
         }

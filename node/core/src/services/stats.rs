@@ -91,7 +91,8 @@ pub struct WaitingRequest {
 impl Services {
     /// The memory of requests and replies. `unread` is that of the clients' reply queues.
     pub(crate) fn tables(&self, unread: usize) -> [Usage; 3] {
-        let (context, budgets) = (&self.context, self.context.budgets);
+        let context = &self.context;
+        let budgets = self.context.budgets;
         let peers = context.mesh.live();
         let on_links: usize = peers.iter().map(|it| context.links.bytes(*it)).sum();
         let requests = self.pools.bytes + self.asks.stored_bytes() + on_links;

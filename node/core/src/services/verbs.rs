@@ -141,7 +141,8 @@ pub(super) enum Sender {
 pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, Wrong> {
     let (address, content) = Address::take(chunk, span);
     let mut all = frames(chunk, content.range()).map(|(_, body)| &chunk[body]);
-    let (first, second) = (all.next().unwrap_or_default(), all.next());
+    let first = all.next().unwrap_or_default();
+    let second = all.next();
     let may_be_numbered = !first.is_empty() && second == Some(b"");
     if address.is_empty() {
         let is_numbered = sender == Sender::Req && may_be_numbered;
@@ -327,7 +328,8 @@ fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Wrong> {
 
 /// Reads a message of a Majordomo client or worker.
 fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<Verb, Wrong> {
-    let (version, is_packed) = (header.version, !header.packed.is_empty());
+    let version = header.version;
+    let is_packed = !header.packed.is_empty();
     if header.side == Side::Worker {
         let format = WorkerFormat {
             version,

@@ -338,7 +338,8 @@ impl Workers {
     }
 
     fn accept(&mut self, context: &mut Context, work: Work) {
-        let (worker, service) = (work.worker, work.service);
+        let worker = work.worker;
+        let service = work.service;
         let is_open = !self.is_retiring;
         match self.service(worker, &service).filter(|_| is_open) {
             Some(served) => {

@@ -26,7 +26,8 @@ impl Scope {
     pub(crate) fn of(rule: &ClientRule, right: Right) -> Option<Self> {
         let of = |right| rule.prefixes(right).map(<[String]>::to_vec);
         let groups = (right == Right::Work).then(|| of(Right::Subscribe));
-        let (names, groups) = (of(right), groups.flatten());
+        let names = of(right);
+        let groups = groups.flatten();
         (names.is_some() || groups.is_some()).then_some(Self { names, groups })
     }
 

@@ -41,13 +41,15 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 
 /// Parses a duration such as `250ms`, `1.5s`, `1m30s` or `7d`. A number without a unit is an error.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let (mut rest, mut sum) = (text.trim(), Some(0));
+    let mut rest = text.trim();
+    let mut sum = Some(0);
     loop {
         let unit = rest.find(char::is_alphabetic).unwrap_or(rest.len());
         let next = rest[unit..].find(|c: char| c.is_ascii_digit());
         let (part, later) = rest.split_at(next.map_or(rest.len(), |it| unit + it));
         let both = sum.zip(scaled(part, &DURATION_UNITS));
-        (rest, sum) = (later, both.and_then(|(sum, part)| part.checked_add(sum)));
+        rest = later;
+        sum = both.and_then(|(sum, part)| part.checked_add(sum));
         if rest.is_empty() {
             let refusal = "must be a duration with its unit, such as 250ms, 5s, 1m30s or 7d";
             return sum.map(Duration::from_millis).ok_or_else(|| refusal.into());

@@ -85,12 +85,11 @@ impl Added {
         again: bool,
         now: Time,
     ) -> Self {
-        let (mut added, clocks) = (
-            Self::default(),
-            part.header.clocks.resumed(values.wall(now)),
-        );
+        let mut added = Self::default();
+        let clocks = part.header.clocks.resumed(values.wall(now));
         for (position, (queue, rows)) in part.queues.into_iter().enumerate() {
-            let (before, restored) = (added.restored.total(), &mut added.restored);
+            let before = added.restored.total();
+            let restored = &mut added.restored;
             let change = queues.add_backup((&queue, rows), (clocks, again), restored, now);
             let is_owned = restored.total() > before;
             added.queues.extend(is_owned.then_some(position));

@@ -104,7 +104,8 @@ impl Clock {
     /// Trusts this node's wall clock `wall` if the clock of `peer` agrees with it. The times
     /// written to the disk then follow `wall`, even if the disk had a later time.
     pub(super) fn confirm(&mut self, peer: Instance, wall: Time, now: Time) {
-        let (own, other) = (self.at_opening(millis(wall), now), self.walls.get(&peer));
+        let own = self.at_opening(millis(wall), now);
+        let other = self.walls.get(&peer);
         if other.is_some_and(|it| it.abs_diff(own) < WALL_TOLERANCE_MS) {
             self.opened.wall = own;
         }

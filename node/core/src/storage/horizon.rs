@@ -62,7 +62,8 @@ impl Horizon {
     /// Loads from the disk's rows the reading of the members' shared uptime clock, and for each
     /// queue and partition the time up to which its finished ids are forgotten.
     pub(super) fn open(&mut self, rows: &mut Rows, now: Time) {
-        let (header, stored) = (&rows.header, std::mem::take(&mut rows.horizons));
+        let header = &rows.header;
+        let stored = std::mem::take(&mut rows.horizons);
         let floor = header.extension.as_ref().map(|it| it.floor_ms);
         self.adopt_clock(MeshTime::of(header), now);
         self.adopt(0, stored.into_iter().filter_map(|it| Some((it.0.0, it.1?))));
@@ -127,8 +128,10 @@ impl Horizon {
             return;
         }
         let own = self.scopes.entry(scope).or_default();
-        (own.ms, own.version) = (ms, own.version.max(version));
-        (self.latest_ms, self.version) = (self.latest_ms.max(ms), self.version.max(version));
+        own.ms = ms;
+        own.version = own.version.max(version);
+        self.latest_ms = self.latest_ms.max(ms);
+        self.version = self.version.max(version);
         if let Some(unwritten) = &mut self.unwritten {
             unwritten.insert(scope, Some(ms));
         }
@@ -169,7 +172,8 @@ impl Horizon {
     pub(super) fn take_news(&mut self, now: Time) -> bool {
         let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
-            (self.announced, self.announce_at) = (self.version, now + DISK_NEWS_EVERY);
+            self.announced = self.version;
+            self.announce_at = now + DISK_NEWS_EVERY;
         }
         is_due
     }
@@ -204,7 +208,8 @@ impl Horizon {
     /// partition is too old if the mesh has forgotten ids in it that were finished after the disk's
     /// last write. Merging it could bring back finished tasks or deleted values.
     pub(super) fn take_stale(&self, rows: &mut Rows, now: Time) -> Option<Rows> {
-        let (written_ms, mut stale) = (rows.header.mesh_ms, Rows::default());
+        let written_ms = rows.header.mesh_ms;
+        let mut stale = Rows::default();
         if self.times(now).0.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {
             return None;
         }

@@ -86,7 +86,8 @@ impl Members {
     /// wait for at its next start. Returns whether the disk's header must be rewritten.
     pub(super) fn note_evidence(&mut self, absences: &mut Absences) -> bool {
         absences.retain_vouched(|it| self.contains(it) || self.is_live(it));
-        let (count, is_new) = (self.remembered.len(), self.evidence != *absences.evidence());
+        let count = self.remembered.len();
+        let is_new = self.evidence != *absences.evidence();
         if is_new {
             self.evidence = absences.evidence().clone();
         }

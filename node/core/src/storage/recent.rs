@@ -48,7 +48,8 @@ impl Recent {
             && (is_old(at) && self.weight() > most_held || self.ids > MAX_RECENT_IDS)
         {
             self.rows.pop_front();
-            (self.ids, batch.recent_from) = (self.ids - count, Some(number + 1));
+            self.ids -= count;
+            batch.recent_from = Some(number + 1);
         }
         invariant("recent ids are counted only for listed rows", || {
             !self.rows.is_empty() || self.ids == 0

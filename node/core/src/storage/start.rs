@@ -87,7 +87,8 @@ impl Start {
     }
 
     pub(super) fn note_members(&mut self, now: Time) {
-        (self.knows_members, self.check_at) = (true, Some(now));
+        self.knows_members = true;
+        self.check_at = Some(now);
     }
 
     pub(super) fn note_status(&mut self, from: Instance, is_restoring: bool, now: Time) {
@@ -207,7 +208,8 @@ impl Start {
         while merged < STEP {
             if let Some((queue, mut rows)) = self.rows.queues.pop_first() {
                 let mut ids = self.message_ids.remove(&queue).unwrap_or_default();
-                let (queues, most) = (&mut patterns.queues, STEP - merged);
+                let queues = &mut patterns.queues;
+                let most = STEP - merged;
                 merged += ROWS_PER_QUEUE + rows.tasks.len() + ids.len();
                 if !queues.restore(&queue, (&mut rows, &mut ids), most, (clocks, now)) {
                     self.message_ids.insert(queue.clone(), ids);

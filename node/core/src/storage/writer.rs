@@ -187,7 +187,8 @@ impl Storage {
         }
         // An ack must not overtake the groups that existed before it.
         self.groups.update(&mut patterns.router, self.is_leaving);
-        let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
+        let batch = self.take_changes(context, patterns, horizon);
+        let now = context.now;
         self.erasure.note_batch();
         patterns.queues.note_batch();
         patterns.values.note_batch();
@@ -243,8 +244,10 @@ impl Storage {
         patterns: &mut Patterns,
         horizon: &mut Horizon,
     ) -> Batch {
-        let (mesh, now) = (&context.mesh, context.now);
-        let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
+        let mesh = &context.mesh;
+        let now = context.now;
+        let mut rows = Rows::default();
+        let mut recent = RecentIds::default();
         let clocks = self.clock.read(patterns.values.wall(now), now);
         invariant("the stored clocks never go back", || {
             clocks.running >= self.written.running && clocks.elapsed >= self.written.elapsed
@@ -353,7 +356,8 @@ impl Storage {
         if rules.changes() == self.rules_version && now < self.rules_at {
             return;
         }
-        (self.rules_version, self.rules_at) = (rules.changes(), now + HEADER_EVERY);
+        self.rules_version = rules.changes();
+        self.rules_at = now + HEADER_EVERY;
         if std::mem::replace(&mut self.rules, rules.to_stored(now)) != self.rules {
             self.header_at = now;
         }
@@ -435,13 +439,15 @@ impl Storage {
         horizon: &Horizon,
         absences: &mut Absences,
     ) {
-        let (Phase::Starting(start), now) = (&mut self.phase, context.now) else {
+        let Phase::Starting(start) = &mut self.phase else {
             return;
         };
+        let now = context.now;
         let Some(meeting) = start.end_wait(&context.mesh, &self.members, absences, now) else {
             return;
         };
-        let (time, wall) = (horizon.clock(now), patterns.values.wall(now));
+        let time = horizon.clock(now);
+        let wall = patterns.values.wall(now);
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
@@ -449,7 +455,8 @@ impl Storage {
         // known to be on other disks, too. Those rows may have been the replicas of that data.
         absences.retain_vouched(|_| self.stale.is_none());
         let rows = start.rows();
-        let (tasks, topics) = (rows.tasks(), rows.topics());
+        let tasks = rows.tasks();
+        let topics = rows.topics();
         let Meeting { is_reboot, missing } = meeting;
         absences.note_remembered(&rows.members(), now);
         self.groups.restore_unheard(&mut patterns.router);

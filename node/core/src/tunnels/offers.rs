@@ -37,7 +37,9 @@ impl Offers {
     pub(super) fn add(&mut self, router: &mut Router, name: &str) {
         let group = group_of(name);
         let offer = self.0.entry(group.into()).or_insert_with(|| {
-            let (tunnels, rank, front) = (0, back(router, group), 0);
+            let tunnels = 0;
+            let rank = back(router, group);
+            let front = 0;
             router.announce(&text(group, rank));
             Offer {
                 tunnels,

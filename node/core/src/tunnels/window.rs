@@ -66,7 +66,8 @@ impl Window {
     /// Grows or shrinks the window, depending on how long the peer's ack has taken. `unacked` lists
     /// all messages to that peer that are still unacked, not only those of tunnels.
     pub(super) fn handle_ack<'a>(&mut self, unacked: impl Iterator<Item = &'a Carried>, now: Time) {
-        let (mut left, mut other_bytes) = (0, 0);
+        let mut left = 0;
+        let mut other_bytes = 0;
         for message in unacked {
             match message {
                 Carried::Tunnel(_) => left += 1,

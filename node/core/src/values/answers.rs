@@ -173,7 +173,8 @@ impl Answers {
             return;
         }
         self.open.retain(|to, answer| {
-            let (term, Some(granted)) = (answer.term, answer.granted.take()) else {
+            let term = answer.term;
+            let Some(granted) = answer.granted.take() else {
                 return true;
             };
             if answer.pending.is_empty() {

@@ -24,7 +24,8 @@ impl Budget {
     /// work.
     pub(super) fn allows(&mut self, now: Time) -> bool {
         if now != self.step && self.spent < STEP_TOPICS || now >= self.step + LONGEST_STEP {
-            (self.step, self.spent) = (now, 0);
+            self.step = now;
+            self.spent = 0;
         }
         if self.spent >= STEP_TOPICS {
             self.resume_at.get_or_insert(now + STEP_PAUSE);
@@ -44,7 +45,8 @@ impl Budget {
     pub(super) fn take_due(&mut self, now: Time) -> bool {
         let is_due = self.resume_at.take_if(|at| *at <= now).is_some();
         if is_due && now != self.step {
-            (self.step, self.spent) = (now, 0);
+            self.step = now;
+            self.spent = 0;
         }
         is_due
     }

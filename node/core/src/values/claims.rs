@@ -128,7 +128,8 @@ impl Claims {
         self.hurried = self.hurried.and(&partitions);
         self.partitions = partitions;
         self.refused = PartitionSet::default();
-        (self.received_at, self.patience) = (context.now, BUSY_CLAIM_RETRY_AFTER);
+        self.received_at = context.now;
+        self.patience = BUSY_CLAIM_RETRY_AFTER;
         self.heard_at = context.awake_time();
         self.ask(context);
     }
@@ -144,7 +145,8 @@ impl Claims {
     /// Sends the open claim to a node, if its answer is missing.
     pub(super) fn ask_one(&self, context: &mut Context, node: Instance) {
         if let Some(awaited) = self.waiting.get(&node).filter(|_| self.is_open()) {
-            let (term, partitions) = (self.current, awaited.partitions.and(&self.partitions));
+            let term = self.current;
+            let partitions = awaited.partitions.and(&self.partitions);
             context.send(node, Message::Claim { term, partitions });
         }
     }
@@ -221,7 +223,8 @@ impl Claims {
         let Some(awaited) = self.waiting.get_mut(&from).filter(|_| term == self.current) else {
             return;
         };
-        (self.received_at, self.heard_at) = (context.now, context.awake_time());
+        self.received_at = context.now;
+        self.heard_at = context.awake_time();
         awaited.partitions.subtract(granted);
         if !std::mem::replace(&mut awaited.has_begun, true) {
             awaited.hurry(context, from, &self.hurried);
@@ -304,7 +307,8 @@ impl Claims {
         if term != self.current || self.waiting.remove(&from).is_none() {
             return;
         }
-        (self.received_at, self.heard_at) = (context.now, context.awake_time());
+        self.received_at = context.now;
+        self.heard_at = context.awake_time();
         for partition in refused.iter() {
             self.refused.insert(partition);
         }

@@ -90,7 +90,8 @@ impl Readings {
         let has_stepped = clock.is_set && clock.start() > self.start.after(ANNOUNCED_CLOCK_JUMP);
         if next_at <= context.now || has_stepped {
             clock.is_set = true;
-            (self.next_at, self.start) = (Some(context.now + READING_EVERY), clock.start());
+            self.next_at = Some(context.now + READING_EVERY);
+            self.start = clock.start();
             self.due.retain(|it| context.mesh.is_live(*it));
             let peers = match std::mem::replace(&mut self.has_begun, true) && !has_stepped {
                 true => context.mesh.clock_followers(),

@@ -114,7 +114,9 @@ impl Copies {
         let Some(log) = self.logs.get_mut(&partition) else {
             return term;
         };
-        (log.owner, log.is_replica, log.is_of_owner) = (None, false, false);
+        log.owner = None;
+        log.is_replica = false;
+        log.is_of_owner = false;
         // Publish the records in the log again, because some subscribers may lack them. Nodes that
         // already have them skip the duplicates by their sequence numbers.
         log.rewind();
@@ -137,10 +139,13 @@ impl Copies {
             }
             return;
         };
-        (log.owner, log.term) = (Some(owner), term);
-        (log.replica, log.is_replica) = (None, false);
+        log.owner = Some(owner);
+        log.term = term;
+        log.replica = None;
+        log.is_replica = false;
         if let Some(own_term) = own_term {
-            (log.written, log.is_of_owner) = (own_term, true);
+            log.written = own_term;
+            log.is_of_owner = true;
         }
     }
 
@@ -240,7 +245,8 @@ impl Copies {
                 self.own_records += u64::from(record.origin == context.me);
                 is_behind |= !self.values.store(record, entry.stamp, context.now);
             }
-            let (mut header, mut stamp) = (record.header, entry.stamp);
+            let mut header = record.header;
+            let mut stamp = entry.stamp;
             match self.values.first_attempt(record) {
                 // Skip a resend whose topic has a newer value. A subscriber that has missed the
                 // first attempt would otherwise end with the old value.
@@ -314,7 +320,8 @@ impl Copies {
 
     /// Stores a record as a replica. Returns `false` unless it is the next in the owner's log.
     pub(super) fn append(&mut self, from: Instance, stamped: Stamped, now: Time) -> bool {
-        let (logged, partition) = (&stamped.logged, stamped.logged.record.partition());
+        let logged = &stamped.logged;
+        let partition = stamped.logged.record.partition();
         let log = self.logs.get_mut(&partition).filter(|log| {
             log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1
         });
@@ -417,7 +424,8 @@ impl Copies {
     /// Merges a received copy's values into this node's copy, and returns whether that has changed
     /// them. With `takes_log`, the received log also replaces this node's log.
     pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
-        let (partition, now) = (whole.partition, context.now);
+        let partition = whole.partition;
+        let now = context.now;
         // As an owner that stays with its own log, ignore the unpublished records in the received
         // log. Their origins will resend them.
         if !takes_log && !whole.is_replica {
@@ -444,7 +452,8 @@ impl Copies {
                 !self.owns(partition)
             });
             let mut log = Log::of_copy(whole.records, whole.end);
-            (log.owner, log.is_replica) = (Some(whole.from), whole.is_replica);
+            log.owner = Some(whole.from);
+            log.is_replica = whole.is_replica;
             *self.logs.get_or_default(partition) = log;
             self.busy.insert(partition);
         }

@@ -13,8 +13,12 @@ impl LastValues {
     pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
         self.context.now = now;
         self.activate();
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
-        let (owner, offers, claims) = (&mut self.owner, &mut self.offers, &mut self.claims);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
+        let owner = &mut self.owner;
+        let offers = &mut self.offers;
+        let claims = &mut self.claims;
         match message {
             Message::Begin { stream } => self.handle_begin(from, stream),
             Message::Append(records) => {
@@ -96,7 +100,9 @@ impl LastValues {
     }
 
     pub(super) fn handle_claim(&mut self, from: Instance, term: Term, claimed: PartitionSet) {
-        let (context, copies, offers) = (&mut self.context, &mut self.copies, &mut self.offers);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let offers = &mut self.offers;
         // Put the claim aside until this node has loaded its disk, because the new owner also needs
         // the values from that disk.
         if self.is_restoring {
@@ -128,7 +134,9 @@ impl LastValues {
     /// Collects a piece of a peer's copy of a partition. After the last piece, merges or refuses
     /// the copy.
     fn handle_piece(&mut self, from: Instance, basis: Option<Basis>, mut piece: Part) {
-        let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
+        let partition = piece.partition;
+        let offer = piece.offer;
+        let end = piece.end.take();
         let now = self.context.now;
         self.claims.note_piece(&self.context, from, offer.is_some());
         if offer.is_none() {
@@ -161,7 +169,8 @@ impl LastValues {
     /// Whether this node already has the data that the sender has left out of a partition's copy,
     /// and has the memory for the rest.
     fn has_basis(&self, whole: &Whole) -> bool {
-        let (copies, now) = (&self.copies, self.context.now);
+        let copies = &self.copies;
+        let now = self.context.now;
         let has_it = match whole.basis {
             None => return true,
             Some(Basis::Digest(it)) => copies.values().has_digest(whole.partition, it, now),
@@ -172,8 +181,12 @@ impl LastValues {
     }
 
     fn handle_copy(&mut self, mut whole: Whole, offer: Option<OfferSeq>) {
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
-        let (owner, offers, partition) = (&mut self.owner, &mut self.offers, whole.partition);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
+        let owner = &mut self.owner;
+        let offers = &mut self.offers;
+        let partition = whole.partition;
         self.claims.note_term(whole.end.term);
         let is_claimed = self.claims.contains(partition);
         let wanted = offer.filter(|_| context.mine.contains(partition));
@@ -190,7 +203,8 @@ impl LastValues {
     }
 
     fn handle_ack(&mut self, from: Instance, stream: ReplicationSeq, count: u64) {
-        let (context, copies) = (&mut self.context, &mut self.copies);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
         let are_waiting = !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
         self.owner.handle_ack(context, copies, from, stream, count);
         if are_waiting {
@@ -199,8 +213,11 @@ impl LastValues {
     }
 
     fn handle_superseded(&mut self, from: Instance, partitions: Vec<(PartitionId, Term)>) {
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
-        let (owner, offers) = (&mut self.owner, &mut self.offers);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
+        let owner = &mut self.owner;
+        let offers = &mut self.offers;
         partitions.iter().for_each(|it| self.claims.note_term(it.1));
         owner.handle_superseded(context, copies, replicas, offers, from, partitions);
         self.review();

@@ -173,7 +173,8 @@ impl Log {
     /// Adds a record from an origin, unless it is already here. Flags it as a resend if an earlier
     /// record with its idempotency key waits to be stored.
     pub(super) fn add(&mut self, mut record: Record, stamp: Stamp) -> Added {
-        let (origin, number) = (record.origin, record.header.last());
+        let origin = record.origin;
+        let number = record.header.last();
         if let Some(latest) = self.last_of(origin)
             && number <= latest.number
         {
@@ -239,7 +240,8 @@ impl Log {
 
     /// Marks all records in the log as unpublished, so that a new owner publishes them again.
     pub(super) fn rewind(&mut self) {
-        (self.published, self.acked) = (0, 0);
+        self.published = 0;
+        self.acked = 0;
         for entry in self.unfinished.iter_mut() {
             entry.progress = Progress::Unfinished;
         }
@@ -248,7 +250,8 @@ impl Log {
     /// Notes that the store has the values of all records, although this node has not published
     /// them.
     pub(super) fn note_stored(&mut self) {
-        (self.published, self.stored) = (self.unfinished.len(), self.last);
+        self.published = self.unfinished.len();
+        self.stored = self.last;
         self.unstored_keys.clear();
     }
 

@@ -260,7 +260,8 @@ impl Offers {
         if due.is_empty() {
             return;
         }
-        let (mut busy, mut repeated) = (context.awaiting_copies(), BTreeSet::new());
+        let mut busy = context.awaiting_copies();
+        let mut repeated = BTreeSet::new();
         let patient = self.retries.iter().filter(|(_, (at, _))| now < *at);
         busy.extend(patient.map(|it| *it.0));
         for partition in due {
@@ -290,7 +291,8 @@ impl Offers {
         }
         for node in repeated {
             let (at, wait) = self.retries.entry(node).or_insert((now, OFFER_RETRY_AFTER));
-            (*at, *wait) = (now + *wait, MAX_OFFER_BACKOFF.min(2 * *wait));
+            *at = now + *wait;
+            *wait = MAX_OFFER_BACKOFF.min(2 * *wait);
         }
     }
 
@@ -314,7 +316,8 @@ impl Offers {
         receipts: Vec<Receipt>,
     ) {
         for receipt in receipts {
-            let (partition, offer) = (receipt.partition, Some(receipt.offer));
+            let partition = receipt.partition;
+            let offer = Some(receipt.offer);
             let cover = self.covered.get_mut(&partition);
             let cover = cover.filter(|it| **it == Cover { node: from, offer });
             let Some((cover, log)) = cover.zip(copies.log(partition)) else {

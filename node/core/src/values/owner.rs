@@ -123,7 +123,9 @@ impl Owner {
         arrival: Arrival,
     ) {
         let record = &arrival.record;
-        let (origin, partition, number) = (record.origin, record.partition(), record.header.last());
+        let origin = record.origin;
+        let partition = record.partition();
+        let number = record.header.last();
         match copies.add(context, arrival) {
             (Added::Unfinished, _) => {}
             (Added::Finished(receivers), _) => {
@@ -199,8 +201,9 @@ impl Owner {
         record: RecordAck,
         mark: Mark,
     ) {
-        let (partition, number, receivers) =
-            (record.stream.partition(), record.last, record.receivers);
+        let partition = record.stream.partition();
+        let number = record.last;
+        let receivers = record.receivers;
         let finished = LastRecord {
             origin,
             number,
@@ -288,7 +291,9 @@ impl Owner {
     ) {
         let log = copies.log(partition).expect("only a copy is sent");
         let replica = log.replica.expect("it was sent to the replica");
-        let (node, copy, now) = (replica.node, replica.copy, context.now);
+        let node = replica.node;
+        let copy = replica.copy;
+        let now = context.now;
         let change = |last| Change {
             partition,
             last,
@@ -389,7 +394,8 @@ impl Owner {
         whole: Whole,
         offer: Option<OfferSeq>,
     ) {
-        let (partition, from) = (whole.partition, whole.from);
+        let partition = whole.partition;
+        let from = whole.from;
         let is_owned = copies.owns(partition);
         if !is_owned && !context.mine.contains(partition) {
             return;

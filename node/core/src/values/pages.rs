@@ -134,7 +134,9 @@ pub(super) fn read(
     let names = copies.values().names(prefix, after);
     let owned = names.filter(|it| copies.owns(it.1));
     let names = Vec::from_iter(owned.take(limit + 1).map(|it| it.0.to_bytes()));
-    let (mut read, mut bytes, mut last) = (Vec::new(), 0, None);
+    let mut read = Vec::new();
+    let mut bytes = 0;
+    let mut last = None;
     for (count, name) in names.into_iter().enumerate() {
         if count == limit || bytes >= ANSWER_BYTES {
             return (read, last);
@@ -165,10 +167,8 @@ pub(super) fn read_page(
     wanted: &PartitionSet,
     found: &PartitionSet,
 ) -> (Page, usize) {
-    let (is_get, is_complete) = (
-        fetch.id.kind() == FetchKind::Get,
-        context.mesh.is_complete(context.now),
-    );
+    let is_get = fetch.id.kind() == FetchKind::Get;
+    let is_complete = context.mesh.is_complete(context.now);
     let mut builder = Builder {
         most_stamps: if is_get { 0 } else { MOST_STAMPS },
         // Include deletions for existing subscribers. If data may be missing, include them for a
@@ -217,7 +217,9 @@ fn read_partition(
     names: &[TopicName],
     fetch: &Fetch,
 ) {
-    let (start, mut count, now) = (builder.body.len(), 0, context.now);
+    let start = builder.body.len();
+    let mut count = 0;
+    let now = context.now;
     let is_refresh = fetch.id.kind() == FetchKind::Refresh;
     let is_get = fetch.id.kind() == FetchKind::Get;
     let mut is_pruned = copies.values().has_lost_names(partition);
@@ -229,7 +231,8 @@ fn read_partition(
         let entries = entries.into_iter().flatten();
         for entry in entries.filter(|it| builder.has_deletions || !it.is_deletion()) {
             builder.body.add(&entry.message);
-            (count, last) = (count + 1, Some(entry.stamp));
+            count += 1;
+            last = Some(entry.stamp);
         }
         if builder.stamps.len() < builder.most_stamps {
             builder.stamps.extend(last);

@@ -170,10 +170,12 @@ impl Incoming {
         let key = (from, piece.partition);
         let before = self.0.remove(&key);
         if piece.index == 0 {
-            let (all, since) = (piece, now);
+            let all = piece;
+            let since = now;
             self.0.insert(key, Arriving { all, basis, since });
         } else if let Some(mut copy) = before.filter(|it| it.all.index == piece.index - 1) {
-            let (all, topics) = (&mut copy.all, &mut piece.contents.topics);
+            let all = &mut copy.all;
+            let topics = &mut piece.contents.topics;
             let continues = basis == Some(Basis::Piece) && !topics.is_empty();
             if let Some(begun) = all.contents.topics.last_mut().filter(|_| continues) {
                 begun.entries.extend(topics.remove(0).entries);

@@ -8,10 +8,12 @@ impl LastValues {
     /// Counts this node's topics, including deleted ones, that have yet to reach their owner or its
     /// replica. The running time depends on the number of partitions, not of topics.
     pub fn moving(&self) -> Moving {
-        let (mut moving, context) = (Moving::default(), &self.context);
+        let mut moving = Moving::default();
+        let context = &self.context;
         let values = self.copies.values();
         for (partition, log) in self.copies.logs() {
-            let (items, bytes) = (values.topics_in(partition), values.bytes_in(partition));
+            let items = values.topics_in(partition);
+            let bytes = values.bytes_in(partition);
             let is_mine = context.mine.contains(partition);
             let is_replica = log.is_replica && log.owner == context.heir_of(partition);
             let lacks_replica = match self.copies.owns(partition) {
@@ -31,7 +33,8 @@ impl LastValues {
                 }
                 continue;
             }
-            let (items, bytes) = (lacking, bytes / items.max(1) * lacking);
+            let bytes = bytes / items.max(1) * lacking;
+            let items = lacking;
             moving.unreplicated = moving.unreplicated + Amount { items, bytes };
         }
         moving

@@ -114,7 +114,8 @@ impl LastValues {
     /// for. Returns whether they can read now.
     fn prepare_reads(&mut self, partition: PartitionId) -> bool {
         let lost = self.last_loss();
-        let (context, copies) = (&mut self.context, &mut self.copies);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
         if !copies.owns(partition) {
             if context.mine.contains(partition) {
                 self.claims.hurry(context, std::iter::once(partition));
@@ -149,7 +150,8 @@ impl LastValues {
 
     /// Answers a read, or lets it wait for the next change of its topic.
     fn serve_read(&mut self, partition: PartitionId, is_readable: bool, waiting: Waiting) {
-        let (context, read) = (&mut self.context, &waiting.read);
+        let context = &mut self.context;
+        let read = &waiting.read;
         let may_wait = context.now < waiting.until;
         let found = if is_readable {
             let values = self.copies.values_mut();
@@ -182,7 +184,9 @@ fn answer<'a>(
     read: &Read,
     unread: Unread<impl Iterator<Item = (Cursor, &'a Entry)> + Clone>,
 ) -> Found {
-    let (mut count, mut bytes, mut next) = (0, 0, unread.cursor);
+    let mut count = 0;
+    let mut bytes = 0;
+    let mut next = unread.cursor;
     for (cursor, entry) in unread.messages.clone() {
         let total = bytes + ITEM_BYTES + entry.message.len();
         if total > SHORT_BYTES && !read.has_room {
@@ -191,9 +195,12 @@ fn answer<'a>(
         if total > PAGE_BYTES && count > 0 {
             break;
         }
-        (count, bytes, next) = (count + 1, total, cursor);
+        count += 1;
+        bytes = total;
+        next = cursor;
     }
-    let (text, mut page) = (CursorText::of(&read.topic), Frames::default());
+    let text = CursorText::of(&read.topic);
+    let mut page = Frames::default();
     page.bytes.reserve(bytes + 2 * ITEM_BYTES);
     page.add(if unread.is_gap { b"gap" } else { b"ok" });
     page.add(&text.write(next));

@@ -55,7 +55,8 @@ impl Replicas {
         whole: Whole,
         is_claimed: bool,
     ) {
-        let (from, partition) = (whole.from, whole.partition);
+        let from = whole.from;
+        let partition = whole.partition;
         // Refuse a copy with an old term, so that its sender stops acting as the owner. That is
         // needless if this node is claiming the partition, because the claim stops the sender
         // anyway.
@@ -75,7 +76,8 @@ impl Replicas {
     /// Whether this replica has stored everything of a partition that the owner has sent before the
     /// copy `whole`. Only then may that copy leave out unchanged topics.
     pub(super) fn is_current(&self, copies: &Copies, whole: &Whole) -> bool {
-        let (stream, end) = (self.receiving.get(&whole.from), &whole.end);
+        let stream = self.receiving.get(&whole.from);
+        let end = &whole.end;
         let log = copies
             .log(whole.partition)
             .filter(|it| it.is_replica_of(whole.from));
@@ -104,7 +106,8 @@ impl Replicas {
         from: Instance,
         records: Vec<Stamped>,
     ) {
-        let (count, mut refused) = (records.len(), BTreeSet::new());
+        let count = records.len();
+        let mut refused = BTreeSet::new();
         copies.prefetch_for_storing(records.iter().map(|it| it.logged.record.partition()));
         for stamped in records {
             let partition = stamped.logged.record.partition();

@@ -104,7 +104,8 @@ impl Room {
     /// How many more bytes of values this node can accept from peers' copies. It accepts less as a
     /// replica, to leave memory for the partitions that it owns.
     fn free(&self, copies: &Copies, is_replica: bool) -> usize {
-        let (stats, share) = (copies.values().stats(), if is_replica { 4 } else { 3 });
+        let stats = copies.values().stats();
+        let share = if is_replica { 4 } else { 3 };
         let most = self.memory.map_or(usize::MAX, |it| it / share);
         most.max(stats.limit).saturating_sub(stats.bytes)
     }
@@ -130,7 +131,8 @@ impl Room {
         if self.memory.is_none() && self.skipped.is_empty() {
             return false;
         }
-        let (partition, topics) = (whole.partition, whole.contents.topics.iter());
+        let partition = whole.partition;
+        let topics = whole.contents.topics.iter();
         let bytes: usize = topics.map(cost_of).sum();
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
         let fits = growth <= self.free(copies, whole.is_replica);
@@ -150,7 +152,9 @@ impl Room {
                 return true;
             }
             let it = self.skipped.entry(partition).or_default();
-            (it.bytes, it.at, it.has_fitted) = (bytes, awake, false);
+            it.bytes = bytes;
+            it.at = awake;
+            it.has_fitted = false;
             it.from = Some(whole.from);
             it.holders.extend((!whole.is_replica).then_some(whole.from));
         } else if let Some(it) = self.skipped.get_mut(&partition) {
@@ -180,7 +184,8 @@ impl Room {
         if !self.skipped.is_empty() {
             copies.values_mut().trim(Time::MAX);
         }
-        let (mut free, now) = (self.free(copies, true), context.awake_time());
+        let mut free = self.free(copies, true);
+        let now = context.awake_time();
         if now >= self.merged_until {
             self.merged.clear();
         }
@@ -209,7 +214,8 @@ impl Room {
             let is_due =
                 log.is_replica && it.bytes <= free && now >= it.at + ASK_SKIPPED_VALUES_EVERY;
             if let Some(owner) = log.owner.filter(|_| is_due) {
-                (free, it.at) = (free - it.bytes, now);
+                free -= it.bytes;
+                it.at = now;
                 context.send(owner, Message::Incomplete(*partition));
             }
             true

@@ -62,7 +62,8 @@ impl LastValues {
             .take()
             .filter(|it| it.offer.is_none_or(is_open));
         let mut copy = rest.unwrap_or_else(|| Box::new(self.snapshot(to, purpose, &transfer)));
-        let (context, syncs) = (&mut self.context, self.owner.syncs_mut());
+        let context = &mut self.context;
+        let syncs = self.owner.syncs_mut();
         let (message, bytes) = copy.next_piece();
         context.send(to, message);
         let window = self.windows.entry(to).or_default();
@@ -127,7 +128,8 @@ impl LastValues {
         offer: OfferSeq,
         is_equal: bool,
     ) {
-        let (context, purpose) = (&mut self.context, Purpose::Offer(partition));
+        let context = &mut self.context;
+        let purpose = Purpose::Offer(partition);
         let is_open = self.offers.is_open(partition, from, offer);
         if self.answers.is_hurried(from, partition) {
             // Give this copy priority, because reads or writes wait for it at the owner. A retry
@@ -157,7 +159,8 @@ impl LastValues {
         request: SyncSeq,
         lagging: PartitionSet,
     ) {
-        let (context, syncs) = (&mut self.context, self.owner.syncs_mut());
+        let context = &mut self.context;
+        let syncs = self.owner.syncs_mut();
         if let Some(window) = self.windows.get_mut(&from) {
             window.handle_synced(request, context.now);
         }

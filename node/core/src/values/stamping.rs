@@ -62,7 +62,8 @@ impl Arrival {
     /// Chooses the record's stamp in the log. A delayed write that must not replace a newer value
     /// is returned without its message, so that it fails.
     pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, Stamp) {
-        let (record, now) = (self.record, context.now);
+        let record = self.record;
+        let now = context.now;
         let present = values.clock().read(now);
         let entered = self.stamp.unwrap_or(present);
         if is_of_edge(&record)
@@ -109,9 +110,11 @@ pub(super) fn is_of_edge(record: &Record) -> bool {
 /// its last message. Records older than `stamp` may be ignored. After `most` messages, the search
 /// gives up and returns `Stamp::MAX`.
 fn last_since(stamp: Stamp, name: &[u8], log: &Log, most: u32) -> (Stamp, Option<Id>) {
-    let (entries, mut searched) = (log.unfinished.iter().rev(), 0_u32);
+    let entries = log.unfinished.iter().rev();
+    let mut searched = 0_u32;
     for entry in entries.take_while(|it| it.logged.first > log.stored) {
-        let (record, count) = (&entry.logged.record, entry.logged.record.header.count);
+        let record = &entry.logged.record;
+        let count = entry.logged.record.header.count;
         let last = entry.stamp.saturating_add(count.saturating_sub(1).into());
         let is_read = last >= stamp || count == 1;
         searched = searched.saturating_add(if is_read { count } else { 1 });
@@ -129,7 +132,8 @@ fn has_topic(record: &Record, name: &[u8]) -> bool {
     if let Some((_, topic)) = key_of(record) {
         return topic == name;
     }
-    let (body, mut is_found) = (&record.body, false);
+    let body = &record.body;
+    let mut is_found = false;
     // Ignore a framing error in a peer's record: only the messages before it count.
     let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
         is_found |= name_of(&span, body) == name;

@@ -214,13 +214,16 @@ impl Store {
             return true;
         }
         self.stamps.observe(stamp, now);
-        let (partition, header, body) = (record.partition(), record.header, &record.body);
+        let partition = record.partition();
+        let header = record.header;
+        let body = &record.body;
         let age = is_of_edge(record).then(|| age_of_write(stamp, self.stamps.read(now)));
         let copy = self.copies.get_or_default(partition);
         let mut spans = std::mem::take(&mut self.run);
         let may_be_seen = copy.numbers.contains((record.origin, header.first.get()));
         let may_have_resends = self.keys.may_have_resends(partition);
-        let (mut index, mut is_last) = (0, true);
+        let mut index = 0;
+        let mut is_last = true;
         let mut store_run = |spans: &[Span]| {
             let run = Run {
                 record,
@@ -353,7 +356,8 @@ fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
 impl PartitionCopy {
     /// Stores consecutive messages of one topic. Returns `false` if the topic has a later message.
     fn store(&mut self, run: &Run, rules: &mut Orders, index: &mut Index, keys: &mut Keys) -> bool {
-        let (record, body) = (run.record, &run.record.body);
+        let record = run.record;
+        let body = &run.record.body;
         let Some(last) = run.spans.last() else {
             return true;
         };
@@ -367,12 +371,11 @@ impl PartitionCopy {
         let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
             return true;
         };
-        let (name, hidden) = (
-            names::name_of(&span, &message),
-            index.room_to_hide(keys.are_held()),
-        );
+        let name = names::name_of(&span, &message);
+        let hidden = index.room_to_hide(keys.are_held());
         let topic = self.topics.get(name).filter(|_| hidden == 0);
-        let (is_deletion, keep) = (names::deletes(&span, &message), keep_of(rules, name));
+        let is_deletion = names::deletes(&span, &message);
+        let keep = keep_of(rules, name);
         let attempt = Attempt {
             stamp: run.stamp,
             id: id_of(record),
@@ -402,7 +405,8 @@ impl PartitionCopy {
     ) -> bool {
         let name = names::name_of(&run.spans[0], body);
         let rule = rules.rule_of(name);
-        let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
+        let keep = keep_in(rule);
+        let keep_for = rule.and_then(|it| it.keep_for);
         self.is_lasting &= expiry::is_lasting(rule);
         let written = run
             .clock
@@ -420,7 +424,8 @@ impl PartitionCopy {
             stamp: run.stamp.saturating_add(at as u64),
             message: StoredMessage::copy_of(&body[run.spans[at].range()]),
         });
-        let (hidden, last) = (run.hidden, run.number + (run.spans.len() as u64 - 1));
+        let hidden = run.hidden;
+        let last = run.number + (run.spans.len() as u64 - 1);
         let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
         index.change(run.record.partition(), &mut self.topics, name, |topic| {
             // Ignore a topic that a peer has sent under the wrong partition.
@@ -432,7 +437,8 @@ impl PartitionCopy {
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
                 topic.forget();
             }
-            let (length, was_last) = (Length { keep, hidden }, is_last(topic));
+            let length = Length { keep, hidden };
+            let was_last = is_last(topic);
             let mut is_new = !run.may_be_seen;
             if run.may_be_seen || run.stamp <= topic.stamp() {
                 is_new |= topic.insert(entries, length);

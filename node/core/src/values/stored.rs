@@ -19,7 +19,8 @@ impl LastValues {
 
     /// All messages that this node stores as last values, in any partition.
     pub fn stored_messages(&self) -> Vec<Bytes> {
-        let (values, now) = (self.copies.values(), self.context.now);
+        let values = self.copies.values();
+        let now = self.context.now;
         let partitions = self.copies.partitions();
         let topics = partitions.flat_map(|it| values.export(it, now).topics);
         let entries = topics.flat_map(|it| it.entries);
@@ -84,7 +85,9 @@ impl LastValues {
     /// Arranges to send this node's copy of a partition after a merge has added values to it. If
     /// this node is the owner, the copy goes to the replica. If not, it goes to the owner.
     pub(super) fn spread(&mut self, partition: PartitionId) {
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
         copies.note_merged(partition, true);
         if copies.owns(partition) {
             self.owner.replicate(context, copies, replicas, partition);
@@ -190,9 +193,12 @@ impl LastValues {
     ) -> PartitionSet {
         self.context.now = now;
         self.activate();
-        let (readable, values) = (self.readable(), self.copies.values_mut());
+        let readable = self.readable();
+        let values = self.copies.values_mut();
         let added = backup::add(values, &readable, partitions, clocks, again, outcomes, now);
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let replicas = &mut self.replicas;
         for (partition, names) in added.changed {
             copies.note_merged(partition, true);
             self.owner

@@ -296,7 +296,8 @@ impl Syncs {
     pub(super) fn request(&mut self, context: &mut Context, node: Instance) -> SyncSeq {
         self.last_request += 1;
         let requests = self.replicas.entry(node).or_default();
-        (requests.needed, requests.sent) = (self.last_request, self.last_request);
+        requests.needed = self.last_request;
+        requests.sent = self.last_request;
         context.send(node, Message::Sync(self.last_request));
         self.last_request
     }

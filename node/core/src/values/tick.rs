@@ -24,7 +24,9 @@ impl LastValues {
     }
 
     fn do_chores(&mut self) {
-        let (context, copies, budget) = (&mut self.context, &mut self.copies, &mut self.chores);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
+        let budget = &mut self.chores;
         self.offers.forget_spare(context, copies, budget);
         copies.sweep(context, budget);
         self.endings.tell(context, copies, budget);
@@ -40,7 +42,8 @@ impl LastValues {
         self.incoming.forget_gone(&mut self.context);
         self.claims.ask_again(&mut self.context);
         self.review();
-        let (context, copies) = (&mut self.context, &mut self.copies);
+        let context = &mut self.context;
+        let copies = &mut self.copies;
         self.offers.check(context, copies);
         self.owner.syncs_mut().check_acks(context, copies);
         self.owner.syncs_mut().send_requests(context, true);

@@ -308,7 +308,8 @@ impl Topic {
     /// Sets the time of the topic's last write to `touched`, and marks the topic to be written to
     /// the disk again.
     pub(super) fn correct_age(&mut self, touched: Time) {
-        (self.touched, self.edits) = (nanos(touched), self.edits.wrapping_add(1));
+        self.touched = nanos(touched);
+        self.edits = self.edits.wrapping_add(1);
     }
 
     /// Shortens the topic to its newest `keep` entries. Up to `hidden` of the older entries are
@@ -368,7 +369,8 @@ fn rank(entries: &mut Vec<Entry>) -> bool {
     let mut later = (STAND_IN, Stamp::ZERO);
     for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
         if entry.origin == later.0 && entry.stamp >= later.1 {
-            (entry.stamp, is_lowered) = (later.1.saturating_sub(1), true);
+            entry.stamp = later.1.saturating_sub(1);
+            is_lowered = true;
         }
         later = (entry.origin, entry.stamp);
     }

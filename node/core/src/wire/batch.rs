@@ -150,7 +150,8 @@ impl Batch {
         &self,
         mut each: impl FnMut(Header, &Bytes, Range<usize>) -> Result<(), FrameError>,
     ) -> Result<(), BadMessage> {
-        let (chunk, mut at) = (self.chunk(), 0);
+        let chunk = self.chunk();
+        let mut at = 0;
         for header in &self.headers {
             let end = at + header.length as usize;
             if !header.is_sound() || each(*header, &chunk, at..end).is_err() {

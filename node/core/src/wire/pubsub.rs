@@ -215,7 +215,8 @@ impl Encode for Part {
 
 impl<Context> Decode<Context> for Part {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let (last, body) = (bool::decode(decoder)?, Vec::new());
+        let last = bool::decode(decoder)?;
+        let body = Vec::new();
         Ok(Self { last, body })
     }
 }

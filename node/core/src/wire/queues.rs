@@ -378,7 +378,9 @@ pub(crate) fn batches<T>(
     tasks: impl IntoIterator<Item = T>,
     bytes_of: impl Fn(&T) -> usize,
 ) -> Vec<Vec<T>> {
-    let (mut all, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for task in tasks {
         bytes += bytes_of(&task);
         batch.push(task);

@@ -420,7 +420,8 @@ impl Record {
     /// Removes the messages from a record that the owner refuses to store. The empty record still
     /// enters the partition's log, so that the sequence numbers of its origin have no gap.
     pub(crate) fn emptied(mut self) -> Self {
-        (self.header.messages, self.header.length) = (0, 0);
+        self.header.messages = 0;
+        self.header.length = 0;
         self.body = bytes::Bytes::new().into();
         self
     }

@@ -92,7 +92,8 @@ impl Outbound {
     /// Queues one message that consists of `frames`. They are copied, so they should be short.
     /// Returns whether the queue was empty before.
     pub(crate) fn push_frames<'a>(&mut self, frames: impl Iterator<Item = &'a [u8]>) -> bool {
-        let (was_empty, mut frames) = (self.bytes == 0, frames.peekable());
+        let was_empty = self.bytes == 0;
+        let mut frames = frames.peekable();
         while let Some(frame) = frames.next() {
             self.put_frame(frame, frames.peek().is_some());
         }

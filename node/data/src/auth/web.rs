@@ -84,7 +84,8 @@ impl Guard {
     }
 
     fn grant_token(&self, token: &str) -> Result<Grant, String> {
-        let (claims, now) = (tokens::verify(&self.token_keys, token)?, clock::wall());
+        let claims = tokens::verify(&self.token_keys, token)?;
+        let now = clock::wall();
         let name = || text::of(claims.client().as_bytes());
         let refuse = |why: &str| Err(format!("{why}; its client is {}", name()));
         let late = now.as_secs_f64() - claims.exp;

@@ -129,7 +129,8 @@ impl Export {
         }
         self.asked.insert(prefix.into());
         self.asked_bytes += prefix.len();
-        let (was_empty, mut new) = (self.active.is_empty(), self.narrowed(prefix));
+        let was_empty = self.active.is_empty();
+        let mut new = self.narrowed(prefix);
         new.retain(|part| {
             self.longest = self.longest.max(part.len());
             let count = self.active.entry(part.clone()).or_default();
@@ -179,7 +180,8 @@ impl Export {
         if self.topic.is_none() {
             return put(messages.clone());
         }
-        let (mut short, mut at) = (BytesMut::new(), 0);
+        let mut short = BytesMut::new();
+        let mut at = 0;
         while let Ok(Item::Message(span)) = item_at(messages, at, WIDEST) {
             at = span.end as usize;
             let rest = span.topic_end as usize..at;

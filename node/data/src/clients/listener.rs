@@ -75,7 +75,8 @@ pub(crate) async fn listen(
     loop {
         let (stream, peer) = listener.accept(port, &driver.metrics).await;
         let permit = driver.permit();
-        let (driver, endpoint) = (Rc::clone(&driver), endpoint.clone());
+        let driver = Rc::clone(&driver);
+        let endpoint = endpoint.clone();
         drop(spawn_local(async move {
             if let Err(reason) = serve(&driver, stream, peer, permit, endpoint.as_ref()).await {
                 closed(&driver, peer, reason);
@@ -133,7 +134,8 @@ pub(super) async fn serve_zmtp(
         .pending
         .within(shake_hands(driver, stream, peer, endpoint));
     let shaken = shaken.await?;
-    let (remote, key) = (&shaken.remote, shaken.remote.key.as_ref());
+    let remote = &shaken.remote;
+    let key = shaken.remote.key.as_ref();
     // The settings may have changed during the handshake.
     if endpoint.is_some_and(|it| it.is_removed.get()) {
         return Err(CloseReason::Leaving);
@@ -183,7 +185,8 @@ fn note_refusal(driver: &Driver, endpoint: Option<&Rc<EndpointState>>, peer: Pee
 pub(super) fn closed(driver: &Driver, peer: Peer, reason: CloseReason) {
     driver.metrics.connection_closed(reason);
     driver.events.refusals().note_closed(reason, peer);
-    let (name, remedy) = (reason.name(), reason.remedy());
+    let name = reason.name();
+    let remedy = reason.remedy();
     let is_news = || driver.should_log_refusal(peer.ip(), reason) | driver.should_log(name);
     if reason.is_ordinary() || !is_news() {
         tracing::debug!(%peer, reason = name, remedy, "connection closed");
@@ -231,7 +234,8 @@ async fn shake_hands(
     let mut policy = guard.for_clients(peer.ip(), &accepts);
     let own_key = endpoint.and_then(|it| it.config.key.as_ref());
     if let Some(key) = own_key {
-        (policy.keys, policy.plain) = (std::slice::from_ref(key), false);
+        policy.keys = std::slice::from_ref(key);
+        policy.plain = false;
     }
     // A WebSocket has passed no check of HTTP, and its address is usually that of an ingress.
     let is_websocket = transport.is_websocket();
@@ -452,7 +456,9 @@ pub(super) fn note_denied_work(
     let reason = CloseReason::Denied;
     count_denial(driver, peer, right, name);
     if driver.should_log_refusal(peer.ip(), reason) {
-        let (why, reason, remedy) = (right.denial(name), reason.name(), reason.remedy());
+        let why = right.denial(name);
+        let remedy = reason.remedy();
+        let reason = reason.name();
         let client = rule.map(|it| &it.name);
         tracing::warn!(%peer, client, reason, why, remedy, "a worker may not do this");
     }

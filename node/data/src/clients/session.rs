@@ -90,7 +90,9 @@ struct Session<'a> {
 pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     let id = driver.next_client();
     let connection = driver.open_connection(id, profile(&shaken));
-    let (remote, peer, endpoint) = (shaken.remote, shaken.peer, shaken.endpoint);
+    let remote = shaken.remote;
+    let peer = shaken.peer;
+    let endpoint = shaken.endpoint;
     let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
     driver.metrics.connection_opened(&remote.socket_type);
@@ -215,7 +217,8 @@ impl<'a> Session<'a> {
         let mut alarm = Alarm::new();
         let mut held = interval(HELD_PONG_EVERY);
         let mut progress = interval(PROGRESS_EVERY);
-        let (driver, mut writes) = (self.driver, 0);
+        let driver = self.driver;
+        let mut writes = 0;
         loop {
             self.is_throttled = !self.may_read();
             self.hold.set_throttled(self.is_throttled);

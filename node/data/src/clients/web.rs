@@ -31,7 +31,8 @@ pub(crate) async fn serve_web(driver: Rc<Driver>, mut arrivals: mpsc::Receiver<W
 }
 
 async fn serve_uplink(driver: Rc<Driver>, uplink: WebUplink) {
-    let (peer, _permit) = (Peer::Tcp(uplink.peer), uplink.permit);
+    let peer = Peer::Tcp(uplink.peer);
+    let _permit = uplink.permit;
     let transport = Transport::WebSocket(uplink.bridge);
     if let Err(reason) = serve_zmtp(&driver, transport, peer, None).await {
         closed(&driver, peer, reason);
@@ -39,7 +40,8 @@ async fn serve_uplink(driver: Rc<Driver>, uplink: WebUplink) {
 }
 
 async fn serve_client(driver: Rc<Driver>, client: WebClient) {
-    let (peer, _permit) = (Peer::Tcp(client.peer), Arc::clone(&client.permit));
+    let peer = Peer::Tcp(client.peer);
+    let _permit = Arc::clone(&client.permit);
     closed(&driver, peer, serve(&driver, client).await);
 }
 
@@ -53,7 +55,9 @@ async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
             return closer.close(reason);
         }
     };
-    let (rule, expires_at, mut identity) = (grant.rule, grant.expires_at, client.socket.identity);
+    let rule = grant.rule;
+    let expires_at = grant.expires_at;
+    let mut identity = client.socket.identity;
     if let Some(scope) = grant.id_scope.filter(|_| !identity.is_empty()) {
         identity = blake3::keyed_hash(scope.as_bytes(), &identity)
             .as_bytes()

@@ -177,7 +177,8 @@ impl Folder {
 
     /// Begins an empty database.
     fn create(&mut self) -> Result<(), FileError> {
-        let (new, data) = (self.path.join(NEW), self.path.join(DATA));
+        let new = self.path.join(NEW);
+        let data = self.path.join(DATA);
         let file = DataFile::create_with(&new, Checked::All, &self.progress)?;
         file.commit(&Rows::default(), Some(&self.stamp))?;
         self.witness(self.stamp.commits)?;
@@ -205,7 +206,8 @@ impl Folder {
 
     /// Saves rows that have missed ends which the mesh no longer remembers, as a backup.
     pub(super) fn set_aside(&mut self, stale: &Rows) -> Result<(), FileError> {
-        let (new, path) = (self.path.join(NEW), self.unused_name(STALE));
+        let new = self.path.join(NEW);
+        let path = self.unused_name(STALE);
         let saved = DataFile::create_with(&new, Checked::None, &self.progress).and_then(|file| {
             file.add(stale)?;
             file.finish(&new, &path)
@@ -352,7 +354,8 @@ impl Folder {
                 fs::remove_file(&path)?;
             }
             sync_parent(&path)?;
-            (self.is_replicated, self.members) = (is_replicated, members);
+            self.is_replicated = is_replicated;
+            self.members = members;
         }
         Ok(())
     }

@@ -58,7 +58,8 @@ impl Guard {
 
     /// Fails unless the file still has its header and its length.
     pub(super) fn verify(&self) -> Result<()> {
-        let (mut written, mut buffer) = (self.written(), [0; HEADER_BYTES]);
+        let mut written = self.written();
+        let mut buffer = [0; HEADER_BYTES];
         written.is_overwritten |= self.len()? < written.length;
         if !written.is_overwritten {
             let header = &mut buffer[..written.header.len()];

@@ -54,7 +54,8 @@ impl MembersFile {
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        let (new, path) = (self.folder.join(NEW), self.folder.join(MEMBERS));
+        let new = self.folder.join(NEW);
+        let path = self.folder.join(MEMBERS);
         let mut file = File::create(&new)?;
         file.write_all(bytes)?;
         file.sync_all()?;

@@ -62,7 +62,8 @@ impl StorageBackend for Overlay {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<()> {
-        let (changes, end) = (self.changes(), offset.saturating_add(out.len() as u64));
+        let changes = self.changes();
+        let end = offset.saturating_add(out.len() as u64);
         if end > changes.length {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
@@ -70,7 +71,8 @@ impl StorageBackend for Overlay {
         self.file.read(offset, stored)?;
         added.fill(0);
         for (at, data) in &changes.writes {
-            let (from, to) = (offset.max(*at), end.min(at + data.len() as u64));
+            let from = offset.max(*at);
+            let to = end.min(at + data.len() as u64);
             if from < to {
                 let range = |start: u64| (from - start) as usize..(to - start) as usize;
                 out[range(offset)].copy_from_slice(&data[range(*at)]);
@@ -81,7 +83,8 @@ impl StorageBackend for Overlay {
 
     fn set_len(&self, length: u64) -> Result<()> {
         let mut changes = self.changes();
-        (changes.length, changes.intact) = (length, changes.intact.min(length));
+        changes.length = length;
+        changes.intact = changes.intact.min(length);
         for (at, data) in &mut changes.writes {
             data.truncate(length.saturating_sub(*at).try_into().unwrap_or(usize::MAX));
         }

@@ -58,7 +58,8 @@ impl Paced {
         if let Some((kind, text)) = &self.failure {
             return Err(io::Error::new(*kind, text.clone()).into());
         }
-        (self.written, self.read) = (0, 0);
+        self.written = 0;
+        self.read = 0;
         file.sync_data().inspect_err(|error| {
             self.failure = Some(match error {
                 BackendError::Io(error) => (error.kind(), error.to_string()),

@@ -26,7 +26,8 @@ struct Puts {
 
 impl Puts {
     fn add(&mut self, key: &[u8], value: &[u8], checked: &Checked) {
-        let (start, middle) = (self.bytes.len(), self.bytes.len() + key.len());
+        let start = self.bytes.len();
+        let middle = self.bytes.len() + key.len();
         self.bytes.extend_from_slice(key);
         checked.seal_into(key, value, &mut self.bytes);
         self.rows.push([start..middle, middle..self.bytes.len()]);
@@ -120,10 +121,12 @@ pub(super) fn write_records(table: &mut Table<'_>, records: &[Record]) -> Result
 
 /// Gives the next rows from a key on their checksums. Returns which rows have one then.
 pub(super) fn add_checksums(table: &mut Table<'_>, from: &[u8]) -> Result<Checked, Error> {
-    let (mut rows, mut checked) = (Puts::default(), Checked::All);
+    let mut rows = Puts::default();
+    let mut checked = Checked::All;
     for row in table.range(from..)? {
         let (key, value) = row?;
-        let (key, value) = (key.value(), value.value());
+        let key = key.value();
+        let value = value.value();
         if rows.is_full() {
             checked = Checked::Below(key.into());
             break;

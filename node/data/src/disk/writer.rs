@@ -97,7 +97,8 @@ impl Writer {
         views: watch::Receiver<Arc<View>>,
         metrics: Metrics,
     ) -> io::Result<Self> {
-        let ((jobs, received), (end, ended)) = (mpsc::channel(), mpsc::channel());
+        let (jobs, received) = mpsc::channel();
+        let (end, ended) = mpsc::channel();
         let mut thread = DiskThread {
             members: MembersFile::new(folder.path(), views),
             folder,
@@ -116,7 +117,8 @@ impl Writer {
         thread.look();
         let is_lost = thread.is_lost.subscribe();
         let parts = thread.folder.progress().parts();
-        let (jobs, status) = (Some(jobs), Arc::clone(&thread.status));
+        let jobs = Some(jobs);
+        let status = Arc::clone(&thread.status);
         thread::Builder::new().name("disk".into()).spawn(move || {
             thread.run();
             drop(end);
@@ -354,7 +356,8 @@ impl DiskThread {
         let mut status = lock(&self.status);
         status.syncs.push_front((Instant::now(), time));
         status.syncs.truncate(COMPARED_SYNCS);
-        (status.writing_since, status.report.file_bytes) = (None, self.folder.file_bytes());
+        status.writing_since = None;
+        status.report.file_bytes = self.folder.file_bytes();
         if status.report.error.take().is_some() {
             tracing::info!("the disk works again");
         }
@@ -393,7 +396,8 @@ impl DiskThread {
         let free = self.folder.free_bytes();
         let files = self.folder.set_aside_files() as u64;
         let report = &mut lock(&self.status).report;
-        (report.free_bytes, report.set_aside_files) = (free, files);
+        report.free_bytes = free;
+        report.set_aside_files = files;
         report.file_bytes = self.folder.file_bytes();
     }
 }

@@ -40,7 +40,8 @@ impl Driver {
 
     /// Refuses a restricted client that has as many connections as are still free.
     pub(crate) fn over_share(&self, rule: Option<&ClientRule>) -> Option<CloseReason> {
-        let (rule, clients) = (rule?, self.clients.borrow());
+        let rule = rule?;
+        let clients = self.clients.borrow();
         let free = self.limits.max_connections.saturating_sub(clients.len());
         let rules = clients.values().filter_map(|it| it.rule.as_ref());
         let mut own = rules.filter(|it| it.name == rule.name);
@@ -58,7 +59,8 @@ impl Driver {
             if self.is_own_uplink(&client.kind) {
                 continue;
             }
-            let (key, endpoint) = (client.key.as_ref(), client.endpoint.as_deref());
+            let key = client.key.as_ref();
+            let endpoint = client.endpoint.as_deref();
             let config = endpoint.map(|it| &it.config);
             let grant = client
                 .web
@@ -116,7 +118,8 @@ impl Driver {
 
     /// Whether no refused client at this address was logged lately for this reason.
     pub fn should_log_refusal(&self, address: IpAddr, reason: CloseReason) -> bool {
-        let (mut refused, now) = (self.refused.borrow_mut(), self.now());
+        let mut refused = self.refused.borrow_mut();
+        let now = self.now();
         refused.retain(|_, at| now < *at + REFUSED_AGAIN);
         let should_log = refused.len() < MOST_REFUSED && !refused.contains_key(&(address, reason));
         if should_log {

@@ -14,7 +14,8 @@ const SPREADING: Duration = Duration::from_secs(3);
 
 /// Reports changes for as long as the node runs.
 pub(crate) async fn report(driver: Rc<Driver>) {
-    let (mut reported, mut seen) = (Vec::new(), 0);
+    let mut reported = Vec::new();
+    let mut seen = 0;
     loop {
         // Nodes that reload at the same time rarely differ for this long.
         driver.second.notified().await;

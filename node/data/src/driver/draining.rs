@@ -127,7 +127,8 @@ impl Driver {
     }
 
     pub(super) fn connections(&self, core: &Core, now: Time) -> Connections {
-        let (clients, endpoints) = (self.clients.borrow(), self.endpoints.borrow());
+        let clients = self.clients.borrow();
+        let endpoints = self.endpoints.borrow();
         let all = clients.values().map(|it| it.connection.borrow());
         let mut tunnels = endpoints.iter().filter(|it| it.config.tunnel.is_some());
         Connections {

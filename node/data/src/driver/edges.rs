@@ -38,8 +38,10 @@ impl Driver {
     /// An open uplink stays, because a break would fail requests.
     pub fn set_uplink_credentials(&self, new: settings::Uplink) {
         let own = &mut self.uplink.borrow_mut().settings;
-        (own.key, own.server_key) = (new.key, new.server_key);
-        (own.proxy_password, own.ca) = (new.proxy_password, new.ca);
+        own.key = new.key;
+        own.server_key = new.server_key;
+        own.proxy_password = new.proxy_password;
+        own.ca = new.ca;
     }
 
     /// Ends the pause between attempts to connect, also after a refused login at the proxy.

@@ -79,7 +79,8 @@ impl EndpointState {
     }
 
     fn report(&self, now: Time) -> report::Endpoint {
-        let (config, (state, since)) = (&self.config, self.state.get());
+        let config = &self.config;
+        let (state, since) = self.state.get();
         let ago = |at: Time| now.saturating_sub(at).as_secs_f64();
         let (last_error, at) = self.last_error.borrow().clone().unzip();
         let tunnel = config.tunnel.as_ref().map(|_| report::Endpoint::TUNNEL);
@@ -106,7 +107,8 @@ impl EndpointState {
 impl Driver {
     /// All endpoints, in the order of the settings.
     pub fn endpoint_reports(&self) -> Vec<report::Endpoint> {
-        let (endpoints, now) = (self.endpoints.borrow(), self.now());
+        let endpoints = self.endpoints.borrow();
+        let now = self.now();
         endpoints.iter().map(|it| it.report(now)).collect()
     }
 

@@ -38,11 +38,13 @@ pub struct HttpReceiver {
 }
 
 pub fn http_channel() -> (HttpSender, HttpReceiver) {
-    let (probes, others) = (mpsc::channel(BACKLOG), mpsc::channel(BACKLOG));
+    let probes = mpsc::channel(BACKLOG);
+    let others = mpsc::channel(BACKLOG);
     let receiver = HttpReceiver {
         probes: probes.1,
         others: others.1,
     };
-    let (probes, others) = (probes.0, others.0);
+    let probes = probes.0;
+    let others = others.0;
     (HttpSender { probes, others }, receiver)
 }

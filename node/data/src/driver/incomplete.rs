@@ -113,17 +113,21 @@ impl<'a> Hold<'a> {
     /// A read has left this many bytes of a message, which needs at least `need`. `is_next` says
     /// that another message has ended.
     pub(crate) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
-        let (all, is_large) = (self.all, need > SMALL_BYTES);
+        let all = self.all;
+        let is_large = need > SMALL_BYTES;
         self.withdraw();
         if self.is_large() && (is_next || !is_large) {
-            (self.number, self.progress, self.was_held) = (0, (0, 0), false);
+            self.number = 0;
+            self.progress = (0, 0);
+            self.was_held = false;
             all.freed.notify_waiters();
         }
         if is_large && !self.is_large() {
             all.last_number.set(all.last_number.get() + 1);
             self.number = all.last_number.get();
         }
-        (self.bytes, self.need) = (bytes, need);
+        self.bytes = bytes;
+        self.need = need;
         self.enter();
     }
 

@@ -72,7 +72,8 @@ impl Driver {
             if is_joining {
                 *phase = Phase::Ready;
                 self.draining.was_ready.set(true);
-                let (name, events) = (&self.me.name, &self.events);
+                let name = &self.me.name;
+                let events = &self.events;
                 events.emit(
                     EventKind::NodeReady,
                     name,

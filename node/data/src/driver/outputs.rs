@@ -147,7 +147,8 @@ impl Driver {
             .noted_at
             .is_none_or(|at| self.now() >= at + NOTE_DENIAL_EVERY);
         if is_due && !still_works {
-            (denied.noted_at, denied.rule) = (Some(self.now()), client.rule.clone());
+            denied.noted_at = Some(self.now());
+            denied.rule = client.rule.clone();
             denied.noted_name = shown();
             let refusal = Refusal::denied(right, &denied.noted_name, client.peer);
             self.events.refusals().note(refusal, Instant::now());
@@ -193,7 +194,8 @@ impl Driver {
         if let Some(client) = clients.get(&client)
             && self.should_log("dropped")
         {
-            let (peer, socket_type) = (client.peer, &client.socket_type);
+            let peer = client.peer;
+            let socket_type = &client.socket_type;
             tracing::warn!(%peer, "a message of a {socket_type} socket was dropped: {text}");
         }
     }
@@ -210,7 +212,8 @@ impl Driver {
                 prefix,
                 queue_bytes,
             } => {
-                let (policy, prefix) = (policy.name(), text::of(prefix));
+                let policy = policy.name();
+                let prefix = text::of(prefix);
                 let text = format!(
                     "the queue of subscriber {peer} is full ({queue_bytes} bytes): {policy}"
                 );

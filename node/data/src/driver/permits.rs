@@ -85,7 +85,8 @@ impl HttpPermit {
         let mut state = lock(&self.state);
         *state = match state.take() {
             Some(State::Busy(permit)) if !self.is_reserved => {
-                let (key, close) = ((Instant::now(), Arc::as_ptr(self).addr()), Box::new(close));
+                let key = (Instant::now(), Arc::as_ptr(self).addr());
+                let close = Box::new(close);
                 lock(&self.idle.0).insert(key, Idle { permit, close });
                 Some(State::Idle(key))
             }

@@ -23,7 +23,8 @@ const UPLINK_BYTES: usize = 512 << 20;
 
 pub(super) fn limits(config: &NodeConfig) -> core::Limits {
     let limits = &config.limits;
-    let (requests, tasks) = (services::Limits::default(), queues::Limits::default());
+    let requests = services::Limits::default();
+    let tasks = queues::Limits::default();
     // What waits for one client or link must have room for the largest message.
     let one_message = |default: usize| {
         let fitted = config.fitted(default, 16);

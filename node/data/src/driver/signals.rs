@@ -32,7 +32,8 @@ impl Driver {
     pub fn losses(&self) -> HashMap<Instance, Losses> {
         let mut all = HashMap::<_, Losses>::new();
         for ((peer, _), handle) in self.links.borrow().iter() {
-            let (sum, own) = (all.entry(*peer).or_default(), handle.losses.get());
+            let sum = all.entry(*peer).or_default();
+            let own = handle.losses.get();
             sum.seconds += own.seconds;
             sum.is_congested |= own.is_congested;
         }
@@ -42,7 +43,8 @@ impl Driver {
     /// The requests at endpoints whose callers wait for a reply. A REQ socket expects one even
     /// after a failure, or if it has sent further requests.
     pub fn waiting_requests(&self) -> Vec<WaitingRequest> {
-        let (clients, now) = (self.clients.borrow(), self.now());
+        let clients = self.clients.borrow();
+        let now = self.now();
         let is_req = |request: &WaitingRequest| {
             let caller = request.caller.and_then(|it| clients.get(&it));
             caller.is_some_and(|it| it.socket_type == "REQ")

@@ -56,10 +56,12 @@ pub(super) async fn bind(
 }
 
 fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> {
-    let (config, tcp) = (&endpoint.config, bound.tcp_address());
+    let config = &endpoint.config;
+    let tcp = bound.tcp_address();
     let listener = bound.register().map_err(|error| error.to_string())?;
     if let (EndpointAddress::Tcp { host, .. }, Some(bound)) = (&config.address, tcp) {
-        let (host, port) = (host.clone(), bound.port());
+        let host = host.clone();
+        let port = bound.port();
         *endpoint.address.borrow_mut() = EndpointAddress::Tcp { host, port }.to_string();
     }
     match (tcp.filter(|_| endpoint.is_short_form), &config.service) {
@@ -70,10 +72,8 @@ fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> 
             tracing::info!(queue = config.queue, %address, "listening for PULL sockets of a queue");
         }
         (None, _) => {
-            let (address, socket) = (
-                endpoint.address.borrow(),
-                config.socket.map(SocketType::name),
-            );
+            let address = endpoint.address.borrow();
+            let socket = config.socket.map(SocketType::name);
             tracing::info!(%address, socket, name = config.name(), "an endpoint listens");
         }
     }

@@ -70,7 +70,8 @@ pub(super) async fn run(
     endpoint: Rc<EndpointState>,
     mut stopped: watch::Receiver<()>,
 ) {
-    let (config, (duty, duties)) = (&endpoint.config, watch::channel(Duty::StandBy));
+    let config = &endpoint.config;
+    let (duty, duties) = watch::channel(Duty::StandBy);
     let keys = config.server_key.map(|server| Keys {
         own: config.key.clone().unwrap_or_else(KeyPair::generate),
         server,
@@ -155,7 +156,8 @@ async fn direct(
 
 impl Dialer {
     async fn run(mut self, mut duty: watch::Receiver<Duty>) {
-        let (driver, mut pause) = (Rc::clone(&self.driver), FIRST_PAUSE);
+        let driver = Rc::clone(&self.driver);
+        let mut pause = FIRST_PAUSE;
         while duty
             .wait_for(|it| *it != Duty::StandBy)
             .await
@@ -196,7 +198,8 @@ impl Dialer {
     }
 
     fn report(&self, error: String) {
-        let (driver, endpoint) = (&self.driver, &self.endpoint);
+        let driver = &self.driver;
+        let endpoint = &self.endpoint;
         report_error(driver, endpoint, error);
         if endpoint.connections.get() == 0
             && let Some(address) = endpoint.config.contested(&driver.me.host)
@@ -207,7 +210,8 @@ impl Dialer {
 
     /// Serves the connection until it ends, or asks for a further one.
     async fn serve(&mut self, mut shaken: Shaken) -> Option<Failure> {
-        let (driver, endpoint) = (Rc::clone(&self.driver), Rc::clone(&self.endpoint));
+        let driver = Rc::clone(&self.driver);
+        let endpoint = Rc::clone(&self.endpoint);
         if endpoint.enter(State::Connected, driver.now()) {
             let peer = &shaken.peer;
             tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");

@@ -40,7 +40,8 @@ pub(super) async fn run(
     bound: Option<Bound>,
     mut stopped: watch::Receiver<()>,
 ) {
-    let (name, mut phase) = (name_of(&tunnel), driver.phase.clone());
+    let name = name_of(&tunnel);
+    let mut phase = driver.phase.clone();
     // By then the node knows the offers of the others. An error means that it ends.
     let _ = phase.wait_for(|it| *it != Phase::Joining).await;
     if tunnel.connects() {

@@ -67,10 +67,8 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
         return;
     }
     driver.input(|core, now| core.endpoints(now).stand(CONTESTED));
-    let (joined, mut phase) = (
-        Rc::clone(&driver.uplink.borrow().joined),
-        driver.phase.clone(),
-    );
+    let joined = Rc::clone(&driver.uplink.borrow().joined);
+    let mut phase = driver.phase.clone();
     tokio::select! {
         () = joined.notified() => {}
         _ = phase.wait_for(|it| *it != Phase::Joining) => {}
@@ -172,7 +170,8 @@ impl Dialer {
         };
         let Some((_, error)) = served else {
             tracing::info!("the hub's node leaves or has too many edges: moving to another one");
-            (self.former, self.failures) = (None, 0);
+            self.former = None;
+            self.failures = 0;
             self.logged.clear();
             return Duration::ZERO;
         };
@@ -185,7 +184,8 @@ impl Dialer {
 
     /// Notes why a connection has ended or failed. Returns the pause until the next round.
     fn pause(&mut self, was_online: bool, error: String) -> Duration {
-        let (driver, is_moving) = (&self.driver, self.driver.read(Core::seeks_uplink));
+        let driver = &self.driver;
+        let is_moving = self.driver.read(Core::seeks_uplink);
         if was_online || is_moving {
             self.online_at = Some(Instant::now());
         }
@@ -224,7 +224,8 @@ impl Dialer {
         let settings = self.driver.uplink.borrow().settings.clone();
         let routes = Arc::new(Routes::new(settings, self.driver.limits.handshake_timeout));
         let attempt = |target, _| {
-            let (began, opening) = (Instant::now(), open(target, Arc::clone(&routes)));
+            let began = Instant::now();
+            let opening = open(target, Arc::clone(&routes));
             async move { opening.await.map(|it| (it, began.elapsed())) }
         };
         let round = Round::new(&self.first_hops, 0..self.first_hops.len(), self.start);
@@ -251,7 +252,8 @@ impl Dialer {
                     let password = routes.settings.proxy_password.as_ref();
                     let error = self.logins.note_refused(password, &error, Instant::now());
                     // The proxy may refuse this user for only one host.
-                    (self.start.target, self.start.is_last) = (target, true);
+                    self.start.target = target;
+                    self.start.is_last = true;
                     return Err(error);
                 }
                 Outcome::Tried(Err(failure)) => failure.text,

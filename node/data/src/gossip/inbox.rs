@@ -210,7 +210,8 @@ async fn accept(shared: Rc<Shared>, listener: TcpListener) {
             shared.closed(peer, CloseReason::TooManyConnections);
             continue;
         }
-        let (shared, open) = (Rc::clone(&shared), Rc::clone(&open));
+        let shared = Rc::clone(&shared);
+        let open = Rc::clone(&open);
         spawn_local(async move {
             let reason = serve(&shared, stream, peer).await;
             shared.closed(peer, reason);

@@ -158,7 +158,8 @@ impl Drop for Dealer {
 
 /// The two sockets with which other threads wake the gossip thread. Each message wakes it.
 pub(super) fn wake_pair(context: &Context) -> Result<(Socket, Socket), Error> {
-    let (into, out) = (context.socket(zmq::PAIR)?, context.socket(zmq::PAIR)?);
+    let into = context.socket(zmq::PAIR)?;
+    let out = context.socket(zmq::PAIR)?;
     for end in [&into, &out] {
         end.set_linger(0)?;
     }

@@ -37,14 +37,17 @@ const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Accepts links until the node stops.
 pub(crate) async fn listen(driver: Rc<Driver>, listener: TcpListener) {
-    let (open, unknown) = (Rc::new(()), Rc::new(Pending::new(MAX_UNKNOWN)));
+    let open = Rc::new(());
+    let unknown = Rc::new(Pending::new(MAX_UNKNOWN));
     loop {
         let (stream, peer) = listen::accept(&listener, "links", &driver.metrics).await;
         if Rc::strong_count(&open) > MAX_CONNECTIONS {
             refuse_excess(&driver, peer);
             continue;
         }
-        let (driver, open, unknown) = (Rc::clone(&driver), Rc::clone(&open), Rc::clone(&unknown));
+        let driver = Rc::clone(&driver);
+        let open = Rc::clone(&open);
+        let unknown = Rc::clone(&unknown);
         spawn_local(async move {
             serve(&driver, &unknown, stream, peer).await;
             drop(open);
@@ -89,7 +92,8 @@ async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: Sock
             return refuse(driver, peer, &LinkError::Io(error), reason);
         }
     };
-    let (instance, name) = (Instance(hello.instance), &hello.name);
+    let instance = Instance(hello.instance);
+    let name = &hello.name;
     if instance == driver.me.instance {
         // The self-test ends with the hellos.
         return;
@@ -105,7 +109,8 @@ async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: Sock
     match error.reason().filter(|reason| !reason.is_ordinary()) {
         Some(reason) => {
             driver.metrics.link_refused(reason);
-            let (address, reason) = (peer, reason.name());
+            let address = peer;
+            let reason = reason.name();
             tracing::info!(peer = name, %address, reason, %error, "incoming link failed");
         }
         None => tracing::debug!(peer = name, reason = %error, "accepted link ended"),

@@ -60,7 +60,8 @@ impl Bottleneck {
                 self.first_late = None;
             }
         }
-        (self.last, self.answered_at) = (Some(Probe { at: now, written }), None);
+        self.last = Some(Probe { at: now, written });
+        self.answered_at = None;
         Some(written)
     }
 
@@ -70,7 +71,8 @@ impl Bottleneck {
         };
         let took = now.saturating_sub(probe.at);
         let fastest = self.fastest.map_or(took, |it| it.min(took));
-        (self.fastest, self.answered_at) = (Some(fastest), Some(now));
+        self.fastest = Some(fastest);
+        self.answered_at = Some(now);
         self.first_late = (took > fastest + LATE).then(|| self.first_late.unwrap_or(probe));
     }
 
@@ -98,7 +100,8 @@ impl Bottleneck {
 
     /// The bytes a second since probes are late, if they have been for long.
     fn rate_while_late(&self, written: u64, now: Time) -> Option<f64> {
-        let (probe, fastest) = (self.waiting()?, self.fastest?);
+        let probe = self.waiting()?;
+        let fastest = self.fastest?;
         let first = self.first_late.unwrap_or(probe);
         let is_late = now > probe.at + fastest + LATE && now >= first.at + fastest + LASTING;
         is_late.then(|| (written - first.written) as f64 / (now - first.at).as_secs_f64())

@@ -66,7 +66,8 @@ impl Compressor {
         pipe: &mut Pipe,
         take: impl FnOnce(&mut Packer),
     ) -> Filled {
-        let (now, setting) = (driver.now(), driver.compression.get());
+        let now = driver.now();
+        let setting = driver.compression.get();
         let is_limited = setting != LinkCompression::Off && self.is_limited(driver, pipe, now);
         let is_wanted = is_limited || setting == LinkCompression::On;
         self.gathers_until.take_if(|until| *until <= now);

@@ -73,7 +73,8 @@ impl Unpacker {
         limits: FrameLimits,
     ) -> io::Result<Vec<Scanned>> {
         let plain = decompress(block)?;
-        let (mut rest, mut all) = (&plain[..], Vec::new());
+        let mut rest = &plain[..];
+        let mut all = Vec::new();
         while !rest.is_empty() {
             let read = self.0.read(arena, |buffer| {
                 let count = rest.len().min(buffer.capacity() - buffer.len());

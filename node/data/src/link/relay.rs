@@ -97,7 +97,8 @@ pub(super) async fn serve(
     let copied = async {
         let mut target = within(CONNECT_TIMEOUT, TcpStream::connect(to)).await?;
         super::socket::configure(&target)?;
-        let (dialer, target) = (dialer.split(), target.split());
+        let dialer = dialer.split();
+        let target = target.split();
         tokio::try_join!(
             copy(driver, dialer.0, target.1),
             copy(driver, target.0, dialer.1)

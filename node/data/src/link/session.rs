@@ -110,7 +110,8 @@ impl<'a> Link<'a> {
     /// The hello of this node.
     pub(super) fn hello(&self) -> Hello {
         let me = &self.driver.me;
-        let (cluster, name) = (me.cluster.clone(), me.name.clone());
+        let cluster = me.cluster.clone();
+        let name = me.name.clone();
         Hello::new(cluster, name, me.id, me.instance)
     }
 
@@ -213,7 +214,8 @@ impl<'a> Link<'a> {
         self.hand_over(peer, side)?;
         self.keep_alive(peer, side)?;
         let mut reply = pin!(tokio::time::sleep(REPLY_DELAY));
-        let (mut reply_waits, mut writes) = (false, 0);
+        let mut reply_waits = false;
+        let mut writes = 0;
         loop {
             if handle.is_ping_due.take() {
                 self.keep_alive(peer, side)?;
@@ -276,7 +278,8 @@ impl<'a> Link<'a> {
     /// Moves messages from the core to the socket's queue.
     fn fill(&mut self, peer: Instance, side: Side) -> Taken {
         if side == Side::Accepted {
-            (self.unreplied, self.replied_at) = (0, Instant::now());
+            self.unreplied = 0;
+            self.replied_at = Instant::now();
         }
         let taken = match side == Side::Dialed && !self.is_awake() {
             true => self.wake_for_message(peer),
@@ -353,7 +356,8 @@ impl<'a> Link<'a> {
 
     /// Finds messages, and answers PINGs. Returns whether there was a message or a PONG.
     fn scan(&mut self, data: BytesMut) -> Result<bool, LinkError> {
-        let (mut pongs, mut has_pong) = (Vec::new(), false);
+        let mut pongs = Vec::new();
+        let mut has_pong = false;
         let Self {
             pipe,
             scanned,
@@ -424,7 +428,9 @@ fn take_messages<Q>(
     has_room: impl Fn(&Q) -> bool,
     add: impl Fn(&mut Q, Bytes),
 ) -> Taken {
-    let (mut taken, mut turn, mut others) = (Taken::default(), Turn::default(), Amount::default());
+    let mut taken = Taken::default();
+    let mut turn = Turn::default();
+    let mut others = Amount::default();
     driver.input(|core, now| {
         while has_room(queue) {
             let message = match side {

@@ -59,7 +59,8 @@ struct Numbers {
 
 impl Copied {
     fn new(metric: &Metric, bounds: &'static [Duration]) -> Result<Self, prometheus::Error> {
-        let (name, help) = (metric.name.into(), metric.help.into());
+        let name = metric.name.into();
+        let help = metric.help.into();
         Ok(Self {
             desc: Desc::new(name, help, Vec::new(), Default::default())?,
             bounds,

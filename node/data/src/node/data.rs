@@ -63,7 +63,8 @@ impl IdleThread {
     /// Opens the data folder, if there is one. Each thread has its own heap, so the data thread
     /// could never reuse the memory of rows that another one has read.
     pub fn open_folder(&self, config: &NodeConfig) -> Result<Option<(Folder, Rows)>, FolderError> {
-        let (config, (done, opened)) = (config.clone(), std::sync::mpsc::channel());
+        let config = config.clone();
+        let (done, opened) = std::sync::mpsc::channel();
         self.run(move || {
             let open = |it| Folder::open(it, &config.cluster, &config.name, config.memory_limit);
             let _ = done.send(config.data_dir.as_deref().map(open).transpose());
@@ -225,7 +226,8 @@ async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) 
 /// links have received data.
 async fn keep_time(driver: Rc<Driver>) {
     let runtime = tokio::runtime::Handle::current().metrics();
-    let (mut measured, mut rung_at) = ((Instant::now(), Duration::ZERO), driver.now());
+    let mut measured = (Instant::now(), Duration::ZERO);
+    let mut rung_at = driver.now();
     loop {
         let due = Instant::now() + driver.next_alarm().saturating_sub(driver.now());
         tokio::select! {
@@ -278,7 +280,8 @@ async fn follow_moves(driver: Rc<Driver>) {
 async fn pass_events(driver: Rc<Driver>, mut events: mpsc::Receiver<Event>) {
     while let Some(event) = events.recv().await {
         if let Ok(json) = serde_json::to_vec(&event) {
-            let (name, json) = (&event.event, &json);
+            let name = &event.event;
+            let json = &json;
             driver.handle(Input::Event { name, json });
         }
     }

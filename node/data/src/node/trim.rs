@@ -36,7 +36,8 @@ impl Peak {
         self.checks_below = if is_below { self.checks_below + 1 } else { 0 };
         let has_passed = self.checks_below >= CHECKS;
         if has_passed {
-            (self.bytes, self.checks_below) = (bytes, 0);
+            self.bytes = bytes;
+            self.checks_below = 0;
         }
         has_passed
     }

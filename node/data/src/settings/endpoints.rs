@@ -228,13 +228,15 @@ impl NodeConfig {
     /// The endpoints that `rep-port` and `pull-port` are short for.
     pub(crate) fn worker_ports(&self) -> impl Iterator<Item = Endpoint> {
         let bound = |port: Option<u16>, socket| {
-            let (host, port) = (self.bind.to_string(), port?);
+            let host = self.bind.to_string();
+            let port = port?;
             let endpoint = Endpoint::new(Role::Bind, EndpointAddress::Tcp { host, port });
             let socket = Some(socket);
             Some(Endpoint { socket, ..endpoint })
         };
         let services = self.service_rules.iter().filter_map(move |rule| {
-            let (endpoint, service) = (bound(rule.rep_port, SocketType::Rep)?, rule.name.clone());
+            let endpoint = bound(rule.rep_port, SocketType::Rep)?;
+            let service = rule.name.clone();
             let service = Some(service);
             Some(Endpoint {
                 service,
@@ -242,7 +244,8 @@ impl NodeConfig {
             })
         });
         let queues = self.work_queue_rules.iter().filter_map(move |rule| {
-            let (endpoint, queue) = (bound(rule.pull_port, SocketType::Pull)?, rule.name.clone());
+            let endpoint = bound(rule.pull_port, SocketType::Pull)?;
+            let queue = rule.name.clone();
             let queue = Some(queue);
             Some(Endpoint { queue, ..endpoint })
         });

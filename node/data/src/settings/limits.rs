@@ -87,7 +87,8 @@ impl NodeConfig {
 
     /// The same settings on a host without a limit of memory.
     pub(super) fn unfitted(&self) -> Self {
-        let (mut config, mut defaults) = (self.clone(), Self::named(""));
+        let mut config = self.clone();
+        let mut defaults = Self::named("");
         for ((budget, fraction), (default, _)) in
             config.budgets().into_iter().zip(defaults.budgets())
         {

@@ -84,7 +84,8 @@ fn decode(bytes: &[u8]) -> String {
 impl Trust {
     /// Trusts these certificates, and those that they have issued.
     pub fn new(Certificates(trusted): Certificates) -> Self {
-        let (provider, mut roots) = (Tls::provider(), RootCertStore::empty());
+        let provider = Tls::provider();
+        let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let algorithms = provider.signature_verification_algorithms;
         let verifier = Verifier {
@@ -126,7 +127,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (parsed, all) = (ParsedCertificate::try_from(own)?, self.algorithms.all);
+        let parsed = ParsedCertificate::try_from(own)?;
+        let all = self.algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, all) {
             // The dates have been checked before this error.
             Err(Error::InvalidCertificate(CertificateError::Other(error)))

@@ -109,8 +109,10 @@ mod linux {
     impl Info {
         #[allow(unsafe_code, reason = "nix panics if the answer is shorter")]
         pub(super) fn of(stream: &TcpStream) -> Result<Self, Errno> {
-            let (mut bytes, mut length) = ([0; INFO_BYTES], INFO_BYTES as socklen_t);
-            let (socket, buffer) = (stream.as_raw_fd(), bytes.as_mut_ptr().cast());
+            let mut bytes = [0; INFO_BYTES];
+            let mut length = INFO_BYTES as socklen_t;
+            let socket = stream.as_raw_fd();
+            let buffer = bytes.as_mut_ptr().cast();
             // SAFETY: the socket is open, and the buffer has room for `length` bytes.
             let code = unsafe { getsockopt(socket, IPPROTO_TCP, TCP_INFO, buffer, &mut length) };
             Errno::result(code)?;
@@ -136,7 +138,8 @@ mod linux {
         }
 
         pub(super) fn silence(&self) -> Option<Duration> {
-            let ([retransmits], [probes]) = (self.field(RETRANSMITS)?, self.field(PROBES)?);
+            let [retransmits] = self.field(RETRANSMITS)?;
+            let [probes] = self.field(PROBES)?;
             let since = Duration::from_millis(self.number(LAST_ACK_RECEIVED)?.into());
             (retransmits.max(probes) >= IN_VAIN).then_some(since)
         }

@@ -128,7 +128,8 @@ impl Local {
 
     pub(super) async fn ready(&self, interest: Interest) -> Ready {
         let look = |state: &mut State| {
-            let (reads, inbound) = (interest.is_readable(), &state.inbound);
+            let reads = interest.is_readable();
+            let inbound = &state.inbound;
             let states = [
                 (Ready::READABLE, reads && inbound.bytes > 0),
                 (Ready::READ_CLOSED, reads && inbound.is_ended),
@@ -173,7 +174,8 @@ impl Local {
 
     /// Takes as many whole slices as fit. Returns their bytes.
     pub(super) fn write(&self, slices: &mut VecDeque<Bytes>) -> usize {
-        let (mut state, mut written) = (self.shared.state(), 0);
+        let mut state = self.shared.state();
+        let mut written = 0;
         while state.has_room()
             && let Some(slice) = slices.pop_front()
         {
@@ -218,7 +220,8 @@ impl Closer {
         let mut state = self.0.state();
         let reason = *state.reason.get_or_insert(reason);
         state.inbound = Direction::default();
-        (state.inbound.is_ended, state.outbound.is_ended) = (true, true);
+        state.inbound.is_ended = true;
+        state.outbound.is_ended = true;
         let shared = &self.0;
         for news in [
             &shared.session,

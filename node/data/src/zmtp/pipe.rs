@@ -192,7 +192,8 @@ impl Pipe {
         let mut receive = |buffer: &mut BytesMut| {
             self.was_cut = false;
             let count = self.stream.try_read_buf(&mut buffer.limit(most))?;
-            (arrived, self.was_cut) = (count > 0, count == most);
+            arrived = count > 0;
+            self.was_cut = count == most;
             Ok(count)
         };
         let Some(encrypted) = &mut self.encrypted else {
@@ -224,7 +225,8 @@ impl Pipe {
 
     /// The bytes of an incomplete message that have arrived, and how many it has at least.
     pub(crate) fn incomplete(&self) -> (usize, usize) {
-        let (kept, need) = (self.intake.kept(), self.intake.need());
+        let kept = self.intake.kept();
+        let need = self.intake.need();
         let sealed = self.encrypted.as_ref().map(|it| it.incomplete());
         let (sealed, sealed_need) = sealed.unwrap_or_default();
         (kept + sealed, need.max(kept + sealed_need))

@@ -107,7 +107,8 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
     }
 
     async fn read_header(&mut self) -> Result<(FrameHeader, u64), End> {
-        let (mut bytes, mut known) = ([0; MAX_HEADER_BYTES], 0);
+        let mut bytes = [0; MAX_HEADER_BYTES];
+        let mut known = 0;
         loop {
             let arrived = self.arrived(MAX_HEADER_BYTES - known).await?;
             let count = arrived.len();

@@ -68,7 +68,8 @@ impl Opener {
 
     /// Decrypts all complete frames. Earlier ones must have been taken.
     pub fn open_all(&mut self, most: usize) {
-        let (mut at, mut open) = (0, 0..0);
+        let mut at = 0;
+        let mut open = 0..0;
         loop {
             let frame = match self.open_at(at, most) {
                 Ok(Some(frame)) => frame,

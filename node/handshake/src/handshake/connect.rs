@@ -48,7 +48,8 @@ pub async fn connect_with<'a>(
     properties: &Properties<'_>,
     security: impl Into<Security<'a>>,
 ) -> Result<(Remote, Option<Cipher>, Vec<u8>), HandshakeError> {
-    let (security, own) = (security.into(), with(metadata(own, None), properties));
+    let security = security.into();
+    let own = with(metadata(own, None), properties);
     let key = match &security {
         Security::Curve(keys) => Some(keys.server),
         Security::Null | Security::Plain(_) => None,

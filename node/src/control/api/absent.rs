@@ -24,7 +24,8 @@ impl Absent {
     pub(super) fn judge(view: &View, core: &Core) -> Self {
         let members = view.membership.members.iter().map(|it| &it.member);
         let members = members.filter(|it| it.state == State::Dead || is_unreachable(it));
-        let (mut absent, mut is_doubted) = (Self::default(), false);
+        let mut absent = Self::default();
+        let mut is_doubted = false;
         for member in members {
             let copies = core.copies_of(Instance(member.nonce));
             // The mark of a dead member reaches the nodes that cannot judge it.

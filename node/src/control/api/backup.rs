@@ -199,13 +199,16 @@ pub(super) async fn restore(
         Err(error) => return Ok(malformed(format!("this is no part of a backup: {error}"))),
     };
     let path = format!("/api/v1/restore-here?again={}", query.again);
-    let (start, mut all, mut body) = (Instant::now(), Restored::default(), body);
+    let start = Instant::now();
+    let mut all = Restored::default();
+    let mut body = body;
     while start.elapsed() < TIMEOUT {
         let others = shared.others();
         let others = others.iter();
         let others = others.map(|it| it.transfer(Method::POST, &path, body.clone()));
         let (own, others) = tokio::join!(add(&shared, part.clone(), query.again), join_all(others));
-        let (mut round, mut queues) = (Restored::default(), BTreeSet::new());
+        let mut round = Restored::default();
+        let mut queues = BTreeSet::new();
         for it in own?.into_iter().chain(others.into_iter().flatten()) {
             round.add(it.counts);
             queues.extend(it.queues);
@@ -248,7 +251,8 @@ async fn add(shared: &Shared, part: Rows, again: bool) -> Result<Option<Accepted
         let asked = Arc::clone(&added);
         let is_committed = move |driver: &Driver| driver.read(|core| core.is_committed(&asked));
         if shared.data.ask(is_committed).await.ok_or(Stopping)? {
-            let (counts, queues) = (added.restored, added.queues.clone());
+            let counts = added.restored;
+            let queues = added.queues.clone();
             return Ok(Some(Accepted { counts, queues }));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -97,7 +97,8 @@ fn lag(stats: &ClientStats, now: Time) -> Option<Time> {
 
 /// The age of the oldest message in the queue of any subscriber.
 pub(in crate::control) fn longest_lag(driver: &Driver) -> Time {
-    let (clients, now) = (driver.clients.borrow(), driver.now());
+    let clients = driver.clients.borrow();
+    let now = driver.now();
     let stats = |id: &ClientId| driver.read(|core| core.router().client_stats(*id));
     let lags = clients.keys().filter_map(|id| lag(&stats(id)?, now));
     lags.max().unwrap_or_default()
@@ -181,7 +182,8 @@ fn describe(
         ClientKind::Publisher | ClientKind::Subscriber => stats.taken_messages,
         _ => info.handle.received_messages.get(),
     };
-    let (web, denied) = (info.web.as_ref(), info.denied.iter());
+    let web = info.web.as_ref();
+    let denied = info.denied.iter();
     report::Connection {
         id: id.0.into(),
         peer: info.peer.to_string(),

@@ -117,7 +117,9 @@ pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
     let permits = Arc::new(Semaphore::new(AT_A_TIME));
     let mut asked = JoinSet::new();
     for (index, other) in others.into_iter().enumerate() {
-        let (permits, method, path) = (Arc::clone(&permits), method.clone(), path.clone());
+        let permits = Arc::clone(&permits);
+        let method = method.clone();
+        let path = path.clone();
         asked.spawn(async move {
             let _permit = permits.acquire_owned().await;
             let answer = ask_for(&other, method, &path).await;
@@ -173,7 +175,8 @@ impl Other {
 
     /// The body of a successful GET, which can have a large message.
     pub(super) async fn get(&self, path: &str) -> Option<Bytes> {
-        let (address, request) = (&self.client, (Method::GET, path, Bytes::new()));
+        let address = &self.client;
+        let request = (Method::GET, path, Bytes::new());
         let answer = exchange(address, Some(self), request, MAX_BYTES);
         let (status, body) = within(self.timeout, address, answer).await.ok()?;
         (status == StatusCode::OK).then(|| body.into())
@@ -265,7 +268,8 @@ async fn exchange(
     let answer = async {
         let response = sender.send_request(request).await?;
         let status = response.status();
-        let (mut body, mut whole) = (Limited::new(response.into_body(), max_bytes), Vec::new());
+        let mut body = Limited::new(response.into_body(), max_bytes);
+        let mut whole = Vec::new();
         while let Some(frame) = body.frame().await {
             let data = frame?.into_data().unwrap_or_default();
             if whole.capacity() - whole.len() < data.len() {

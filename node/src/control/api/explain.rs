@@ -66,11 +66,13 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
     let others = others.into_iter().map(|(name, answer)| {
         answer.unwrap_or_else(|error| {
             let mut silent = Here::default();
-            (silent.node.name, silent.node.error) = (name, Some(error));
+            silent.node.name = name;
+            silent.node.error = Some(error);
             silent
         })
     });
-    let (groups, kept) = (own.groups.clone(), own.kept);
+    let groups = own.groups.clone();
+    let kept = own.kept;
     let mut all: Vec<Here> = others.chain([own]).collect();
     all.sort_by(|a, b| a.node.name.cmp(&b.node.name));
     let reason = {

@@ -51,12 +51,14 @@ type Refusal = (StatusCode, String);
 
 /// Makes all nodes forget a member that has gone.
 pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
-    let (name, start) = (query.name, Instant::now());
+    let name = query.name;
+    let start = Instant::now();
     let path = with_query("/api/v1/forget-here", &[("name", &name)]);
     loop {
         let others = ask_all::<Knowledge>(shared.others(), Method::GET, path.clone());
         let (own, others) = tokio::join!(knowledge_at(&shared, &name), others);
-        let (mut all, mut silent) = (own?, None);
+        let mut all = own?;
+        let mut silent = None;
         for (node, answer) in others {
             match answer {
                 Ok(knowledge) => all.add(knowledge),
@@ -89,7 +91,8 @@ pub(super) async fn forget_here(State(shared): Asked, Query(query): Query<NameQu
 }
 
 async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping> {
-    let (view, name) = (Arc::clone(&shared.view.borrow()), name.to_string());
+    let view = Arc::clone(&shared.view.borrow());
+    let name = name.to_string();
     let ask = move |driver: &Driver| {
         driver.read(|core| {
             let members = view.membership.members.iter().map(|it| &it.member);

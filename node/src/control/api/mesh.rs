@@ -263,7 +263,8 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let mut answers = vec![(shared.name.clone(), Ok(own?))];
     answers.extend(others);
     answers.sort_by(|(a, _), (b, _)| a.cmp(b));
-    let (mut events, mut work) = (Vec::new(), MeshWork::default());
+    let mut events = Vec::new();
+    let mut work = MeshWork::default();
     let nodes = answers.into_iter().map(|(name, answer)| {
         let (overview, error) = match answer {
             Ok(overview) => (Some(overview), None),

@@ -112,7 +112,9 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     let mut parts = vec![("queue", &query.queue[..]), ("action", action)];
     parts.extend(query.id.as_deref().map(|id| ("id", id)));
     let path = with_query("/api/v1/tasks-here", &parts);
-    let (start, mut tasks, mut complete_with) = (Instant::now(), 0, None);
+    let start = Instant::now();
+    let mut tasks = 0;
+    let mut complete_with = None;
     let mut has_existed = false;
     loop {
         let others = ask_all::<NodeResult>(shared.others(), Method::POST, path.clone());
@@ -121,14 +123,16 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         all.push((shared.name.clone(), Ok(own.ok_or(Stopping)?)));
         let mut results = all.iter().filter_map(|it| it.1.as_ref().ok());
         let owner = results.find(|it| it.is_owner).and_then(|it| it.owner);
-        let (mut open, mut exists) = (Vec::new(), false);
+        let mut open = Vec::new();
+        let mut exists = false;
         for (name, result) in all {
             let mut result = result.unwrap_or_default();
             // A new round would remove the tasks that were pushed meanwhile. On a slow link, each
             // round would then wait for a change of its own, and none would be complete.
             while let Some(change) = result.unconfirmed.filter(|_| start.elapsed() < TIMEOUT) {
                 let again = await_change(shared, &name, &path, query, operation, change).await;
-                (result.is_complete, result.unconfirmed) = (again.is_complete, again.unconfirmed);
+                result.is_complete = again.is_complete;
+                result.unconfirmed = again.unconfirmed;
             }
             tasks += result.tasks;
             exists |= result.exists;
@@ -202,7 +206,8 @@ async fn operate_at(
     operation: Operation,
     mut change: Option<u64>,
 ) -> Option<NodeResult> {
-    let (name, start) = (Bytes::from(text::bytes(queue)), Instant::now());
+    let name = Bytes::from(text::bytes(queue));
+    let start = Instant::now();
     let mut result = NodeResult::default();
     while !result.is_complete && start.elapsed() < NODE_TIME {
         let name = name.clone();

@@ -22,7 +22,8 @@ pub(super) async fn name_programs(shared: &Shared, findings: &mut [Finding]) {
     let caused = all.filter_map(|(index, it)| Some((index, it.client.clone()?)));
     for (index, (node, id)) in caused.take(MOST_NAMED) {
         if node == shared.name {
-            let (data, id) = (shared.data.clone(), ClientId(id as u32));
+            let data = shared.data.clone();
+            let id = ClientId(id as u32);
             let found = async move { data.ask(move |it| find_connection(it, id)).await? };
             asked.spawn(async move { (index, found.await) });
         } else {

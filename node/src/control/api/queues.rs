@@ -67,8 +67,10 @@ pub(in crate::control) async fn gather(
         // The workers go to the next owner long before the end of a backlog.
         if is_same && kept.workers.is_empty() && !other.workers.is_empty() {
             std::mem::swap(other, kept);
-            (kept.ready, kept.delayed, kept.dead, kept.bytes) =
-                (other.ready, other.delayed, other.dead, other.bytes);
+            kept.ready = other.ready;
+            kept.delayed = other.delayed;
+            kept.dead = other.dead;
+            kept.bytes = other.bytes;
         }
         is_same
     });
@@ -119,7 +121,8 @@ pub(in crate::control) fn describe(
     let workers = Vec::from_iter(queue.workers.iter().map(worker));
     let broken = queue.workers.iter();
     let broken = broken.filter(|it| queue.broken.contains(&(it.0, it.1)));
-    let (uncopied, oldest) = (queue.unreplicated_since, queue.oldest);
+    let uncopied = queue.unreplicated_since;
+    let oldest = queue.oldest;
     let failing = queue.failing.as_ref();
     report::Queue {
         name: text::of(&queue.name),

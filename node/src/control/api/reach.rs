@@ -37,7 +37,8 @@ pub(super) async fn reach(State(shared): Asked) -> Response {
             ("link", &member.link),
         ];
         for (port, address) in ports {
-            let (peer, address) = (member.name.clone(), address.clone());
+            let peer = member.name.clone();
+            let address = address.clone();
             let permits = Arc::clone(&permits);
             let timeout = TIMEOUT + travel_time(known);
             attempts.spawn(attempt(peer, port, address, keys.clone(), permits, timeout));

@@ -105,12 +105,14 @@ pub(super) async fn search(
     Ok(match query.kind {
         Kind::Queues => {
             let (all, mesh) = tokio::join!(queues::gather(&shared, &filter), latest(&shared));
-            let (all, mesh) = (all?, mesh.ok_or(Stopping)?);
+            let all = all?;
+            let mesh = mesh.ok_or(Stopping)?;
             query.page(&filter, all.queues, all.silent, &mesh.findings)
         }
         Kind::Services => {
             let (all, mesh) = tokio::join!(services::gather(&shared), latest(&shared));
-            let (all, mesh) = (all?, mesh.ok_or(Stopping)?);
+            let all = all?;
+            let mesh = mesh.ok_or(Stopping)?;
             query.page(&filter, all.services, all.silent, &mesh.findings)
         }
         Kind::Clients => {
@@ -126,10 +128,8 @@ async fn clients(shared: &Shared, filter: &Filter) -> Result<(Vec<Client>, Vec<S
     others.retain(|other| filter.node.as_ref().is_none_or(|it| *it == other.name));
     let others = ask_all::<report::Connections>(others, Method::GET, "/api/v1/connections".into());
     let (own, others) = tokio::join!(shared.data.ask(list_connections), others);
-    let (mut lists, mut silent) = (
-        vec![(shared.name.clone(), own.ok_or(Stopping)?)],
-        Vec::new(),
-    );
+    let mut lists = vec![(shared.name.clone(), own.ok_or(Stopping)?)];
+    let mut silent = Vec::new();
     for (node, answer) in others {
         match answer {
             Ok(answer) => lists.push((node, answer.connections)),

@@ -182,7 +182,8 @@ fn service_values(rule: &ServiceRule) -> Values {
 }
 
 fn queue_values(rule: &WorkQueueRule, is_group: bool) -> Values {
-    let (jobs, limits) = (&rule.jobs, Limits::default());
+    let jobs = &rule.jobs;
+    let limits = Limits::default();
     let optional = |it: Option<Duration>| it.map_or("none".into(), time);
     let retry_delay = jobs.retry_delay.unwrap_or(RETRY_DELAY);
     let size = rule.bytes.unwrap_or(limits.queue_bytes);

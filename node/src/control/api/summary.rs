@@ -52,7 +52,8 @@ pub(super) async fn summary(
     if query.events_hash.as_ref() == Some(&events_hash) {
         mesh.events.clear();
     }
-    let (mut findings, mut truncated) = (Vec::new(), BTreeSet::new());
+    let mut findings = Vec::new();
+    let mut truncated = BTreeSet::new();
     for cases in gathered.findings.chunk_by(|a, b| a.name == b.name) {
         findings.extend(cases.iter().take(FINDINGS_LISTED).cloned());
         truncated.extend(cases.get(FINDINGS_LISTED).map(|it| &*it.check));

@@ -86,7 +86,8 @@ pub(super) async fn values(
     grant: Option<Extension<Grant>>,
     Query(query): Query<ValueQuery>,
 ) -> Answer {
-    let (right, prefix) = (Right::Subscribe, text::bytes(query.prefix()));
+    let right = Right::Subscribe;
+    let prefix = text::bytes(query.prefix());
     let rule = grant.and_then(|it| it.0.rule);
     if rule.as_ref().is_some_and(|it| !it.allows(right, &prefix)) {
         let text = format!(
@@ -133,7 +134,8 @@ pub(super) async fn delete_values(
     }));
     let next = listed.next();
     drop(listed);
-    let (count, start) = (topics.len() as u64, Instant::now());
+    let count = topics.len() as u64;
+    let start = Instant::now();
     let delete = move |driver: &Driver| driver.input(|core, now| core.delete_values(&topics, now));
     let deletion = shared.data.ask(delete).await.ok_or(Stopping)?;
     tracing::info!(
@@ -176,7 +178,8 @@ async fn read(
         return Ok(Err((StatusCode::SERVICE_UNAVAILABLE, text.into())));
     };
     let share = LARGE_ANSWER_BYTES / (shared.others().len() + 1);
-    let (limit, bytes) = (query.limit().to_string(), share.to_string());
+    let limit = query.limit().to_string();
+    let bytes = share.to_string();
     let mut parts = vec![
         ("prefix", query.prefix()),
         ("limit", &limit),
@@ -191,7 +194,8 @@ async fn read(
         let others = shared.others();
         let answers = join_all(others.iter().map(|it| it.get(&path))).await;
         let (own, partitions) = here(shared, client, query, share).await?;
-        let (mut pages, mut silent) = (vec![own], Vec::new());
+        let mut pages = vec![own];
+        let mut silent = Vec::new();
         let mut moving = PartitionSet::all();
         moving.subtract(&partitions);
         let mut owned = partitions.len();
@@ -225,8 +229,10 @@ async fn here(
     query: &ValueQuery,
     bytes: usize,
 ) -> Result<(Page, PartitionSet), Stopping> {
-    let (prefix, after) = (text::bytes(query.prefix()), query.after.as_deref());
-    let (after, limit) = (after.map(text::bytes), query.limit());
+    let prefix = text::bytes(query.prefix());
+    let after = query.after.as_deref();
+    let after = after.map(text::bytes);
+    let limit = query.limit();
     let read = match query.deleting {
         true => Core::read_undeleted,
         false => Core::read_values,

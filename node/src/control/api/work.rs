@@ -33,7 +33,8 @@ impl WorkSnapshot {
     pub(super) fn at(driver: &Driver) -> Self {
         let now = driver.now();
         driver.read(|core| {
-            let (services, queues) = (core.services(), core.queues());
+            let services = core.services();
+            let queues = core.queues();
             Self {
                 requests: services.stats(),
                 services: services.busiest(OF_A_NODE),
@@ -48,7 +49,8 @@ impl WorkSnapshot {
     /// Adds it to the overview of the node of this name.
     pub(super) fn put_into(self, overview: &mut report::Overview, node: &str, view: &View) {
         let names = view.names();
-        let (services, queues) = (self.services.into_iter(), self.queues.into_iter());
+        let services = self.services.into_iter();
+        let queues = self.queues.into_iter();
         overview.requests = requests(&self.requests);
         overview.tasks = tasks(&self.tasks);
         overview.tasks_bytes = self.tasks.open_bytes as u64;

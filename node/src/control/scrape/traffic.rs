@@ -90,7 +90,8 @@ pub(super) fn copy_requests(metrics: &Metrics, stats: &services::Stats) {
         metrics.raise(&catalogue::REQUESTS, &[name], count as f64);
     }
     metrics.raise(&catalogue::REQUEST_RETRIES, &[], stats.retries as f64);
-    let (counts, sum) = (stats.answered.counts(), stats.answered.sum());
+    let counts = stats.answered.counts();
+    let sum = stats.answered.sum();
     metrics.copy(&catalogue::REQUEST_SECONDS, counts, sum);
     for (gauge, count) in [
         (&catalogue::REQUESTS_IN_FLIGHT, stats.in_flight),

@@ -148,7 +148,8 @@ pub(in crate::control) async fn deny(
     rule: Option<&ClientRule>,
     prefix: &[u8],
 ) -> String {
-    let (right, client) = (Right::Subscribe, rule.map(|it| &it.name));
+    let right = Right::Subscribe;
+    let client = rule.map(|it| &it.name);
     shared.metrics.add(&DENIED, &[right.name()], 1);
     let name = zmesh_core::text::of(&prefix[..prefix.len().min(SHOWN_BYTES)]);
     let refusal = findings::Refusal::denied(right, &name, peer);

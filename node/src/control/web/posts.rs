@@ -122,7 +122,8 @@ pub(in crate::control) async fn request(
     let wants_frames = parameters(request.uri(), "frames").any(|it| it == b"true");
     let command = Command::new("$zmesh.request", &["service", "frames"], &request)?;
     let (reply, session) = exchange(&shared, &caller, command, request).await?;
-    let (mut encoder, mut headers) = (Encoder::default(), HeaderMap::new());
+    let mut encoder = Encoder::default();
+    let mut headers = HeaderMap::new();
     let kind = if wants_frames {
         encoder.raw("{\"frames\":").frames(reply).raw("}");
         "application/json"
@@ -142,7 +143,8 @@ pub(in crate::control) async fn request(
 impl Command {
     /// A command for the topic, queue or service in the first of these parameters.
     fn new(verb: &str, known: &[&str], request: &Request) -> Result<Self, Failure> {
-        let (uri, parameter) = (request.uri(), known[0]);
+        let uri = request.uri();
+        let parameter = known[0];
         check_parameters(uri, known)?;
         let missing = || Failure::bad_request(format!("name the {parameter} with ?{parameter}="));
         let name = parameters(uri, parameter).next().ok_or_else(missing)?;

@@ -106,7 +106,8 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
         put_command(&mut commands, "SUBSCRIBE", prefix);
     }
     session.writer.send(commands.into()).await;
-    let (id, mut tails) = (rand::random::<u32>(), shared.web.tails.lock());
+    let id = rand::random::<u32>();
+    let mut tails = shared.web.tails.lock();
     if tails.len() >= TAILS || tails.contains_key(&id) {
         let text = format!("there are already {TAILS} tails: close one of them");
         return Err(Failure::of_code("busy", text));
@@ -183,7 +184,8 @@ impl Tail {
 
 impl Message {
     fn of(all: &[Bytes]) -> Self {
-        let (mut frames, mut room) = (Vec::new(), MESSAGE_BYTES);
+        let mut frames = Vec::new();
+        let mut room = MESSAGE_BYTES;
         for frame in all.iter().take(FRAMES) {
             let Some(left) = room.checked_sub(frame.len()) else {
                 // Text that is cut within a character would look binary.

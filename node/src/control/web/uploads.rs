@@ -117,7 +117,8 @@ impl Upload {
 
     /// The bytes in their order. Each block frees its room when the session has read it.
     pub(super) fn into_blocks(self) -> impl Iterator<Item = Bytes> {
-        let (blocks, overdraft) = (self.blocks.into_iter(), Arc::new(self.overdraft));
+        let blocks = self.blocks.into_iter();
+        let overdraft = Arc::new(self.overdraft);
         blocks.map(move |(it, permit)| holding(it.into(), (permit, Arc::clone(&overdraft))))
     }
 }

@@ -129,10 +129,8 @@ impl Zws {
     /// Closes the connection with a reason.
     pub(super) async fn refuse(mut self, refusal: Refusal) {
         // Unread data would reset the connection before the client has the reason.
-        let (ended, rest) = (
-            self.outgoing.end(&refusal),
-            self.receiver.incoming.skip_rest(),
-        );
+        let ended = self.outgoing.end(&refusal);
+        let rest = self.receiver.incoming.skip_rest();
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, async { tokio::join!(ended, rest) }).await;
     }
 }
@@ -146,7 +144,8 @@ impl Receiver {
         let (bytes, left) = self.next_data(Some(writer)).await?;
         let Some(mut left) = left else {
             let upload = self.collect(&bytes, writer).await?;
-            let (length, mut blocks) = (upload.len(), upload.into_blocks());
+            let length = upload.len();
+            let mut blocks = upload.into_blocks();
             let start = translate(&blocks.next().unwrap_or_default(), length)?;
             for block in [start].into_iter().chain(blocks) {
                 writer.send(block).await;

@@ -23,7 +23,8 @@ const MIN_FREE_BYTES: u64 = 64 << 20;
 const ABSENT: &str = "absent members";
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
-    let (name, overview) = (facts.name(), facts.overview);
+    let name = facts.name();
+    let overview = facts.overview;
     let mut found = Vec::from_iter(absences(facts).into_iter().chain(values(overview)));
     found.extend(without_replica(facts));
     found.extend(moving(facts));
@@ -43,7 +44,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
 }
 
 fn values(overview: &Overview) -> Option<Finding> {
-    let (name, kept) = (&overview.node.name, &overview.kept);
+    let name = &overview.node.name;
+    let kept = &overview.kept;
     let percent = kept.bytes.saturating_mul(100) / kept.limit_bytes.max(1);
     Some(if overview.kept_skipped_bytes > 0 {
         let text = format!(
@@ -53,7 +55,8 @@ fn values(overview: &Overview) -> Option<Finding> {
         );
         VALUES_LACK_MEMORY.found(name, text)
     } else if kept.bytes > kept.limit_bytes {
-        let (size, limit) = (bytes(kept.bytes), bytes(kept.limit_bytes));
+        let size = bytes(kept.bytes);
+        let limit = bytes(kept.limit_bytes);
         let text = format!("{name} has {size} of last values, and a kept-size of {limit}");
         VALUES_OVER_LIMIT.found(name, text)
     } else if percent >= NEARLY_FULL_PERCENT {
@@ -65,7 +68,8 @@ fn values(overview: &Overview) -> Option<Finding> {
 }
 
 fn history(facts: Facts) -> Vec<Finding> {
-    let (name, mut found) = (facts.name(), Vec::new());
+    let name = facts.name();
+    let mut found = Vec::new();
     if facts.local.slows_writes {
         let text = format!("idempotency keys fill their memory at {name}: acked writes are slowed");
         found.push(WRITES_SLOWED.found(name, text));
@@ -78,7 +82,8 @@ fn history(facts: Facts) -> Vec<Finding> {
 }
 
 fn moving(facts: Facts) -> Option<Finding> {
-    let (name, moving) = (facts.name(), facts.overview.moving?);
+    let name = facts.name();
+    let moving = facts.overview.moving?;
     // Nobody confirms the hand-off of an unreachable node. Its own finding names the remedy.
     let own = facts.members.iter().find(|it| it.name == name);
     if own.is_some_and(|it| it.standby.as_deref() == Some("unreachable")) {
@@ -97,7 +102,8 @@ fn moving(facts: Facts) -> Option<Finding> {
 
 /// A node that joins or leaves has no finding, so neither has a mesh that stops as a whole.
 fn without_replica(facts: Facts) -> Option<Finding> {
-    let (name, overview) = (facts.name(), facts.overview);
+    let name = facts.name();
+    let overview = facts.overview;
     if !facts.local.is_alone || overview.node.state != "ready" {
         return None;
     }
@@ -121,7 +127,8 @@ fn without_replica(facts: Facts) -> Option<Finding> {
 }
 
 fn of_disk(name: &str, disk: &Disk) -> Vec<Finding> {
-    let (mut found, waited) = (Vec::new(), disk.syncing_for_seconds);
+    let mut found = Vec::new();
+    let waited = disk.syncing_for_seconds;
     if let Some(error) = &disk.error {
         let (error, remedy) = error
             .rsplit_once("; ")

@@ -12,7 +12,9 @@ const LOSSY_SECONDS: u32 = 5;
 const SUSPICIOUS_SECONDS: u32 = 2;
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
-    let (name, overview, links) = (facts.name(), facts.overview, &facts.local.links);
+    let name = facts.name();
+    let overview = facts.overview;
+    let links = &facts.local.links;
     let mut found = lossy(name, links);
     // An unreachable member is the finding, and not each link from or to it.
     let is_unreachable = |name: &str| {
@@ -34,7 +36,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.push(LINK_RELAYED.found(name, text));
     }
     for link in links.iter().filter(|it| it.pending_bytes > BACKLOG_BYTES) {
-        let (size, peer) = (bytes(link.pending_bytes), &link.peer);
+        let size = bytes(link.pending_bytes);
+        let peer = &link.peer;
         let text = format!("{size} wait for the link from {name} to {peer}");
         found.push(LINK_BACKLOG.found(peer, text));
     }

@@ -64,7 +64,8 @@ fn dead(name: &str, state: &str) -> Finding {
 }
 
 fn alone(facts: Facts) -> Option<Finding> {
-    let (node, name) = (&facts.overview.node, facts.name());
+    let node = &facts.overview.node;
+    let name = facts.name();
     if node.silent_seeds.is_empty() || !standby::is_alone(facts.members, node) {
         return None;
     }
@@ -87,7 +88,8 @@ fn alone(facts: Facts) -> Option<Finding> {
 }
 
 fn seeds_gone(facts: Facts) -> Option<Finding> {
-    let (seeds, name) = (&facts.overview.gone_seeds, facts.name());
+    let seeds = &facts.overview.gone_seeds;
+    let name = facts.name();
     let text = || format!("no seed of {name} is a live member ({})", some_of(seeds));
     (!seeds.is_empty()).then(|| SEEDS_GONE.found(name, text()))
 }

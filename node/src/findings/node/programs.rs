@@ -13,7 +13,9 @@ use crate::report::current::{Endpoint, Overview};
 use crate::zmtp::CloseReason;
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
-    let (name, overview, local) = (facts.name(), facts.overview, facts.local);
+    let name = facts.name();
+    let overview = facts.overview;
+    let local = facts.local;
     let mut found = Vec::from_iter(local.refusals.iter().filter_map(|it| refused(overview, it)));
     if overview.at_max_connections {
         found.push(MAX_CONNECTIONS.found(name, format!("{name} refuses new clients")));
@@ -116,7 +118,8 @@ fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
 }
 
 fn slow(overview: &Overview) -> Option<Finding> {
-    let (worst, name) = (overview.slow.first()?, &overview.node.name);
+    let worst = overview.slow.first()?;
+    let name = &overview.node.name;
     let stuck = worst.stuck_for_seconds.map(duration);
     let stuck = stuck.map(|it| format!(", nothing read for {it}"));
     let late = worst.late_by_seconds().map(duration);
@@ -202,7 +205,8 @@ fn dropped(node: &str, recent: &RecentDrop) -> Finding {
 }
 
 fn failing(service: &Failing) -> Finding {
-    let (name, code) = (text::of(&service.name), service.code.name());
+    let name = text::of(&service.name);
+    let code = service.code.name();
     match service.trouble {
         Trouble::Down(time) => {
             let time = duration(time.as_secs_f64());

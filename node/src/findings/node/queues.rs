@@ -19,7 +19,8 @@ const START_CONSUMER: &str = "start a consumer: a group loses messages when it i
                             `absence` ends. `zmesh queue delete QUEUE` ends an unused group";
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
-    let (name, overview) = (facts.name(), facts.overview);
+    let name = facts.name();
+    let overview = facts.overview;
     let mut found = Vec::new();
     let stray = overview.tasks.stray_queues;
     let has_many = stray * u64::from(overview.node.view_size.clamp(1, 10)) >= MANY_STRAY_QUEUES;
@@ -33,7 +34,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.extend(of_content(facts, queue));
     }
     for (queue, waited) in &facts.local.waiting_pushes {
-        let (node, time) = (facts.name(), duration(waited.as_secs_f64()));
+        let node = facts.name();
+        let time = duration(waited.as_secs_f64());
         let text = format!("{queue} has committed none of the tasks from {node} for {time}");
         found.push(PUSHES_WAIT.found(queue, text));
     }
@@ -61,7 +63,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     }
     let size = overview.tasks_bytes;
     if let Some(limit) = overview.tasks_limit_bytes.filter(|it| size > *it) {
-        let (size, limit) = (bytes(size), bytes(limit));
+        let size = bytes(size);
+        let limit = bytes(limit);
         let text = format!("{name} has {size} of tasks, and a tasks-budget of {limit}");
         found.push(TASKS_OVER_BUDGET.found(name, text));
     }
@@ -121,7 +124,8 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
 fn stuck(queue: &Queue) -> Option<Finding> {
     let name = &queue.name;
     if let Some(job) = queue.longest_job.as_ref().filter(|it| it.overdue) {
-        let (Worker { id, node, .. }, time) = (&job.worker, duration(job.seconds));
+        let Worker { id, node, .. } = &job.worker;
+        let time = duration(job.seconds);
         let text = format!(
             "worker {id} at {node} has had task {} of {name} for {time}",
             job.id
@@ -144,7 +148,8 @@ fn stuck(queue: &Queue) -> Option<Finding> {
     let is_explained = queue.paused || queue.outage_for_seconds.is_some();
     let blocked = queue.blocked_topic.as_ref();
     let blocked = blocked.filter(|it| it.overdue && !is_explained)?;
-    let (BlockedTopic { id, topic, .. }, time) = (blocked, duration(blocked.seconds));
+    let BlockedTopic { id, topic, .. } = blocked;
+    let time = duration(blocked.seconds);
     let mut text = format!("topic {topic} of {name} has waited for {time} behind message {id}");
     if !blocked.reason.is_empty() {
         text += &format!(", which has failed ({})", blocked.reason);
@@ -158,7 +163,9 @@ fn failing_task(queue: &Queue) -> Option<Finding> {
         queue.paused || queue.outage_for_seconds.is_some() || queue.failing_for_seconds.is_some();
     let task = queue.failing_task.as_ref();
     let task = task.filter(|it| it.overdue && !is_explained)?;
-    let (name, id, time) = (&queue.name, &task.id, duration(task.seconds));
+    let name = &queue.name;
+    let id = &task.id;
+    let time = duration(task.seconds);
     let mut text = format!("task {id} of {name} has kept failing for {time}");
     if !task.reason.is_empty() {
         text += &format!(" ({})", task.reason);
@@ -182,7 +189,8 @@ fn failing(queue: &Queue) -> Option<Finding> {
     if queue.paused || queue.outage_for_seconds.is_some() {
         return None;
     }
-    let (name, time) = (&queue.name, duration(queue.failing_for_seconds?));
+    let name = &queue.name;
+    let time = duration(queue.failing_for_seconds?);
     let mut text = format!("the tasks of {name} have only failed for {time}");
     if !queue.failing_reason.is_empty() {
         text += &format!(" ({})", queue.failing_reason);
@@ -197,7 +205,8 @@ fn without_slot(node: &str, queue: &str) -> Finding {
 }
 
 fn broken_workers(queue: &Queue) -> Option<Finding> {
-    let (name, broken) = (&queue.name, &queue.broken_workers);
+    let name = &queue.name;
+    let broken = &queue.broken_workers;
     let named = broken
         .iter()
         .map(|it| format!("({} at {})", it.id, it.node));

@@ -42,7 +42,8 @@ pub(super) fn retry(
     reason: Option<&str>,
     also_failed: bool,
 ) -> Result<Outcome> {
-    let (node, query) = (args.target.node(), query(name, reason));
+    let node = args.target.node();
+    let query = query(name, reason);
     // Nodes of 0.2.2 can only retry all dead letters.
     let is_new = reason.is_some() || also_failed;
     if is_new {
@@ -77,7 +78,8 @@ pub(super) fn discard(args: &QueueArgs, name: &str, reason: Option<&str>) -> Res
     if !args.confirm.ask(&question)? {
         return Ok(Outcome::Negative);
     }
-    let (node, query) = (args.ask.target.node(), query(name, reason));
+    let node = args.ask.target.node();
+    let query = query(name, reason);
     let changed = repeat(node, http::delete, "dead-tasks", &query)?;
     let text = format!("discarded {}", counted(changed.tasks, "dead letter"));
     changed.report(&args.ask, &text)
@@ -85,7 +87,8 @@ pub(super) fn discard(args: &QueueArgs, name: &str, reason: Option<&str>) -> Res
 
 /// Fails at a node of 0.2.2, which would ignore the reason.
 pub(super) fn count_dead(args: &AskArgs, name: &str, reason: Option<&str>) -> Result<u64> {
-    let (node, mut query) = (args.target.node(), query(name, reason));
+    let node = args.target.node();
+    let mut query = query(name, reason);
     query.push(("limit", "1"));
     let list: DeadTasks = http::read(
         node,
@@ -105,7 +108,9 @@ pub(super) fn query<'a>(name: &'a str, reason: Option<&'a str>) -> Vec<(&'a str,
 
 /// Sends a request, and continues it for as long as it makes progress.
 fn repeat(node: &Address, method: Method, path: &str, query: &[(&str, &str)]) -> Result<Changed> {
-    let (mut tasks, mut rounds, mut after) = (0, 0, None::<String>);
+    let mut tasks = 0;
+    let mut rounds = 0;
+    let mut after = None::<String>;
     loop {
         let mut query = query.to_vec();
         query.extend(after.as_deref().map(|it| ("after", it)));

@@ -32,7 +32,8 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
         return Ok(Outcome::Negative);
     };
     let count = |it: &Queue| it.ready + it.delayed + u64::from(is_whole) * (it.given + it.dead);
-    let (count, shown) = (report.queues.iter().map(count).sum(), printable(name));
+    let count = report.queues.iter().map(count).sum();
+    let shown = printable(name);
     let (path, question) = match is_whole {
         true => (
             "queues",
@@ -61,7 +62,8 @@ struct Deleted {
 
 /// Ends a group that has no queue, because it has neither members nor messages.
 fn end_group(args: &QueueArgs, name: &str) -> Result<Outcome> {
-    let (node, shown) = (args.ask.target.node(), printable(name));
+    let node = args.ask.target.node();
+    let shown = printable(name);
     if !args.confirm.ask(&format!("Delete {shown}?"))? {
         return Ok(Outcome::Negative);
     }
@@ -112,8 +114,10 @@ pub(super) fn dead_letter(
     id: &str,
     is_retry: bool,
 ) -> Result<Outcome> {
-    let (node, query) = (args.ask.target.node(), [("queue", name), ("id", id)]);
-    let (shown, name) = (printable(id), printable(name));
+    let node = args.ask.target.node();
+    let query = [("queue", name), ("id", id)];
+    let shown = printable(id);
+    let name = printable(name);
     let (answer, done) = match is_retry {
         true => (
             http::post(node, "dead-task", &query)?,

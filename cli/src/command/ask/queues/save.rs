@@ -16,10 +16,8 @@ use crate::stderr;
 
 /// Writes all dead letters of a queue. It only succeeds if none is left out.
 pub(super) fn all(args: &QueueArgs, name: &str) -> Result<Outcome> {
-    let (node, query) = (
-        args.ask.target.node(),
-        [("queue", name), ("limit", "1"), ("ids", "true")],
-    );
+    let node = args.ask.target.node();
+    let query = [("queue", name), ("limit", "1"), ("ids", "true")];
     let body = match http::get(node, "dead-tasks", &query)? {
         Answer::Yes(body) => body,
         Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
@@ -43,7 +41,8 @@ pub(super) fn all(args: &QueueArgs, name: &str) -> Result<Outcome> {
 
 /// Writes one dead letter.
 pub(super) fn one(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
-    let (node, mut data) = (args.ask.target.node(), Vec::new());
+    let node = args.ask.target.node();
+    let mut data = Vec::new();
     let letter = loop {
         let offset = data.len().to_string();
         let query = [("queue", name), ("id", id), ("offset", &offset)];

@@ -27,7 +27,8 @@ struct Run {
 
 /// Returns the time from each push to its ack, for at least one push.
 pub(super) fn times(plan: &Plan, pusher: &mut dyn Pusher, body: &[u8]) -> Result<Vec<Duration>> {
-    let (start, mut times) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut times = Vec::new();
     for number in 0..plan.count.div_ceil(SLOWDOWN) {
         let pushed_at = Instant::now();
         pusher.push(number, body)?;

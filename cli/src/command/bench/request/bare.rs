@@ -14,7 +14,8 @@ pub(super) fn run(plan: &Plan, [from, to]: [SocketAddr; 2], service: &str) -> Re
     let credit = plan.in_flight.to_string();
     worker.send(&[b"$zmesh.serve", service.as_bytes(), credit.as_bytes()]);
     let dealer = Socket::connect(from, "DEALER", Some(plan.timeout))?;
-    let (mut requester, stopper) = (Calls { dealer, service }, worker.stream().try_clone()?);
+    let mut requester = Calls { dealer, service };
+    let stopper = worker.stream().try_clone()?;
     thread::scope(|scope| {
         scope.spawn(move || {
             while let Ok(true) = worker.receive() {
@@ -58,7 +59,8 @@ impl Calls<'_> {
 
 impl Requester for Calls<'_> {
     fn send(&mut self, number: u64, body: &[u8]) -> Result<()> {
-        let (id, service) = (number.to_le_bytes(), self.service.as_bytes());
+        let id = number.to_le_bytes();
+        let service = self.service.as_bytes();
         self.dealer.send(&[b"$zmesh.request", &id, service, body]);
         Ok(())
     }

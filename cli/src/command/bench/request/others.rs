@@ -23,7 +23,8 @@ pub(super) fn with_rust(
     service: &str,
 ) -> Result<Run> {
     let [program, worker] = ends.map(|it| Program::new(options(it, is_encrypted, plan.timeout)));
-    let (program, worker) = (&program?, &worker?);
+    let program = &program?;
+    let worker = &worker?;
     let server = worker.run(worker.client.server(service, plan.in_flight as usize))?;
     let echo = async {
         while let Some((body, reply)) = server.receive().await? {

@@ -60,10 +60,12 @@ pub(super) fn new_service() -> String {
 /// New services with the places of their owners: this many for each member.
 fn services(ends: [SocketAddr; 2], tries: usize) -> impl Iterator<Item = (Place, String)> {
     let [from, to] = ends.map(|it| route::ask::<Node>(&it, "node", &[]));
-    let (nodes, start) = (from.zip(to), new_service());
+    let nodes = from.zip(to);
+    let start = new_service();
     let members = nodes.as_ref().map_or(0, |it| it.0.view_size as usize);
     (0..members * tries).map_while(move |number| {
-        let ((from, to), service) = (nodes.as_ref()?, format!("{start}.{number}"));
+        let (from, to) = nodes.as_ref()?;
+        let service = format!("{start}.{number}");
         let Owner { owner, .. } = route::ask(&ends[0], "owner", &[("topic", &service)])?;
         let place = match owner {
             it if it == from.name => Place::Requester,

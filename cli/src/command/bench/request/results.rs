@@ -38,7 +38,8 @@ impl Series {
 
     fn line(&self) -> String {
         let [rate, p50, p99] = self.figures().map(|it| it.median);
-        let (name, rate) = (&self.name, thousands(rate as u64));
+        let name = &self.name;
+        let rate = thousands(rate as u64);
         format!("{name:<6} {rate:>9}/s   p50 {p50:>7.1} µs   p99 {p99:>7.1} µs")
     }
 }
@@ -81,7 +82,9 @@ impl Results {
     }
 
     pub(super) fn text(&self, plan: &Plan, systems: &Systems) -> String {
-        let (size, in_flight, runs) = (plan.size, plan.in_flight, plan.runs);
+        let size = plan.size;
+        let in_flight = plan.in_flight;
+        let runs = plan.runs;
         let count = thousands(plan.count);
         let mut lines = vec![format!(
             "{systems}\nrequests of {size} bytes, {in_flight} in flight, medians of {runs} runs of \
@@ -120,7 +123,8 @@ impl Results {
                 json!({"requests_per_second": rate, "p50_us": p50, "p99_us": p99});
         }
         if let Some([rate, p50]) = self.ratios(["mesh", "proxy"], place) {
-            (all["rate_ratio"], all["p50_ratio"]) = (rate.json(), p50.json());
+            all["rate_ratio"] = rate.json();
+            all["p50_ratio"] = p50.json();
         }
         for [own, other] in COMPARED {
             if let Some([rate, p50]) = self.ratios([own, other], place) {

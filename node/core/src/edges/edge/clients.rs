@@ -29,7 +29,8 @@ impl Edge {
     ) -> bool {
         match input {
             Input::Rules(rules) => {
-                let (name, local) = (&context.common.settings.name, self.rules.local());
+                let name = &context.common.settings.name;
+                let local = self.rules.local();
                 let settings = Fact::Settings(name.clone(), local.clone());
                 self.facts.share(context, settings);
                 self.rules.handle_settings(context, rules);
@@ -93,7 +94,8 @@ impl Edge {
             Some(ClientKind::Req) => Kind::Req,
             _ => return false,
         };
-        let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
+        let chunk = messages.chunk;
+        let mut spans = messages.spans.to_vec();
         spans.retain(|span| match span.topic(chunk) {
             first if is_publish(first) => true,
             // Record that the client wants notices now, before the patterns get this batch. If the
@@ -203,7 +205,8 @@ impl Edge {
         let Ok(command) = Command::parse(&Parts::of(chunk, span)) else {
             return false;
         };
-        let (base, local) = (&mut *context.base, self.rules.local());
+        let base = &mut *context.base;
+        let local = self.rules.local();
         let is_local = |name: &[u8]| local.covers(groups::parts(name).map_or(name, |it| it.1));
         let has_proxy = self.proxies.has_worker(client);
         let (stays, may_be_local) = match &command {
@@ -261,10 +264,8 @@ impl Edge {
         {
             return;
         }
-        let (proxy, sessions) = (
-            self.proxies.worker(client, Kind::Dealer),
-            &mut self.sessions,
-        );
+        let proxy = self.proxies.worker(client, Kind::Dealer);
+        let sessions = &mut self.sessions;
         match command {
             _ if sessions
                 .terms()
@@ -341,8 +342,8 @@ impl Edge {
         if self.withheld.is_empty() && !context.base.router().has_waiting_watchers() {
             return;
         }
-        let ((topics, values), rules) =
-            (self.facts.confirmed(context.base.mesh()), self.rules.hub());
+        let (topics, values) = self.facts.confirmed(context.base.mesh());
+        let rules = self.rules.hub();
         context.base.patterns.router.hold_snapshots(|prefix| {
             let with_values =
                 Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(rules.keeping());

@@ -51,7 +51,8 @@ impl Probe {
     /// answer has a `reading` of that clock, and for how long the clock had run without a jump
     /// (`steady`).
     pub(super) fn new(sent: Time, now: Time, reading: u64, steady: Time) -> Self {
-        let (reading, sent) = (Saturating(reading.into()), nanos(sent.min(now)));
+        let reading = Saturating(reading.into());
+        let sent = nanos(sent.min(now));
         let since = reading - nanos(steady);
         Self {
             least: reading - nanos(now),
@@ -64,9 +65,11 @@ impl Probe {
     }
 
     pub(super) fn after(mut self, earlier: Self) -> Self {
-        let (least, most) = (self.least.max(earlier.least), self.most.min(earlier.most));
+        let least = self.least.max(earlier.least);
+        let most = self.most.min(earlier.most);
         if least <= most {
-            (self.least, self.most) = (least, most);
+            self.least = least;
+            self.most = most;
         }
         (self.trips, self.counted_at) =
             match self.counted_at - earlier.counted_at >= HUB_CLOCK_PRECISION {
@@ -124,7 +127,8 @@ impl HubClock {
     /// assumed to be `stored_offset` ahead of the edge's.
     pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
         self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
-        let (uptime, own) = (self.last_write, self.own(context));
+        let uptime = self.last_write;
+        let own = self.own(context);
         let at_edge = uptime + Saturating(context.base.values().clock_start().get().into());
         let guess = at_edge + Saturating(stored_offset.into());
         Moment {
@@ -171,7 +175,8 @@ impl HubClock {
     }
 
     pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
-        let (Probe { least, most, .. }, known) = (*probe, self.own(context));
+        let Probe { least, most, .. } = *probe;
+        let known = self.own(context);
         let (start, since) = match known.map(|it| it.0) {
             Some(it) if (least - HUB_CLOCK_STEP..=most + HUB_CLOCK_STEP).contains(&it.start) => {
                 (it.start.clamp(least, most), it.since)
@@ -185,7 +190,8 @@ impl HubClock {
     /// Advances the estimate of the hub's clock to at least `reading`, a time that the hub has sent
     /// along with last values. So a later write at the edge gets a higher stamp than those values.
     pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
-        let (reading, now) = (Saturating(reading.into()), nanos(context.now));
+        let reading = Saturating(reading.into());
+        let now = nanos(context.now);
         if let Some((era, at)) = self.own(context)
             && era.start + now < reading
         {
@@ -218,7 +224,8 @@ impl HubClock {
     ) -> Option<(Era, Nanos)> {
         let (mut era, at) = measured?;
         let lead = self.uptimes.lead_of(context, era.node)?;
-        (era.node, era.start) = (context.base.mesh().me().0, era.start + lead);
+        era.node = context.base.mesh().me().0;
+        era.start += lead;
         Some((era, at - lead))
     }
 }

@@ -51,7 +51,8 @@ impl Due {
     }
 
     pub(super) fn publish(self, context: &mut Context<'_>, publisher: ClientId) {
-        let (router, chunk) = (&mut context.base.patterns.router, Bytes::from(self.plain));
+        let router = &mut context.base.patterns.router;
+        let chunk = Bytes::from(self.plain);
         if !chunk.is_empty() {
             let all = spans(&chunk, WIDEST).unwrap_or_default();
             router.publish_for_hub(publisher, &chunk, &all, context.now);

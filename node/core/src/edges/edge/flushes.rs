@@ -43,7 +43,8 @@ impl Flushes {
 
     pub(super) fn handle_answer(&mut self, number: u64, is_partial: bool) {
         let flushed = &mut self.flushed;
-        (flushed.up_to, self.is_asked) = (flushed.up_to.max(number), false);
+        flushed.up_to = flushed.up_to.max(number);
+        self.is_asked = false;
         if is_partial {
             flushed.partial_up_to = flushed.up_to;
         }

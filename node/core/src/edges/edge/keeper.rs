@@ -146,7 +146,8 @@ impl Keeper {
                 profile.inherit(older);
                 self.has_new_profile = true;
             }
-            (self.profile, self.noted_clock) = (Some(profile), None);
+            self.profile = Some(profile);
+            self.noted_clock = None;
         }
         new > old
     }
@@ -160,7 +161,8 @@ impl Keeper {
     /// Stores the profile: what the edge remembers of its hub. The first profile is stored at once,
     /// so that the disk has it before any value is acked.
     fn store(&self, context: &mut Context<'_>) {
-        let (mesh, queues) = (context.base.mesh(), context.base.queues());
+        let mesh = context.base.mesh();
+        let queues = context.base.queues();
         let may_store = match queues.waiting_in(&profile::QUEUE) {
             0 => is_keeper(context.base, mesh.me()) && !context.base.disk.is_restoring(),
             _ => self.values.is_some() && queues.may_deliver(&profile::QUEUE),
@@ -291,7 +293,8 @@ impl Keeper {
         sessions: &mut Sessions,
         rules: &mut EdgeRules,
     ) -> bool {
-        let (me, mut has_changed) = (context.base.mesh().me(), false);
+        let me = context.base.mesh().me();
+        let mut has_changed = false;
         let is_new = self.profile.as_ref().is_none_or(|it| !it.has_contributed);
         if is_new
             && let Some(stored) = Profile::load(context.base)
@@ -323,7 +326,8 @@ impl Keeper {
                 .replace(EdgeValues::open(context, rules))
                 .into_iter()
                 .for_each(|it| it.close(context));
-            (self.confirmed, has_changed) = (Prefixes::default(), true);
+            self.confirmed = Prefixes::default();
+            has_changed = true;
             self.has_new_profile = false;
         }
         has_changed

@@ -42,7 +42,8 @@ impl Lingering {
         now: Time,
     ) -> Prefixes {
         if !self.knows_mirrored && !mirrored.is_empty() {
-            (self.subscribed, self.knows_mirrored) = (mirrored.clone(), true);
+            self.subscribed = mirrored.clone();
+            self.knows_mirrored = true;
         }
         let before = std::mem::replace(&mut self.subscribed, subscribed).and(mirrored);
         self.until.retain(|it, _| !self.subscribed.covers(it));

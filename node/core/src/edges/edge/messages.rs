@@ -131,7 +131,8 @@ impl Messages {
         self.is_settled = !stores || self.demand.is_some();
         let prefixes = names.filter(|it| stores && !is_reserved(it));
         let storing = context.base.patterns.router.storing();
-        (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
+        storing.wanted = prefixes.cloned().collect();
+        storing.local = local.clone();
         storing.is_full = self.is_full;
         storing.refuses = context.common.settings.refuses_overflow;
         storing.is_edge = true;
@@ -197,7 +198,8 @@ impl Messages {
             has_changed = true;
         }
         if self.is_loaded && self.demand.is_none() {
-            (self.demand, has_changed) = (Some(BTreeSet::new()), true);
+            self.demand = Some(BTreeSet::new());
+            has_changed = true;
         }
         if let Some(terms) = sessions.terms().filter(|it| it.protocol >= 2).cloned() {
             match self.exchange(context, sessions, &terms) {
@@ -261,7 +263,8 @@ impl Messages {
                 .map(|it| Bytes::from([UNSTORED, it].concat()));
             let names = BTreeSet::from_iter(demand.iter().cloned().chain(unstored));
             record::store(context, &DEMAND, &encode(&names));
-            (self.is_stored, self.next_store) = (true, context.now + DEMAND_STORE_PAUSE);
+            self.is_stored = true;
+            self.next_store = context.now + DEMAND_STORE_PAUSE;
         }
     }
 
@@ -279,7 +282,8 @@ impl Messages {
         };
         if is_new {
             (self.after, self.sent, self.sent_bytes) = Default::default();
-            let (added, removed) = (self.demand.iter().flatten().cloned().collect(), Vec::new());
+            let added = self.demand.iter().flatten().cloned().collect();
+            let removed = Vec::new();
             stream.send(&Frame::Subscribe { added, removed });
         }
         let mut has_changed = false;
@@ -290,7 +294,8 @@ impl Messages {
                     removed.iter().for_each(|it| _ = demand.remove(it));
                     let room = MAX_ITEMS.saturating_sub(demand.len());
                     demand.extend(added.into_iter().take(room));
-                    (self.is_stored, has_changed) = (false, true);
+                    self.is_stored = false;
+                    has_changed = true;
                     let gone = Vec::from_iter(removed.iter().filter_map(|it| groups::parts(it)));
                     if !gone.is_empty() {
                         set_aside(context, &gone, demand);
@@ -324,7 +329,8 @@ impl Messages {
     }
 
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
-        let (queues, mut too_large) = (&mut context.base.patterns.queues, Vec::new());
+        let queues = &mut context.base.patterns.queues;
+        let mut too_large = Vec::new();
         if std::mem::replace(&mut self.moves, queues.moves_in(&OUTBOX)) != self.moves {
             self.after = 0;
         }

@@ -138,7 +138,8 @@ impl Mirror {
     /// or it came from the hub.
     pub(super) fn note_here(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
         self.change(name_of(span, chunk), |topic| {
-            (topic.here, topic.changed_at) = (value_of(chunk, span), at)
+            topic.here = value_of(chunk, span);
+            topic.changed_at = at;
         });
     }
 
@@ -161,7 +162,8 @@ impl Mirror {
         keep: usize,
         now: Time,
     ) {
-        let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
+        let name = name_of(&run[0], chunk);
+        let last = &run[run.len() - 1];
         let topic = self.topics.get(name);
         // If the hub deletes a value that the edge has, send that value back to be stored if it was
         // lost. The hub sends the same deletion for a lost value as for a deleted one.
@@ -215,7 +217,8 @@ impl Mirror {
         } else if topic.here.is_some() {
             // Edge and hub have the same value, so let `here`, `there` and `expected` share one
             // buffer to save memory.
-            (topic.there, topic.expected) = (Some(topic.here.clone()), topic.here.clone());
+            topic.there = Some(topic.here.clone());
+            topic.expected = topic.here.clone();
         } else {
             return;
         }
@@ -233,7 +236,8 @@ impl Mirror {
         for (name, topic) in &mut self.topics {
             if !is_subscribed(name) {
                 self.bytes -= topic.cost();
-                (topic.there, topic.is_offered) = (None, false);
+                topic.there = None;
+                topic.is_offered = false;
                 self.bytes += topic.cost();
             }
             if topic.there.is_none() {
@@ -278,7 +282,8 @@ impl Mirror {
             match (&topic.here, &there) {
                 (Some(here), None) if may_be_lost => {
                     self.offers.push((name.clone(), here.clone()));
-                    (topic.is_offered, topic.changed_at) = (true, Some(now));
+                    topic.is_offered = true;
+                    topic.changed_at = Some(now);
                     self.unsettled.insert(name);
                     continue;
                 }

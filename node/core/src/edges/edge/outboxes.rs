@@ -157,10 +157,8 @@ impl Outboxes {
         terms: &Terms,
     ) -> Turn {
         let sent = context.hub_time();
-        let (queues, window) = (
-            &mut context.base.patterns.queues,
-            self.windows.entry(queue.clone()).or_default(),
-        );
+        let queues = &mut context.base.patterns.queues;
+        let window = self.windows.entry(queue.clone()).or_default();
         if !queues.may_deliver(queue) {
             return Turn::Over;
         }
@@ -168,11 +166,9 @@ impl Outboxes {
             window.after = 0;
         }
         let mut turn = Turn::Over;
-        let (mut tasks, mut refused, end) = (
-            Vec::new(),
-            Vec::new(),
-            WINDOW_BYTES.min(window.bytes + PIECE_BYTES),
-        );
+        let mut tasks = Vec::new();
+        let mut refused = Vec::new();
+        let end = WINDOW_BYTES.min(window.bytes + PIECE_BYTES);
         for (position, is_committed, task) in queues.outbox(queue, window.after) {
             if !is_committed || window.bytes >= end {
                 break;

@@ -19,7 +19,8 @@ pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 /// the earlier versions. The oldest version stays until the new one is synced, because a full disk
 /// could erase the old task without storing the new one.
 pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
-    let (base, body) = (&mut *context.base, last_frame(value));
+    let base = &mut *context.base;
+    let body = last_frame(value);
     let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.2));
     let is_last = stored.pop_if(|it| it.body == body).is_some();
     let is_synced = is_last

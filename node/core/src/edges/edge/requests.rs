@@ -89,10 +89,8 @@ impl Requests {
         }
         self.end_if_closed(context, sessions);
         if sessions.open(&mut self.slot, &Kind::Requests, context.now) {
-            (self.requester, self.has_offered) = (
-                Some(context.open(ClientKind::Dealer, &Owner::default())),
-                false,
-            );
+            self.requester = Some(context.open(ClientKind::Dealer, &Owner::default()));
+            self.has_offered = false;
         }
         let is_flowing = sessions.is_flowing(self.slot);
         let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
@@ -112,7 +110,8 @@ impl Requests {
         if !sessions.is_former(self.slot) {
             return None;
         }
-        let (offers, asked) = (self.offers.clone(), self.asked.take_unsent());
+        let offers = self.offers.clone();
+        let asked = self.asked.take_unsent();
         Some(std::mem::replace(
             self,
             Self {
@@ -163,7 +162,8 @@ impl Requests {
     /// resend expired requests. That happens only with version 1 of the uplink protocol, which
     /// carries no deadlines.
     fn is_stale(&self, context: &Context<'_>, sessions: &Sessions) -> bool {
-        let (now, is_offline) = (context.now, sessions.terms().is_none());
+        let now = context.now;
+        let is_offline = sessions.terms().is_none();
         let is_serving = || {
             self.requester
                 .is_some_and(|it| context.base.services().asks(it))
@@ -259,10 +259,8 @@ impl Requests {
                             .find(|it| it.0 == name)
                             .map_or(Code::WorkerLost, |it| it.1)
                     };
-                    let (id, reply) = (
-                        self.asked.answer(&id).ok_or(Broken)?,
-                        reply.map_err(|it| (code(&it.0), it.1)),
-                    );
+                    let id = self.asked.answer(&id).ok_or(Broken)?;
+                    let reply = reply.map_err(|it| (code(&it.0), it.1));
                     context
                         .base
                         .patterns

@@ -53,7 +53,8 @@ pub struct UplinkStatus {
 
 impl Edge {
     pub(crate) fn status(&self, base: &Base) -> UplinkStatus {
-        let (terms, waits) = (self.sessions.terms(), self.waits.all(base.context.now));
+        let terms = self.sessions.terms();
+        let waits = self.waits.all(base.context.now);
         let (is_outbox_full, overflowed) = base.router().overflow();
         UplinkStatus {
             name: self.name.clone(),
@@ -71,7 +72,8 @@ impl Edge {
     }
 
     fn denied(&self, base: &Base, terms: &Terms) -> Vec<(Right, Bytes)> {
-        let (local, wanted) = (self.rules.local(), self.facts.wanted());
+        let local = self.rules.local();
+        let wanted = self.facts.wanted();
         let queues = base
             .queues()
             .sizes()
@@ -127,7 +129,8 @@ impl Edge {
     /// messages must be sent, unless the edge is offline. Its outboxes must be empty, unless a disk
     /// preserves them.
     pub(in crate::edges) fn is_drained(&self, base: &Base) -> bool {
-        let (left, mesh) = (self.own_backlog(base), base.mesh());
+        let left = self.own_backlog(base);
+        let mesh = base.mesh();
         let messages = base.queues().waiting_in(MESSAGES_OUTBOX) as u64;
         (self.sessions.terms().is_none() || self.topics.is_drained(base))
             && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)

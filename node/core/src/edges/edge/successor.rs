@@ -33,7 +33,8 @@ impl Successor {
         epoch: Epoch,
         now: Time,
     ) -> Result<Self, Broken> {
-        let (mut slot, mut interest) = (Slot::default(), Interest::default());
+        let mut slot = Slot::default();
+        let mut interest = Interest::default();
         let wanted = Rc::new(topics.interest().asked().clone());
         if sessions.terms().is_some_and(|it| it.protocol >= 2) {
             sessions.open(&mut slot, &Kind::NextTopics(epoch), now);

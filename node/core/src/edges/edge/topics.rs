@@ -159,7 +159,8 @@ impl HeldTopics {
             if !successor.succeed(sessions, topics, &mut self.slot) {
                 break;
             }
-            (self.successor, has_changed) = (None, true);
+            self.successor = None;
+            has_changed = true;
         }
         Ok(has_changed)
     }

@@ -140,14 +140,16 @@ impl Uplink {
                 }
             }
             Packet::Pong(sent, reading, steady) => {
-                let (sent, now) = (Time::from_nanos(sent), context.now);
+                let sent = Time::from_nanos(sent);
+                let now = context.now;
                 let probe = Probe::new(sent, now, reading, Time::from_millis(steady));
                 let probe = self.probe.take().map_or(probe, |it| probe.after(it));
                 if clock.is_settled_by(context, &probe) {
                     self.round_trip = Some(now.saturating_sub(sent));
                     clock.measure(context, &probe);
                 } else {
-                    (self.probe, self.pinged_at) = (Some(probe), None);
+                    self.probe = Some(probe);
+                    self.pinged_at = None;
                 }
             }
             Packet::Session(node, number, step) if node == context.base.mesh().me().0 => {
@@ -213,7 +215,8 @@ impl Uplink {
             None => self.pings.every(),
         };
         if self.pinged_at.is_none_or(|at| at + pause <= context.now) {
-            (self.pinged_at, self.reported) = (Some(context.now), backlog);
+            self.pinged_at = Some(context.now);
+            self.reported = backlog;
             context.write(
                 connection,
                 &Packet::Ping(context.now.as_nanos() as u64, news),

@@ -44,7 +44,8 @@ impl Uptimes {
         readings: &Readings,
         needed: &[Option<u64>],
     ) {
-        let (mesh, lead) = (context.base.mesh(), readings.uptime - nanos(context.now));
+        let mesh = context.base.mesh();
+        let lead = readings.uptime - nanos(context.now);
         self.note(context, from.0, lead);
         for &(node, further) in readings.leads.iter().filter(|it| it.0 != mesh.me().0) {
             let known = self.lead_of(context, node);
@@ -64,7 +65,8 @@ impl Uptimes {
     }
 
     fn note(&mut self, context: &Context<'_>, node: u64, lead: Nanos) {
-        let (seconds, second) = (self.0.entry(node).or_default(), context.now.as_secs());
+        let seconds = self.0.entry(node).or_default();
+        let second = context.now.as_secs();
         match seconds.back_mut() {
             Some(last) if last.0 == second => last.1 = last.1.max(lead),
             _ => seconds.push_back((second, lead)),

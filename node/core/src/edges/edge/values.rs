@@ -241,7 +241,8 @@ impl EdgeValues {
     }
 
     fn settle(&mut self, written: &Prefixes, now: Time) {
-        let (interest, own) = (&self.interest, self.following.topics());
+        let interest = &self.interest;
+        let own = self.following.topics();
         // Drop the value of another site that nobody reads any more, as if the hub lacked it. It
         // would count as an own topic in the next session.
         let is_left_over = |name: &[u8]| own.excludes(name) && !interest.asked().covers(name);
@@ -295,7 +296,8 @@ impl EdgeValues {
 
     /// Tells the hub which values the edge has under the new prefixes of a request.
     fn compare(&mut self, context: &Context<'_>, stream: &mut Stream, request: &Request) {
-        let (asked, own) = (self.interest.asked(), self.following.topics());
+        let asked = self.interest.asked();
+        let own = self.following.topics();
         let subscribed = request.subscribed.iter().filter(|it| !asked.covers(it));
         let followed = Prefixes::from_iter(request.followed.without(own.prefixes()));
         let added = Prefixes::from_iter(subscribed.cloned()).or(&followed);
@@ -404,7 +406,8 @@ impl EdgeValues {
                     }
                     self.interest.handle_answer(is_complete);
                     self.following.handle_subscribed(is_complete);
-                    let (asked, own) = (self.interest.asked(), self.following.topics());
+                    let asked = self.interest.asked();
+                    let own = self.following.topics();
                     let is_subscribed = |name: &[u8]| asked.covers(name) || own.has(name);
                     self.mirror.handle_subscribed(is_subscribed);
                     self.settle(written, context.now);

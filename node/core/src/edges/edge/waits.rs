@@ -66,7 +66,8 @@ impl Edge {
     /// Measures how much data waits for the uplink, and for how long. Sends changed statistics to
     /// the edge's other nodes and to the hub.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
-        let (base, now) = (&*context.base, context.now);
+        let base = &*context.base;
+        let now = context.now;
         let queues = base.queues().longest_waits(now);
         let mut own = Vec::from_iter(queues.filter_map(|it| self.wait_in_queue(base, it)));
         if let Some((client, slot)) = self.topics.source() {

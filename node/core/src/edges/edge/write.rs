@@ -128,7 +128,8 @@ pub(super) fn redirect(
 
 /// Adds a value that the edge already has to the outbox for the hub.
 pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Serialize) {
-    let (queues, body) = (&mut context.base.patterns.queues, task(message, stamp).body);
+    let queues = &mut context.base.patterns.queues;
+    let body = task(message, stamp).body;
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
 }
 
@@ -139,7 +140,8 @@ pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<Sta
 }
 
 fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
-    let (topic, mut body) = (first_frame(message), Vec::new());
+    let topic = first_frame(message);
+    let mut body = Vec::new();
     for frame in [
         &topic[..topic.len() - subject(topic).len()],
         &encode(&stamp),

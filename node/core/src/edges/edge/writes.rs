@@ -158,7 +158,8 @@ impl Writes {
         clock: &HubClock,
         is_online: bool,
     ) -> Vec<Bytes> {
-        let (mut names, mut replaced) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut replaced = Vec::new();
         let queues = context.base.queues();
         for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
@@ -329,12 +330,14 @@ impl Writes {
         // defer its writes, and recognises their resends by the stamp, which includes the flag.
         let is_urgent = !can_wait && topic.keep == 1;
         let stamp = |time| WriteStamp { time, is_urgent };
-        let (id, message) = (write.id, write.message.clone());
+        let id = write.id;
+        let message = write.message.clone();
         stream.send(&match write.first_written.filter(|_| stream.speaks(2)) {
             Some(first) => Frame::Offer(id, stamp(first), message),
             None => Frame::Write(id, stamp(time), message),
         });
-        (topic.sent, topic.is_known) = (topic.sent + 1, false);
+        topic.sent += 1;
+        topic.is_known = false;
         self.sent.insert(write.id, (time, write));
     }
 

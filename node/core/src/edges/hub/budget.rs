@@ -78,7 +78,8 @@ impl Hub {
             let bytes = context.common.unwritten(*id).unwrap_or(0);
             (bytes, Buffer::Unwritten(*id), Some(*id), &it.rule)
         }));
-        let (mut total, mut excess) = (all.clone().map(|it| it.0).sum::<usize>(), Vec::new());
+        let mut total = all.clone().map(|it| it.0).sum::<usize>();
+        let mut excess = Vec::new();
         if total <= context.common.settings.budget {
             return excess;
         }

@@ -134,7 +134,8 @@ impl Custodies {
             let old = self.edges.entry(new.edge).or_default();
             if (new.version, new.custody) > (old.version, old.custody) {
                 self.revision += 1;
-                (old.version, old.custody) = (new.version, new.custody);
+                old.version = new.version;
+                old.custody = new.custody;
                 old.named_until = now + new.named_for.min(EDGE_LOSS_REPORTED_FOR);
             }
         }

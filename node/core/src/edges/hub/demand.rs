@@ -148,7 +148,8 @@ struct Demand<'a> {
 
 impl<'a> Demand<'a> {
     fn of(router: &'a Router, rules: &HubRules, subscribers: Vec<&'a [u8]>) -> Self {
-        let (mut prefixes, mut groups) = (BTreeMap::new(), BTreeSet::<(&[u8], &[u8])>::new());
+        let mut prefixes = BTreeMap::new();
+        let mut groups = BTreeSet::<(&[u8], &[u8])>::new();
         for (name, is_single) in router.all_subscriptions() {
             groups.extend(groups::parts(name).map(|it| (it.1, name)));
             let (prefix, is_single) =
@@ -252,7 +253,8 @@ impl<'a> Demand<'a> {
         if let Some(shortened) = self.shortened.get(&name) {
             return Rc::clone(shortened);
         }
-        let (allowed, mut found) = (allowed(rule, Right::Publish), Vec::new());
+        let allowed = allowed(rule, Right::Publish);
+        let mut found = Vec::new();
         for right in allowed.iter() {
             found.extend(
                 (0..right.len()).filter_map(|end| self.prefixes.get_key_value(&right[..end])),

@@ -48,7 +48,8 @@ impl Handover {
         wanted: &Rc<Prefixes>,
         filter: Filter<'_>,
     ) -> Result<bool, Broken> {
-        let (client, mut has_changed) = (topics.client(), false);
+        let client = topics.client();
+        let mut has_changed = false;
         if matches!(self, Self::Holding) {
             has_changed = topics.advance(context, stream, &Rc::default(), filter)?;
             let Some(passed) = topics.take_passed() else {
@@ -59,7 +60,8 @@ impl Handover {
                 .open_gate(client, passed, context.now)
                 .ok_or(Broken)?;
             topics.ask(wanted, stream);
-            (*self, has_changed) = (Self::Running, true);
+            *self = Self::Running;
+            has_changed = true;
         }
         if matches!(self, Self::Over) {
             return Ok(false);

@@ -158,7 +158,8 @@ impl Known {
     fn answer(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
         let survey = self.survey.take().expect("it has ended");
         context.close(survey.subscriber.client());
-        let (theirs, buckets) = (&survey.sums, survey.sums.len());
+        let theirs = &survey.sums;
+        let buckets = survey.sums.len();
         let ours = sums(self.values.iter().map(|(key, it)| (*key, it.0)), buckets);
         let is_equal = |bucket: usize| ours[bucket] == theirs[bucket];
         self.values
@@ -178,9 +179,11 @@ impl Known {
         if self.values.is_empty() || self.survey.is_some() {
             return Ok(chunk.clone());
         }
-        let (mut crossing, name) = (Vec::new(), |span: &Span| name_of(span, chunk));
+        let mut crossing = Vec::new();
+        let name = |span: &Span| name_of(span, chunk);
         for run in self.read(chunk, now)?.chunk_by(|a, b| name(a) == name(b)) {
-            let (key, mut first) = (self.salt.hash(name(&run[0])), 0);
+            let key = self.salt.hash(name(&run[0]));
+            let mut first = 0;
             match self.values.get_mut(&key) {
                 Some((digest, state @ State::Unseen)) => {
                     let is_known = |it: &Span| self.salt.hash(&chunk[it.range()]) == *digest;
@@ -191,7 +194,8 @@ impl Known {
                     }
                     // Send the topic's history from the last message that the edge already has. The
                     // edge recognises that message, and publishes only those after it.
-                    (*state, first) = (State::Sent, known.unwrap_or(0));
+                    *state = State::Sent;
+                    first = known.unwrap_or(0);
                 }
                 Some((_, State::LeftOut)) => {
                     self.values.remove(&key);

@@ -322,7 +322,8 @@ impl Messages {
         else {
             return false;
         };
-        let (topic, rest) = (&message.topic[..], &message.rest[..]);
+        let topic = &message.topic[..];
+        let rest = &message.rest[..];
         let is_value = rules.keep_of(topic) > 0 || rules.is_feed(topic);
         let client = self.publisher;
         let is_published = published.has(&self.rule, message.id);
@@ -344,7 +345,8 @@ impl Messages {
             {
                 return false;
             }
-            let (rights, name) = (base.clients.rights_mut(), encode(&message.id));
+            let rights = base.clients.rights_mut();
+            let name = encode(&message.id);
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
             if is_value {
                 // Put a stamp into the idempotency key, because the topic is a feed, or has got a
@@ -411,7 +413,8 @@ fn refusal(
     topic: &[u8],
     rest: &[u8],
 ) -> Option<String> {
-    let (shared, rights) = (&mut context.base.context, context.base.clients.rights_mut());
+    let shared = &mut context.base.context;
+    let rights = context.base.clients.rights_mut();
     if is_reserved(topic) || !rights.may(shared, client, Right::Publish, topic) {
         return Some(Right::Publish.denial(topic));
     }

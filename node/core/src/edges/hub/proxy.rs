@@ -136,7 +136,8 @@ impl Proxy {
         stream: &mut Stream,
         frame: &Frame,
     ) -> Option<()> {
-        let (queues, client) = (context.base.queues(), self.client);
+        let queues = context.base.queues();
+        let client = self.client;
         let tasks = match frame {
             Frame::Tasks(tasks) if queues.has_several(client) && !queues.is_silent(client) => tasks,
             _ => return None,

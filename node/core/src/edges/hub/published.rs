@@ -62,7 +62,9 @@ impl Published {
 
     pub(super) fn merge(&mut self, entries: Vec<Entry>, now: Time) {
         for it in entries {
-            let (after, last, until) = (it.after, it.last, now + it.left.min(EDGE_REMEMBERED_FOR));
+            let after = it.after;
+            let last = it.last;
+            let until = now + it.left.min(EDGE_REMEMBERED_FOR);
             self.add((it.rule, it.origin), Range { after, last, until });
         }
     }
@@ -72,7 +74,8 @@ impl Published {
     fn add(&mut self, origin: Origin, new: Range) {
         let old = self.all.entry(origin).or_insert(new);
         if new.after <= old.last && old.after <= new.last {
-            (old.after, old.last) = (old.after.min(new.after), old.last.max(new.last));
+            old.after = old.after.min(new.after);
+            old.last = old.last.max(new.last);
             old.until = old.until.max(new.until);
         } else if old.last < new.last {
             *old = new;

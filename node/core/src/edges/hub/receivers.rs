@@ -121,7 +121,8 @@ impl Receivers {
             } else if subscribers::would_list(demand, name)
                 && self.absent.len() < 2 * MAX_SUBSCRIBERS
             {
-                let (key, waited) = (message_key(&self.node.to_le_bytes(), name), Time::ZERO);
+                let key = message_key(&self.node.to_le_bytes(), name);
+                let waited = Time::ZERO;
                 let max_hold =
                     MAX_OUTBOX_HOLD * (1 + u32::from(*since + SUBSCRIBER_STEADY_AFTER <= now));
                 self.absent.insert(
@@ -169,7 +170,8 @@ impl Receivers {
         if earlier.0.len() > MAX_WAITS {
             earlier.0.clear();
         }
-        let (may_end, mut over) = (self.opened_at + MIN_RECEIVER_WAIT <= now, Vec::new());
+        let may_end = self.opened_at + MIN_RECEIVER_WAIT <= now;
+        let mut over = Vec::new();
         for (name, absence) in &mut self.absent {
             absence.waited += step;
             let patience = match is_split && subscribers::prefix_in(name).is_none() {

@@ -158,10 +158,8 @@ impl Roster {
     }
 
     pub(super) fn merge(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
-        let (key, until) = (
-            (edge.name.clone(), edge.client.clone()),
-            context.now + EDGE_REMEMBERED_FOR.saturating_sub(edge.silence),
-        );
+        let key = (edge.name.clone(), edge.client.clone());
+        let until = context.now + EDGE_REMEMBERED_FOR.saturating_sub(edge.silence);
         // Accept the update if its last contact with the edge is not older than the known one. If
         // the same hub node now says that the edge is offline, tolerate a slightly older contact,
         // because different delays in transit distort the times.
@@ -178,7 +176,8 @@ impl Roster {
             }
             let row = self.edges.entry(key).or_default();
             self.revision += u64::from(row.until.is_zero() || row.edge.version != edge.version);
-            (row.edge, row.until) = (edge, until);
+            row.edge = edge;
+            row.until = until;
         }
         if self.edges.len() > MAX_EDGES {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -240,7 +239,8 @@ impl Roster {
                 row.report(context, EdgeChange::Duplicate);
             }
             reported += usize::from((row.was_online, row.was_shared) != (is_online, is_shared));
-            (row.was_online, row.was_shared) = (is_online, is_shared);
+            row.was_online = is_online;
+            row.was_shared = is_shared;
             if reported == REPORTS {
                 break;
             }

@@ -319,8 +319,9 @@ impl Session {
         published: &mut Published,
         is_reviewed: bool,
     ) -> Result<bool, Broken> {
-        let (stream, limits, mut has_changed) =
-            (&mut self.stream, context.common.settings.limits, false);
+        let stream = &mut self.stream;
+        let limits = context.common.settings.limits;
+        let mut has_changed = false;
         match &mut self.part {
             Part::Messages(messages) if self.connection.is_err() => {
                 messages.settle(context, published);

@@ -50,7 +50,8 @@ pub(super) struct Spreading {
 impl Spreading {
     /// Notes which nodes have edges now. `counts` has the number of uplinks at each of them.
     fn note_entries(&mut self, base: &Base, counts: &BTreeMap<Instance, usize>) {
-        let (mesh, now) = (base.mesh(), base.context.now);
+        let mesh = base.mesh();
+        let now = base.context.now;
         let name_of = |node: Instance| Some((node, base.sessions().by_instance(node)?.name()));
         let names = BTreeMap::from_iter(mesh.current().filter_map(name_of));
 

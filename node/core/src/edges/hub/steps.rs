@@ -48,10 +48,8 @@ impl Hub {
         owner: Owner,
         kind: Kind,
     ) -> Result<(), Broken> {
-        let (connection, id) = (
-            self.connections.get_mut(&client).ok_or(Broken)?,
-            owner.session,
-        );
+        let connection = self.connections.get_mut(&client).ok_or(Broken)?;
+        let id = owner.session;
         // Refuse an uplink session for topics while this node catches up after a pause. It would
         // forward old messages, which the edge may already have got through another node.
         let is_behind = context.base.mesh().was_paused();
@@ -97,7 +95,8 @@ impl Hub {
         step: Step,
     ) -> Result<(), Broken> {
         let connection = &self.connections[&client];
-        let (rule, count) = (connection.rule.clone(), connection.sessions.len());
+        let rule = connection.rule.clone();
+        let count = connection.sessions.len();
         match (step, self.sessions.get_mut(&id)) {
             (Step::Open(kind), None) if count < MAX_SESSIONS && has_room(context, count) => {
                 self.open(context, client, Owner { session: id, rule }, kind)?;

@@ -226,8 +226,10 @@ impl HubValues {
         if !stamp.is_if_lost() {
             self.by_message.insert(digest, id);
         }
-        let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
-        let (shared, rights) = (&mut context.base.context, context.base.clients.rights_mut());
+        let topic = span.topic(message);
+        let rest = &message[span.topic_end as usize..];
+        let shared = &mut context.base.context;
+        let rights = context.base.clients.rights_mut();
         let (code, text) =
             if is_reserved(topic) || !rights.may(shared, self.publisher, Right::Publish, topic) {
                 ("denied", Right::Publish.denial(topic))

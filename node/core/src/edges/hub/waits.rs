@@ -55,7 +55,8 @@ impl Waits {
 
     /// Sends `peer` this node's statistics on the data that waits for the uplinks of its edges.
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
-        let (me, now) = (context.base.mesh().me().0, context.now);
+        let me = context.base.mesh().me().0;
+        let now = context.now;
         let own = self.edges.iter().filter(|it| it.1.0 == me);
         let own = Vec::from_iter(own.map(|(key, it)| (key.clone(), me, it.1.read(now).collect())));
         if !own.is_empty() {
@@ -86,7 +87,8 @@ impl Hub {
     /// Measures how much data waits for each uplink of this node, and for how long. Sends changed
     /// statistics to the edges and to the hub's other nodes.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
-        let (waits, now) = (&mut self.waits, context.now);
+        let waits = &mut self.waits;
+        let now = context.now;
         if now < waits.next_sample {
             return;
         }

@@ -86,7 +86,8 @@ impl Absences {
         let is_forgotten = |it: &Record| it.fate.is_forgotten && it.fate.is_accepted;
         let away = self.processes.values_mut().filter(|it| it.away.is_some());
         for it in away.filter(|it| it.record.name() == name && !is_forgotten(&it.record)) {
-            (it.record.fate.is_accepted, it.record.fate.is_forgotten) = (true, true);
+            it.record.fate.is_accepted = true;
+            it.record.fate.is_forgotten = true;
             it.share(&mut self.changes);
         }
     }

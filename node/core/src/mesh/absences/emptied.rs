@@ -166,7 +166,8 @@ impl Absences {
     }
 
     fn cut_of(&self, mesh: &Mesh, process: &Process, now: Time) -> Cut {
-        let (one, state) = (&process.record, mesh.state_of(process.record.process));
+        let one = &process.record;
+        let state = mesh.state_of(process.record.process);
         let may_ack = one.fate.has_joined && !one.statement.is_drained;
         // Once the process is back in contact, stop assuming that it has acked data during the cut.
         // It then states itself whether it has data without a replica.

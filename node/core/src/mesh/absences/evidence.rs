@@ -62,7 +62,8 @@ impl Absences {
         if evidence.is_last {
             self.seeds = Some(Default::default());
         }
-        (self.drained_predecessor, self.evidence) = (evidence.drained_as, evidence);
+        self.drained_predecessor = evidence.drained_as;
+        self.evidence = evidence;
     }
 
     /// Builds the evidence about absent members that this node sends to `peer`. Its lists of

@@ -71,11 +71,12 @@ impl Absences {
         let Some(process) = self.processes.get(&peer) else {
             return;
         };
-        let (Some(attestation), statement) = (&process.attestation, &process.record.statement)
-        else {
+        let Some(attestation) = &process.attestation else {
             return;
         };
-        let (ours, theirs) = (&mut self.evidence.lineage, &attestation.lineage);
+        let statement = &process.record.statement;
+        let ours = &mut self.evidence.lineage;
+        let theirs = &attestation.lineage;
         let is_theirs_outdated =
             statement.stored == Stored::Intact && ours.outdates(&statement.name, theirs);
         // A folder also forgets the runs that came long before, while this node was down.

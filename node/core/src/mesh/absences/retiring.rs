@@ -35,7 +35,8 @@ impl Absences {
             && self.misses_nothing(mesh)
             && others.all(|it| mesh.has_disk(*it))
         {
-            let (retired, name) = (&mut self.evidence.retired, process.record.name());
+            let retired = &mut self.evidence.retired;
+            let name = process.record.name();
             retired.retain(|it| it.0 != name);
             retired.push((name.into(), peer.0));
             retired.drain(..retired.len().saturating_sub(MAX_RETIRED));
@@ -62,7 +63,8 @@ impl Absences {
             if *id == remembered_process(&statement.name, self.drained_predecessor)
                 && !returned.contains(&statement.name)
             {
-                (statement.version, statement.is_drained) = (1, true);
+                statement.version = 1;
+                statement.is_drained = true;
                 it.share(&mut self.changes);
             }
         }

@@ -55,7 +55,8 @@ impl Absences {
     ) {
         for (record, ms) in records.into_iter().filter(|it| it.0.process != mesh.me) {
             // The age dates a loss. A lower one would void the cursors that followed that loss.
-            let (id, age) = (record.process, Time::from_millis(ms).min(LONGEST_ABSENCE));
+            let id = record.process;
+            let age = Time::from_millis(ms).min(LONGEST_ABSENCE);
             let is_full = self.processes.len() > mesh.standings.len() + 2 * MAX_REMEMBERED;
             if is_full && !self.processes.contains_key(&id) {
                 continue;
@@ -162,7 +163,8 @@ impl Absences {
             let it = self.processes.entry(id).or_insert(Process::of(id));
             let record = &mut it.record;
             record.fate.has_ended |= !missing.contains(&name);
-            (record.statement.name, record.fate.has_joined) = (name, true);
+            record.statement.name = name;
+            record.fate.has_joined = true;
             if had_disk {
                 record.statement.stored = Stored::Intact;
             }

@@ -146,7 +146,9 @@ impl Absences {
     /// tasks or values, and whether those may lack a replica (`was_alone`).
     pub(crate) fn note_stored(&mut self, stored: Stored, has_data: bool, was_alone: bool) {
         let own = &mut self.own;
-        (own.stored, own.is_merging, own.was_alone) = (stored, has_data, was_alone);
+        own.stored = stored;
+        own.is_merging = has_data;
+        own.was_alone = was_alone;
     }
 
     /// Whether this process has no disk, and has never stored a queue or a last value.
@@ -187,7 +189,8 @@ impl Absences {
         now: Time,
     ) {
         self.own.note_writes(mesh, holdings.writes);
-        let (old, (site, reach, is_empty)) = (&self.own.stated, mesh.placement());
+        let old = &self.own.stated;
+        let (site, reach, is_empty) = mesh.placement();
         let away = self.processes.iter().filter(|it| it.1.away.is_some());
         let away = away.filter(|it| !it.1.record.statement.is_drained);
         let (released, unreleased): (Vec<_>, Vec<_>) =
@@ -214,15 +217,17 @@ impl Absences {
         let is_due = may_narrow || is_placed && self.has_unmerged_predecessor();
         let is_settled = is_due && !mesh.was_away() && is_settled();
         if is_settled && may_narrow {
-            (new.reach, new.is_empty) = (reach, is_empty);
-            (self.own.was_alone, self.own.is_merging) = (false, false);
+            new.reach = reach;
+            new.is_empty = is_empty;
+            self.own.was_alone = false;
+            self.own.is_merging = false;
             new.released.extend(unreleased.into_iter().map(|it| *it.0));
         }
         let is_source = self
             .live()
             .any(|it| it.record.statement.sources.contains(&mesh.me));
-        (new.has_only_copy, new.is_merging) =
-            (self.own.was_alone || is_source, self.own.is_merging);
+        new.has_only_copy = self.own.was_alone || is_source;
+        new.is_merging = self.own.is_merging;
         new.overdue = self
             .own
             .await_overdue(holdings.overdue, mesh.awake_time(now));
@@ -239,8 +244,11 @@ impl Absences {
         let is_changed = new != own.stated || attested != own.attested;
         let is_new = is_changed || new.version == 0 || own.suspected_at != mesh.suspected_at;
         if is_new && !new.name.is_empty() && !mesh.is_unreachable() {
-            (new.version, self.changes) = (new.version + 1, self.changes + 1);
-            (own.stated, own.shared, own.suspected_at) = (new, self.changes, mesh.suspected_at);
+            new.version += 1;
+            self.changes += 1;
+            own.stated = new;
+            own.shared = self.changes;
+            own.suspected_at = mesh.suspected_at;
             own.attested = attested;
         }
     }
@@ -254,7 +262,8 @@ impl Absences {
     /// disk in the state `stored`. `is_settled` means that the disk's data has reached its owners
     /// and replicas.
     pub(super) fn succeed(&mut self, stored: Stored, is_settled: bool) {
-        let (all, name) = (self.processes.values_mut(), &self.own.stated.name);
+        let all = self.processes.values_mut();
+        let name = &self.own.stated.name;
         for it in all.filter(|it| !name.is_empty() && it.record.name() == name) {
             let before = it.record.fate;
             let is_open = before.successor.is_none_or(|it| it == Stored::NoDisk);

@@ -89,7 +89,8 @@ impl Absences {
     /// Whether other live nodes have replicas of all data of the live `process`, and `process` acks
     /// no new data without a replica.
     fn is_replicated(&self, process: &Process) -> bool {
-        let (one, statement) = (&process.record, &process.record.statement);
+        let one = &process.record;
+        let statement = &process.record.statement;
         process.needs_replica()
             && one.fate.has_joined
             && !statement.has_only_copy
@@ -101,7 +102,8 @@ impl Absences {
     /// this node has met the process, which is its node's latest, and may have data without a
     /// replica.
     fn is_doubted(&self, mesh: &Mesh, process: &Process) -> bool {
-        let (statement, fate) = (&process.record.statement, process.record.fate);
+        let statement = &process.record.statement;
+        let fate = process.record.fate;
         let is_met = process.attestation.is_some()
             || process.was_live && (statement.version > 0 || process.away.is_some());
         // If the whole mesh stops, ignore that the process reports data without a replica. Every
@@ -123,7 +125,8 @@ impl Absences {
             if covered.is_some_and(|name| name == it.record.name()) && it.record.fate.cover() {
                 it.share(&mut self.changes);
             }
-            let (one, fate) = (&it.record, it.record.fate);
+            let one = &it.record;
+            let fate = it.record.fate;
             if fate.is_covered() && fate.successor.is_none() && one.statement.version == 0 {
                 self.unreturned.insert(one.name().into());
             }

@@ -407,7 +407,8 @@ pub(crate) fn that_have_read(
     partition: PartitionId,
     topic: &[u8],
 ) -> Vec<u32> {
-    let (clients, catching_up) = (&context.clients, &mut context.catching_up);
+    let clients = &context.clients;
+    let catching_up = &mut context.catching_up;
     let has_read = |id: &u32| {
         let client = ClientId(*id);
         let subscribes = |prefix: &[u8]| clients.subscribes(client, prefix);

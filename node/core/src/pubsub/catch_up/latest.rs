@@ -183,9 +183,11 @@ impl Latest {
     }
 
     fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>, stamp: OriginStamp) -> Before {
-        let (partition, name) = (topic.partition, topic.bytes);
+        let partition = topic.partition;
+        let name = topic.bytes;
         let highest = self.highest.get_or_default(partition);
-        (*highest, self.version) = (stamp.time.max(*highest), self.version + 1);
+        *highest = stamp.time.max(*highest);
+        self.version += 1;
         let Some(digest) = digest else {
             self.deletions.insert(name, (stamp, self.version));
             return Some(self.remove(name).map(|it| it.digest));

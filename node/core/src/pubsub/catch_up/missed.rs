@@ -141,7 +141,8 @@ impl Missed {
     /// Notes that the subscriber has missed the messages in `held`, which its queue has dropped to
     /// make room. `queue` is the range of positions from these messages to the queue's end.
     pub(crate) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
-        let (at, until) = (queue.start, queue.end);
+        let at = queue.start;
+        let until = queue.end;
         let mut replaced = held.replaced();
         for_each_key(held, |key, first, last| {
             let before = replaced.next().flatten();
@@ -279,7 +280,9 @@ impl Missed {
         let from = std::mem::take(&mut self.next);
         let later = self.topics.range((from, Digest::MIN)..);
         let topics = later.chain(self.topics.range(..(from, Digest::MIN)));
-        let (mut chosen, mut bytes, mut last) = (PartitionSet::default(), 0, None);
+        let mut chosen = PartitionSet::default();
+        let mut bytes = 0;
+        let mut last = None;
         for (searched, ((partition, _), gap)) in topics.enumerate() {
             let is_next = last.replace(*partition) != Some(*partition);
             if is_next && (bytes >= most || searched >= MOST_SEARCHED) {

@@ -168,7 +168,8 @@ impl Refresh {
     /// overwritten. If this node's subscribers have that older message, lowers its stamp and reads
     /// the partition again, so that they get the restored value.
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
-        let (name, below) = (&restored.name, restored.current.saturating_sub(1));
+        let name = &restored.name;
+        let below = restored.current.saturating_sub(1);
         if self.latest.lower_stamp(name, restored.resend, below) {
             self.doubt([PartitionId::of_topic(name)].into_iter());
             // Ignore the answers to all open requests for pages. A page that was built before the
@@ -357,7 +358,8 @@ fn knows_subscriptions(context: &Context, node: Instance) -> bool {
 }
 
 fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
-    let (refresh, now) = (&mut context.refresh, context.now);
+    let refresh = &mut context.refresh;
+    let now = context.now;
     let Some(prefix) = refresh.prefix.clone() else {
         return;
     };

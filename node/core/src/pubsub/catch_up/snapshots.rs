@@ -270,7 +270,9 @@ fn enter(context: &mut Context, client: ClientId, phase: Phase) {
         Phase::Complete => (COMPLETE, REPEAT_COMPLETE_EVERY, Time::ZERO),
         Phase::NoRule => (NO_RULE, Time::ZERO, Time::ZERO),
     };
-    (watcher.phase, watcher.next_at, watcher.backoff) = (phase, context.now + pause, backoff);
+    watcher.phase = phase;
+    watcher.next_at = context.now + pause;
+    watcher.backoff = backoff;
     let progress = context.clients.progress(client);
     if progress.is_none_or(|it| it.has_tenure()) {
         queue(context, client, system::current(word), None);

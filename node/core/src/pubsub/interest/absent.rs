@@ -198,7 +198,8 @@ impl AbsentMembers {
     /// Restarts the time for which a group waits for its absent clients, if the group is waiting.
     pub(super) fn prolong(&mut self, name: &[u8]) {
         if let Some(absence) = self.groups.get_mut(name) {
-            (absence.since, absence.suspended_for) = (None, Time::ZERO);
+            absence.since = None;
+            absence.suspended_for = Time::ZERO;
         }
     }
 

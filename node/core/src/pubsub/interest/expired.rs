@@ -83,7 +83,8 @@ impl ExpiredGroups {
     /// tracked. A group misses nothing while any node still subscribes on its behalf, to the same
     /// topic prefix or a shorter one.
     pub(super) fn review(&mut self, nodes: &PrefixIndex) -> Changes {
-        let (mut changes, version) = (Changes::default(), nodes.changes());
+        let mut changes = Changes::default();
+        let version = nodes.changes();
         if self.names.is_empty() || self.seen.replace(version) == Some(version) {
             return changes;
         }

@@ -52,7 +52,8 @@ impl Gaps {
     /// missed messages. `warns` returns whether the operator is still warned about a group, in
     /// which case the group stays.
     pub(super) fn take_ended(&mut self, warns: impl Fn(&[u8]) -> bool, now: Awake) -> Vec<Vec<u8>> {
-        let (is_full, mut ended) = (self.marked.len() > MOST_MARKS, Vec::new());
+        let is_full = self.marked.len() > MOST_MARKS;
+        let mut ended = Vec::new();
         self.marked.retain(|name, until| {
             let stays = warns(name)
                 || !is_full && now < *until.get_or_insert(now + MISSED_MARK_LINGERS_FOR);

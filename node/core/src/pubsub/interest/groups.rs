@@ -55,7 +55,8 @@ impl Groups {
         if !names.iter().map(Vec::as_slice).eq(self.names.iter()) {
             self.set_names(names);
         }
-        let (mut names, departures) = (self.names.iter(), &mut self.departures);
+        let mut names = self.names.iter();
+        let departures = &mut self.departures;
         departures.clear();
         for group in self.groups.chunk_by(|one, next| one == next) {
             for name in names.by_ref().take(group.len()) {

@@ -182,7 +182,8 @@ impl PrefixIndex {
     /// The search walks backwards from `topic` through the sorted prefixes, so it finds the longest
     /// match first. Each step shortens the part of the topic that can still match.
     fn collect(&self, topic: &[u8]) -> Vec<u32> {
-        let (mut found, mut rest) = (Vec::new(), Some(topic));
+        let mut found = Vec::new();
+        let mut rest = Some(topic);
         while let Some(key) = rest
             && let mut before = self.prefixes.range::<[u8], _>((Unbounded, Included(key)))
             && let Some((prefix, ids)) = before.next_back()

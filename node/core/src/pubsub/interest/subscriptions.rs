@@ -129,7 +129,8 @@ impl Subscriptions {
             // This node knows no `keep` rule for the prefix, but the owners may have learned of one
             // earlier. So if other subscribers have last values under the prefix, note them as
             // missed by this client, so that it gets them too.
-            let (all, none) = (PartitionSet::all(), BTreeSet::new());
+            let all = PartitionSet::all();
+            let none = BTreeSet::new();
             refresh::note_unread(context, client, prefix, &all, &none);
         }
         self.hold(context, client, prefix);

@@ -183,7 +183,9 @@ impl NamedClient {
     pub(super) fn recheck(&mut self, now: Time) {
         self.recheck_since = Some(now);
         for other in self.others.values_mut() {
-            (other.has_answered, other.asks, other.is_due) = (false, true, true);
+            other.has_answered = false;
+            other.asks = true;
+            other.is_due = true;
         }
     }
 
@@ -230,7 +232,8 @@ impl NamedClient {
             // were ignored so far, because they could be about the client's previous connections.
             // Those must have closed by now.
             for other in self.others.values_mut() {
-                (other.asks, other.is_due) = (true, true);
+                other.asks = true;
+                other.is_due = true;
             }
         }
         self.is_silent &= self.stuck_for(context) > Time::ZERO;
@@ -283,7 +286,8 @@ impl NamedClient {
         self.tenure = self.tenure.next(Some(context.me));
         self.recheck_since = self.has_rivals.then_some(context.now);
         for (node, other) in &mut self.others {
-            (other.reported, other.is_due) = (0, true);
+            other.reported = 0;
+            other.is_due = true;
             if self.has_rivals {
                 other.has_answered = !is_reachable(context, *node);
                 other.asks |= !other.has_answered;
@@ -365,7 +369,8 @@ impl NamedClient {
         let is_older = age == Age::Older;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
-        let (was_mine, mut crossed) = (self.tenure.node == Some(context.me), Vec::new());
+        let was_mine = self.tenure.node == Some(context.me);
+        let mut crossed = Vec::new();
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
                 if stream.1.is_values() && progress.received.get(*stream) < *position {
@@ -453,7 +458,8 @@ impl NamedClient {
 /// process has probably ended. It is also so if the peer counts as dead and this node has no link
 /// to it, although its messages have been arriving for long enough to set one up.
 fn is_out(peer: &Remote) -> bool {
-    let (state, status) = (peer.state(), peer.status());
+    let state = peer.state();
+    let status = peer.status();
     let keeps_sending = status.received_at >= status.returned_at + TAKE_OVER_AFTER;
     let is_one_way = state.is_answering() && !state.is_up() && keeps_sending;
     peer.has_probably_ended() || !state.is_awaited() && is_one_way

@@ -120,7 +120,8 @@ impl Progress {
 
     /// Stops delivering for good. Another node delivers the messages that still wait here.
     pub(super) fn hand_over(&mut self) {
-        (self.is_active, self.is_over) = (false, true);
+        self.is_active = false;
+        self.is_over = true;
         self.end_term();
     }
 
@@ -279,7 +280,8 @@ impl Progress {
     /// `block` would stop their publishers. A search is costly, so it runs once a tick, or if the
     /// client has the middle one of those that have arrived behind the last find.
     pub(crate) fn take_overtaking(&mut self, now: Time) -> Vec<u64> {
-        let (received, alone_until) = (&self.received, self.alone_until);
+        let received = &self.received;
+        let alone_until = self.alone_until;
         let is_done = |(at, stream, position): &(u64, OriginStream, Position)| {
             *at >= alone_until && received.get(*stream) >= *position
         };
@@ -396,7 +398,8 @@ impl Progress {
     /// Handles the client's TCP ack of all segments up to `number`. If the ack was late, returns
     /// the partitions of their last values: another node may have delivered newer ones first.
     pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<PartitionId> {
-        let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_TENURE_AFTER, Vec::new());
+        let is_late = self.stuck_for(now) >= RECHECK_TENURE_AFTER;
+        let mut late = Vec::new();
         while self.sent.front().is_some_and(|it| it.number <= number)
             && let Some(sent) = self.sent.pop_front()
         {

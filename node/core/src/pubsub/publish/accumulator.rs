@@ -139,7 +139,8 @@ impl Bucket {
     /// Copies the bucket's messages into a new buffer, sorted by stream. Returns the buffer and its
     /// runs: ranges of messages of one stream, each of which becomes a record.
     pub(crate) fn to_runs(&self) -> (Bytes, Vec<Run>) {
-        let (mut ranges, mut end) = (Vec::with_capacity(self.entries.len()), 0);
+        let mut ranges = Vec::with_capacity(self.entries.len());
+        let mut end = 0;
         // Plain numbers sort fastest. The index in their low bits keeps each topic's order.
         let mut order = Vec::from_iter(self.entries.iter().zip(0..).map(|(entry, index)| {
             let range = end..end + entry.length as usize;

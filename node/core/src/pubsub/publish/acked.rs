@@ -211,7 +211,8 @@ impl Awaited {
     }
 
     pub(crate) fn add_outbox(&mut self) {
-        (self.is_stored, self.left) = (true, self.left + 1);
+        self.is_stored = true;
+        self.left += 1;
     }
 
     /// Delays the answer until the message's groups are known. This wait counts as one group in

@@ -77,7 +77,8 @@ pub(crate) fn join(
     runs: impl Iterator<Item = Run>,
     bytes: usize,
 ) -> (Bytes, Vec<Run>) {
-    let (mut buffer, mut joined) = (Vec::with_capacity(bytes), Vec::<Run>::new());
+    let mut buffer = Vec::with_capacity(bytes);
+    let mut joined = Vec::<Run>::new();
     for run in runs {
         let start = buffer.len();
         buffer.extend_from_slice(&source[run.range]);

@@ -131,7 +131,8 @@ impl HandOff {
         let asks = self.is_waiting() && can_answer(context, context.peers.get(slot)?.instance());
         let questions = &mut context.peers.get_mut(slot).traffic.questions;
         if asks && std::mem::replace(&mut questions.asked, self.number) != self.number {
-            let (number, ring) = (self.number, context.ring.digest());
+            let number = self.number;
+            let ring = context.ring.digest();
             return Some(Message::AskSwitched { number, ring });
         }
         // Confirm the switch to the new owners once this node has the peer's ring and has finished

@@ -157,7 +157,8 @@ impl InFlight {
     /// Updates the records of a batch that a peer has acked, or never will. For records that wait
     /// for no other node, frees their publishers' budgets and sends the acks that are due.
     pub(crate) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
-        let (mut resumed, at) = (Vec::new(), context.now.saturating_sub(tally.put_off));
+        let mut resumed = Vec::new();
+        let at = context.now.saturating_sub(tally.put_off);
         tally.flights.iter().for_each(|it| prefetch(&**it));
         for flight in &tally.flights {
             if let Source::Stream { origin, stream } = flight.source
@@ -200,7 +201,8 @@ impl InFlight {
         let Some((last, stage)) = flight.advance() else {
             return;
         };
-        let (is_first, receivers) = (last == Stage::Sent, flight.receivers());
+        let is_first = last == Stage::Sent;
+        let receivers = flight.receivers();
         self.direct.unasked -= u64::from(is_first && !flight.is_acked_publish());
         self.direct.marked -= u64::from(is_first && self.is_marked(flight));
         match flight.source {
@@ -297,7 +299,8 @@ impl InFlight {
     }
 
     fn release_publisher(&mut self, context: &mut Context, record: &Undone, receivers: u32) {
-        let (header, bytes) = (record.header, record.body.len());
+        let header = record.header;
+        let bytes = record.body.len();
         if let Some(of_topic) = record.acked_on {
             self.acked.discharge(of_topic, bytes);
             let receipt = (header.stream, header.last());
@@ -369,7 +372,8 @@ impl InFlight {
 
     /// Marks the messages that are in flight now, so that a drain can wait for just these.
     pub(crate) fn mark(&mut self, now: Time) {
-        (self.direct.marked_at, self.direct.marked) = (Some(now), self.direct.unasked);
+        self.direct.marked_at = Some(now);
+        self.direct.marked = self.direct.unasked;
     }
 
     fn is_marked(&self, flight: &Flight) -> bool {

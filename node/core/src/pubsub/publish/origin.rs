@@ -283,11 +283,13 @@ impl Origin {
         stamp: Stamp,
     ) {
         let Buffered { header, chunk, .. } = record;
-        let (me, in_flight) = (context.me, &mut self.in_flight);
+        let me = context.me;
+        let in_flight = &mut self.in_flight;
         let is_value = header.stream.is_values();
         let stamp = is_value.then_some(stamp);
         if target == me && is_value {
-            let (origin, body) = (me, chunk.slice(record.range).into());
+            let origin = me;
+            let body = chunk.slice(record.range).into();
             let keep = Inner::AppendToLog(
                 Record {
                     origin,

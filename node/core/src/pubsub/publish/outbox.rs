@@ -138,7 +138,8 @@ impl Outbox {
         } = new;
         if state.undone.is_empty() && state.checked != version {
             let Desired { owner, is_held } = desired();
-            (state.target, state.checked) = (owner, version);
+            state.target = owner;
+            state.checked = version;
             state.moving = is_held.then_some(taken_at);
         }
         let length = body.len() as u32;
@@ -214,7 +215,9 @@ impl Outbox {
         let bytes = self.exempt_bytes + if record.exempt { 0 } else { record.cost() };
         let before = (bytes <= max_bytes).then(|| record.clone())?;
         self.exempt_bytes = bytes;
-        (record.exempt, record.is_reached, record.acked_on) = (true, true, None);
+        record.exempt = true;
+        record.is_reached = true;
+        record.acked_on = None;
         Some(before)
     }
 
@@ -258,7 +261,8 @@ impl Outbox {
         let mut exempt = Vec::new();
         let is_meant = &is_meant;
         let records = self.streams.values_mut().flat_map(|state| {
-            let (owner, records) = (state.target, state.undone.iter_mut());
+            let owner = state.target;
+            let records = state.undone.iter_mut();
             records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
         });
         for record in records.filter(|record| !record.exempt && record.taken_at <= since) {
@@ -295,7 +299,8 @@ impl Outbox {
         );
         let moves = state.target != desired.owner && (state.assigned == 0 || gone(state.target));
         if moves {
-            (state.target, state.assigned) = (desired.owner, 0);
+            state.target = desired.owner;
+            state.assigned = 0;
         }
         if desired.is_held || state.target != desired.owner {
             state.moving.get_or_insert(now);

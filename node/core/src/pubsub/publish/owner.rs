@@ -86,9 +86,11 @@ impl Owner {
     ) -> Result<(), BadMessage> {
         context.nodes.trim();
         context.clients.matcher.trim();
-        let (origin, mut stamps) = (batch.origin, stamps.iter().copied());
+        let origin = batch.origin;
+        let mut stamps = stamps.iter().copied();
         let served = batch.for_each_record(|header, chunk, range| {
-            let (stream, stamp) = (header.stream, stamps.next().filter(|it| *it > Stamp::ZERO));
+            let stream = header.stream;
+            let stamp = stamps.next().filter(|it| *it > Stamp::ZERO);
             if stream == StreamId::DIRECT {
                 return Err(FrameError::BadFlags);
             }
@@ -186,14 +188,19 @@ impl Owner {
         if weight == 0 {
             return;
         }
-        let (mut key, mut messages, mut bytes): (&[u8], u64, u64) = (b"", 0, 0);
+        let mut key: &[u8] = b"";
+        let mut messages: u64 = 0;
+        let mut bytes: u64 = 0;
         let counted = for_each_message(chunk, range, limits, |span| {
             let next = zmesh_partition::key(subject(span.topic(chunk)));
             if next != key && messages > 0 {
                 topics.count(key, messages * weight, bytes * weight);
-                (messages, bytes) = (0, 0);
+                messages = 0;
+                bytes = 0;
             }
-            (key, messages, bytes) = (next, messages + 1, bytes + span.range().len() as u64);
+            key = next;
+            messages += 1;
+            bytes += span.range().len() as u64;
         });
         assert!(counted.is_ok(), "the messages were found whole");
         topics.count(key, messages * weight, bytes * weight);
@@ -208,14 +215,17 @@ impl Owner {
         chunk: &Bytes,
         range: Range<usize>,
     ) -> Result<Option<Mark>, FrameError> {
-        let (runs, nodes) = (&mut self.runs, &mut context.nodes);
+        let runs = &mut self.runs;
+        let nodes = &mut context.nodes;
         runs.clear();
-        let (mut mark, mut last) = (None, None);
+        let mut mark = None;
+        let mut last = None;
         for_each_message(chunk, range, context.limits.frames, |span| {
             let topic = span.topic(chunk);
             let (found, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
             mark = mark.or(found);
-            let (set, range) = (nodes.find_next(topic, &mut last), span.range());
+            let set = nodes.find_next(topic, &mut last);
+            let range = span.range();
             match runs.last_mut() {
                 Some(run) if run.set == set => {
                     run.range.end = range.end;
@@ -308,7 +318,8 @@ fn route(
         ranges,
         stamp,
     } = record;
-    let (messages, bytes) = (u64::from(header.messages), header.length as usize);
+    let messages = u64::from(header.messages);
+    let bytes = header.length as usize;
     context.stats.routed_messages += messages;
     if slot == SELF {
         context.stats.acked_messages += messages;
@@ -336,7 +347,8 @@ fn route(
     context.stats.unacked_messages += messages;
     context.stats.unacked_bytes += bytes;
     let mut addition = Addition::new(Some(flight), origin, header);
-    (addition.policy, addition.stamp) = (policy, stamp);
+    addition.policy = policy;
+    addition.stamp = stamp;
     context.send(slot, addition, chunk, ranges);
 }
 
@@ -349,8 +361,10 @@ fn count_for_the_unknown(context: &mut Context, header: &Header) {
         .filter(|peer| peer.traffic.answers.is_missing())
         .count() as u64;
     if unknown > 0 {
-        let (messages, bytes) = (u64::from(header.messages), header.length as usize);
-        let (messages, bytes) = (messages * unknown, bytes * unknown as usize);
+        let messages = u64::from(header.messages);
+        let bytes = header.length as usize;
+        let messages = messages * unknown;
+        let bytes = bytes * unknown as usize;
         context
             .stats
             .drop(DropReason::InterestUnknown, messages, bytes);

@@ -26,7 +26,8 @@ pub(crate) struct Partitions {
 impl Partitions {
     /// The partition for a topic's `key`, which is the part of the topic up to its first space.
     pub(crate) fn of_key(&mut self, key: &[u8]) -> PartitionId {
-        let (entries, hash) = (&mut self.entries, self.hasher.hash_one(key));
+        let entries = &mut self.entries;
+        let hash = self.hasher.hash_one(key);
         let is_it = |at: &u16| *entries[usize::from(*at)].0 == *key;
         if let Some(at) = self.positions.find(hash, is_it) {
             return entries[usize::from(*at)].1;
@@ -35,7 +36,8 @@ impl Partitions {
             entries.clear();
             self.positions.clear();
         }
-        let (at, partition) = (entries.len() as u16, Partition::of_key(key).into());
+        let at = entries.len() as u16;
+        let partition = Partition::of_key(key).into();
         entries.push((key.into(), partition));
         let hash_of = |at: &u16| self.hasher.hash_one(&entries[usize::from(*at)].0);
         self.positions.insert_unique(hash, at, hash_of);

@@ -157,7 +157,8 @@ impl Topics {
             let mix = |old: f64, count: u64| old + new * (count as f64 / seconds - old);
             traffic.messages_per_second = mix(traffic.messages_per_second, traffic.messages);
             traffic.bytes_per_second = mix(traffic.bytes_per_second, traffic.bytes);
-            (traffic.messages, traffic.bytes) = (0, 0);
+            traffic.messages = 0;
+            traffic.bytes = 0;
         }
         if self.topics.len() > REMEMBERED / 2 {
             self.topics

@@ -297,11 +297,13 @@ impl Batches {
         most: usize,
     ) -> Vec<(Vec<Bytes>, Tally)> {
         let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
-        let (mut dropped, mut passed) = (Vec::new(), Vec::<Waiting>::new());
+        let mut dropped = Vec::new();
+        let mut passed = Vec::<Waiting>::new();
         // Collect the reports that will replace the dropped batches. Each has its index in
         // `passed`, the list of entries that return to the queue. While `is_open`, further drops
         // join the last report.
-        let (mut gaps, mut is_open) = (Vec::<(usize, Gap)>::new(), false);
+        let mut gaps = Vec::<(usize, Gap)>::new();
+        let mut is_open = false;
         while quota.bytes > most
             && let Some(oldest) = self.queue.pop_front()
         {

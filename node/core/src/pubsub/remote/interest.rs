@@ -123,7 +123,8 @@ impl PeerInterest {
                 index.insert(prefix, slot);
             }
         }
-        (self.prefixes, self.is_known) = (prefixes, true);
+        self.prefixes = prefixes;
+        self.is_known = true;
         self.index(slot, index);
     }
 

@@ -238,7 +238,8 @@ impl Answers {
     }
 
     pub(super) fn handle_answer(&mut self, version: u64, has_joined: bool) {
-        (self.answered, self.has_joined) = (self.answered.max(Some(version)), has_joined);
+        self.answered = self.answered.max(Some(version));
+        self.has_joined = has_joined;
     }
 
     pub(super) fn handle_greeting(&mut self) {

@@ -207,10 +207,13 @@ impl Members {
         slot: Slot,
     ) {
         let peer = sessions.get_mut(slot);
-        let (has_ended, unacked) = (peer.has_certainly_ended(), peer.end_session());
+        let has_ended = peer.has_certainly_ended();
+        let unacked = peer.end_session();
         context.peers.update(sessions, slot);
         let peer = context.peers.get_mut(slot);
-        let (instance, reason, lost) = (peer.instance(), peer.loss(), peer.end(unacked));
+        let instance = peer.instance();
+        let reason = peer.loss();
+        let lost = peer.end(unacked);
         if has_ended {
             self.unindex(context, slot);
         } else {
@@ -284,7 +287,8 @@ impl Members {
         if !peer.is_member() {
             return;
         }
-        let (is_dead, is_stalled) = (!peer.state().is_awaited(), peer.status().is_stalled);
+        let is_dead = !peer.state().is_awaited();
+        let is_stalled = peer.status().is_stalled;
         let has_messages = || peer.unacked_amount().messages > 0;
         let delays_drain = context.clients.is_withdrawn() && has_messages();
         let is_in_the_way = is_dead && is_overfull && has_messages()

@@ -104,7 +104,8 @@ impl Outgoing {
         ranges: &[Range<usize>],
         keeps_order: impl FnOnce() -> bool,
     ) {
-        let (header, first) = (addition.header, self.backlog.first());
+        let header = addition.header;
+        let first = self.backlog.first();
         let follows = |first| {
             let last = self.publishers.get(&header.publisher);
             last.is_some_and(|last| *last >= first) || keeps_order()
@@ -173,9 +174,10 @@ impl Outgoing {
     /// send.
     pub(crate) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
         self.recent += tally.bytes;
-        let (Some(sent_at), window) = (tally.sent_at, &mut self.window) else {
+        let Some(sent_at) = tally.sent_at else {
             return false;
         };
+        let window = &mut self.window;
         let delay = now.saturating_sub(sent_at);
         window.least_delay = window.least_delay.min(delay);
         invariant("an acked batch of the backlog was in its window", || {

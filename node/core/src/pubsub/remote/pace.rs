@@ -25,7 +25,8 @@ impl Told {
     /// Makes the next tick send the peer this node's load and its policies for subscriber queues
     /// again, even if they have not changed.
     pub(crate) fn repeat(&mut self) {
-        (self.sent, self.has_policies) = (None, false);
+        self.sent = None;
+        self.has_policies = false;
     }
 
     pub(crate) fn handle(&mut self, pace: Pace, policies: Option<Vec<Policy>>) {

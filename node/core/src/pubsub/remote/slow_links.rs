@@ -148,7 +148,8 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     invariant("dropped batches are released within their input", || {
         context.slow_links.dropped.is_empty()
     });
-    let (slots, now) = (context.peers.slots(), context.now);
+    let slots = context.peers.slots();
+    let now = context.now;
     for slot in &slots {
         let speed = speed_of(context, *slot);
         let peer = context.peers.get_mut(*slot);
@@ -161,7 +162,8 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
             context.exempt(*slot);
         }
     }
-    let (own, peers) = (&mut context.slow_links, &context.peers);
+    let own = &mut context.slow_links;
+    let peers = &context.peers;
     own.links = peers.iter().filter(|peer| peer.traffic.is_slow()).count();
     own.quotas = peers
         .iter()
@@ -185,7 +187,8 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         in_flight.exempt(context, now.saturating_sub(TICK / 2), is_meant);
     }
     for peer in context.peers.iter_mut() {
-        let (instance, told) = (peer.instance(), &mut peer.traffic.told);
+        let instance = peer.instance();
+        let told = &mut peer.traffic.told;
         if let Some(pace) = context.slow_links.pace(told.has_slow_link())
             && told.schedule(pace)
             && peer.is_member()
@@ -246,7 +249,8 @@ pub(crate) fn must_not_wait(
     header: &Header,
     mut sets: impl Iterator<Item = SetId>,
 ) -> bool {
-    let (publisher, peers) = ((origin, header.connection()), &context.peers);
+    let publisher = (origin, header.connection());
+    let peers = &context.peers;
     let lossy = match origin == context.me {
         true => Some(&context.slow_links.lossy),
         false => {
@@ -280,7 +284,8 @@ pub(crate) fn judge(
     chunk: &Bytes,
     ranges: &[Range<usize>],
 ) -> Verdict {
-    let (limit, peer) = (limit_of(context, slot, header), context.peers.get_mut(slot));
+    let limit = limit_of(context, slot, header);
+    let peer = context.peers.get_mut(slot);
     if !peer.traffic.is_slow() {
         return Verdict::Wait;
     }
@@ -302,7 +307,8 @@ pub(crate) fn judge(
     if policy.when_full != QueuePolicy::DropOldest {
         let messages = ranges.iter().map(|it| &chunk[it.clone()]);
         queue.refuse(&policy, prefixes, header.stream, messages.clone());
-        let (count, bytes) = (header.messages.into(), header.length as usize);
+        let count = header.messages.into();
+        let bytes = header.length as usize;
         context.stats.drop(DropReason::SlowLink, count, bytes);
         messages.for_each(|it| context.note_drop(it, DropReason::SlowLink));
         return Verdict::Dropped;
@@ -340,7 +346,8 @@ fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
 /// The peer's subscriber queue policy for the messages at `ranges`, if their topics all have the
 /// same one.
 fn common_policy(peer: &Remote, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
-    let (mut first, mut is_common) = (None, true);
+    let mut first = None;
+    let mut is_common = true;
     for range in ranges {
         let read = for_each_message(chunk, range.clone(), zmesh_zmtp::frames::WIDEST, |span| {
             let policy = peer.traffic.told.policy_of(subject(span.topic(chunk)));

@@ -44,7 +44,8 @@ impl Router {
     /// Whether this node has joined the mesh and announces `text`, and every reachable peer has
     /// acked that announcement.
     pub(crate) fn is_announced(&self, text: &str) -> bool {
-        let (context, interest) = (&self.context, self.subscriptions.interest());
+        let context = &self.context;
+        let interest = self.subscriptions.interest();
         let peers = context.peers.members();
         let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance()));
         let version = interest.version_of(&prefix(text));
@@ -55,7 +56,8 @@ impl Router {
 
     /// The other nodes that have announced this text. Some may be dead.
     pub(crate) fn announcers_of(&self, text: &str) -> impl Iterator<Item = Instance> {
-        let (prefix, peers) = (prefix(text), self.context.peers.iter());
+        let prefix = prefix(text);
+        let peers = self.context.peers.iter();
         peers.filter_map(move |it| {
             it.traffic
                 .interest
@@ -68,7 +70,8 @@ impl Router {
     /// The texts that this node or its peers announce and that begin with `start`. Returns each
     /// announcing node and its text, with `start` stripped.
     pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
-        let (whole, own) = (prefix(start), self.subscriptions.interest().prefixes());
+        let whole = prefix(start);
+        let own = self.subscriptions.interest().prefixes();
         let own = own.filter_map(|(it, _)| Some((self.context.me, rest_after(&whole, it)?)));
         own.chain(self.announcements_of_peers(start)).collect()
     }

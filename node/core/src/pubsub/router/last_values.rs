@@ -66,8 +66,10 @@ impl Router {
         stamp: Stamp,
         now: Time,
     ) {
-        let (owner, receiver) = (&mut self.owner, &mut self.receiver);
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let owner = &mut self.owner;
+        let receiver = &mut self.receiver;
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         context.nodes.trim();
         context.clients.matcher.trim();
         let stream = header.stream;

@@ -17,7 +17,8 @@ use crate::wire::{BadMessage, Batch, Carried, Stamp};
 impl Router {
     /// The link that this node dialed is up.
     pub fn handle_link_up(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         let slot = self.members.meet(sessions, context, in_flight, peer);
         let awake = context.awake_time();
         sessions.get_mut(slot).handle_link_up(awake);
@@ -38,7 +39,8 @@ impl Router {
 
     /// The address of a peer refuses connections: its process has probably ended.
     pub fn handle_refused(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         if let Some(slot) = context.peers.find(peer) {
             self.named.touch();
             self.members.review(sessions, context, in_flight, slot);
@@ -48,7 +50,8 @@ impl Router {
 
     /// A peer's link to this node is up.
     pub fn handle_accepted(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         let slot = self.members.meet(sessions, context, in_flight, peer);
         if context.peers.get_mut(slot).state().standing() != Standing::Unreachable {
             self.members.revive(sessions, context, in_flight, slot);
@@ -70,7 +73,8 @@ impl Router {
     /// counts as progress of the session to that peer, or begins a new session if the last one has
     /// ended.
     pub fn handle_link_alive(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         if let Some(slot) = context.peers.find(peer) {
             let awake = context.awake_time();
             sessions.get_mut(slot).note_progress(awake);
@@ -86,14 +90,16 @@ impl Router {
         if !state.is_linked() {
             return None;
         }
-        let (own, blocked) = (&mut self.subscriptions, &self.receiver.blocked);
+        let own = &mut self.subscriptions;
+        let blocked = &self.receiver.blocked;
         let context = &mut self.context;
         let next = Members::next_due(sessions, context, own, blocked, slot);
         let hand_off = self.origin.in_flight.hand_off();
         let next = next.or_else(|| Some((hand_off.next_due(context, slot)?, OnAck::Other)));
         let mut clients = || self.named.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
-        let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
+        let state = self.context.peers.get_mut(slot);
+        let now = self.context.now;
         let next = next.or_else(|| state.traffic.outgoing.take(now));
         let (message, on_ack) = next.or_else(|| {
             let asks = self.context.clients.is_withdrawn();
@@ -128,7 +134,8 @@ impl Router {
     /// for that peer, which can resume their publishers. The subscriptions among them now count as
     /// known to the peer.
     pub fn handle_ack(&mut self, sessions: &Sessions, ack: &Ack, now: Time) {
-        let (context, slot) = (self.context.at(now), ack.slot);
+        let context = self.context.at(now);
+        let slot = ack.slot;
         context.peers.update(sessions, slot);
         if ack.has_returned {
             self.named.touch();
@@ -169,7 +176,8 @@ impl Router {
         from: Instance,
         now: Time,
     ) -> Option<Slot> {
-        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let context = self.context.at(now);
+        let in_flight = &mut self.origin.in_flight;
         let slot = context.peers.find(from)?;
         // If the session to the peer has ended, begin a new one, but only while this node's
         // outgoing link to the peer is up. A peer that can dial but cannot be dialed would
@@ -218,7 +226,8 @@ impl Router {
         slot: Slot,
         message: Message,
     ) -> Result<(), BadMessage> {
-        let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
+        let context = &mut self.context;
+        let in_flight = &mut self.origin.in_flight;
         match message {
             Message::Publish(batch, stamps) => {
                 let now = context.now;
@@ -292,7 +301,8 @@ impl Router {
             self.origin.hold(Waiting::Given(batch, stamps));
             return Ok(());
         }
-        let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
+        let context = &mut self.context;
+        let in_flight = &mut self.origin.in_flight;
         let receiver = &mut self.receiver;
         self.owner
             .handle_batch(context, receiver, in_flight, &batch, &stamps)

@@ -30,7 +30,9 @@ impl Router {
             let waiting = Waiting::Published(client, chunk.clone(), spans.to_vec());
             return self.origin.hold(waiting);
         }
-        let (context, owner, receiver) = (&mut self.context, &mut self.owner, &mut self.receiver);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
+        let receiver = &mut self.receiver;
         self.origin
             .handle_publish(context, owner, receiver, client, chunk, spans);
     }
@@ -69,7 +71,9 @@ impl Router {
         if self.members.joining.holds(client) {
             return self.origin.hold(Waiting::Acked(client, acked));
         }
-        let (context, owner, receiver) = (&mut self.context, &mut self.owner, &mut self.receiver);
+        let context = &mut self.context;
+        let owner = &mut self.owner;
+        let receiver = &mut self.receiver;
         self.origin
             .handle_acked_publish(context, owner, receiver, client, acked);
     }
@@ -101,7 +105,8 @@ impl Router {
     /// Sends a trace: a probe that takes the same route as a message on `topic`. Each node on that
     /// route reports the trace, and no subscriber receives it.
     pub fn handle_trace(&mut self, id: u64, topic: &[u8], now: Time) {
-        let (owner, receiver) = (&mut self.owner, &mut self.receiver);
+        let owner = &mut self.owner;
+        let receiver = &mut self.receiver;
         let context = self.context.at(now);
         self.origin
             .handle_trace(context, owner, receiver, id, topic);

@@ -51,7 +51,8 @@ impl Router {
 
     /// This node's counters of publish/subscribe, and the current amounts of waiting messages.
     pub fn stats(&self) -> Stats {
-        let (clients, publishers) = (&self.context.clients, &self.context.publishers);
+        let clients = &self.context.clients;
+        let publishers = &self.context.publishers;
         let in_flight = &self.origin.in_flight;
         Stats {
             undone_messages: in_flight.undone_messages(),
@@ -85,7 +86,8 @@ impl Router {
     /// Whether this node or `peer` is overloaded, which means that its data thread is hardly ever
     /// idle.
     pub fn is_either_busy(&self, peer: Instance) -> bool {
-        let (own, peers) = (&self.context.slow_links, &self.context.peers);
+        let own = &self.context.slow_links;
+        let peers = &self.context.peers;
         let theirs = peers.by_instance(peer);
         let theirs = theirs.and_then(|it| it.traffic.told.theirs());
         own.is_busy() || theirs.is_some_and(|it| it.is_busy)
@@ -99,7 +101,8 @@ impl Router {
     }
 
     pub(crate) fn tables(&self) -> [Usage; 3] {
-        let (budgets, moving) = (self.context.budgets, self.context.gates.held_bytes());
+        let budgets = self.context.budgets;
+        let moving = self.context.gates.held_bytes();
         let prefixes = self.subscriptions.interest().bytes();
         [
             Usage::new("prefixes", prefixes, budgets.prefix_bytes()),
@@ -226,7 +229,8 @@ impl Router {
     /// on its way here. Each living peer with a link must have sent its last such message, and this
     /// node must have acked it.
     pub fn is_withdrawn(&self, sessions: &Sessions) -> bool {
-        let (context, version) = (&self.context, self.subscriptions.interest().version());
+        let context = &self.context;
+        let version = self.subscriptions.interest().version();
         let mut linked = context.peers.awaited().filter(|it| it.is_linked());
         context.clients.is_withdrawn() && linked.all(|it| it.is_flushed(sessions, version))
     }

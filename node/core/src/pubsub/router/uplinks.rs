@@ -207,8 +207,9 @@ impl Router {
         spans: &[Span],
         now: Time,
     ) {
-        let (context, owner, receiver) =
-            (self.context.at(now), &mut self.owner, &mut self.receiver);
+        let context = self.context.at(now);
+        let owner = &mut self.owner;
+        let receiver = &mut self.receiver;
         let before = context.outputs.len();
         self.origin
             .handle_publish(context, owner, receiver, client, chunk, spans);
@@ -222,7 +223,8 @@ impl Router {
     /// At an edge: publishes last values that have come from the hub, as a conditional write. The
     /// topic's owner stores them only if the topic's current value meets the condition `run.guard`.
     pub(crate) fn publish_guarded(&mut self, client: ClientId, run: &Guarded, now: Time) {
-        let (context, origin) = (self.context.at(now), &mut self.origin);
+        let context = self.context.at(now);
+        let origin = &mut self.origin;
         if !origin.publish_guarded(context, &mut self.owner, &mut self.receiver, client, run) {
             self.publish_for_hub(client, &run.chunk, &run.spans, now);
         }

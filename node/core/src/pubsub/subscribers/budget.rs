@@ -39,7 +39,8 @@ pub(crate) fn enforce_budget(context: &mut Context) {
 /// the lane's policy is `disconnect`. Returns `false` if another call cannot free more memory,
 /// because the lane was empty or the subscriber is gone.
 fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
-    let (now, policy) = (context.now, context.clients.matcher.policy(lane));
+    let now = context.now;
+    let policy = context.clients.matcher.policy(lane);
     let Some(client) = context.clients.get_mut(id) else {
         return false;
     };
@@ -69,7 +70,8 @@ pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) 
 /// otherwise be counted nowhere.
 pub(super) fn count_if_unwanted(context: &mut Context, set: SetId, message: &Segment) {
     if context.clients.matcher.wanted_by(set).0.is_empty() {
-        let (stats, bytes) = (&mut context.stats, message.bytes.len());
+        let stats = &mut context.stats;
+        let bytes = message.bytes.len();
         stats.matched_messages += 1;
         stats.matched_bytes += bytes as u64;
         stats.drop(DropReason::SubscriberGone, 1, bytes);

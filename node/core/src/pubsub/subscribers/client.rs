@@ -199,7 +199,8 @@ impl Client {
             stats.deliver_elsewhere(messages, bytes);
             return (Asked::Nothing, None);
         }
-        let (queue, reports_drops) = (&mut self.queue, self.subscribed.wants_dropped());
+        let queue = &mut self.queue;
+        let reports_drops = self.subscribed.wants_dropped();
         let was_empty = queue.is_empty();
         let pushed = queue.push(held, lane, config, PushOptions { reports_drops, now });
         if let Some(progress) = &mut self.progress {
@@ -366,7 +367,8 @@ impl Client {
         let config = self.queue.lanes()[0].config();
         let empty = Queue::new(config, &Count::default());
         let queue = std::mem::replace(&mut self.queue, empty);
-        let (messages, bytes) = (queue.messages(), queue.payload_bytes());
+        let messages = queue.messages();
+        let bytes = queue.payload_bytes();
         stats.drop(DropReason::SubscriberGone, messages, bytes);
     }
 

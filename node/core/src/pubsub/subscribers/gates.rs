@@ -110,7 +110,8 @@ impl Gates {
             Some(Gate::Open(passed, _)) => return is_new(passed, self.current),
             Some(Gate::Holding(segments, held)) if *held < MAX_HELD && self.held < budget => {
                 segments.push((self.current, segment.clone()));
-                (*held, self.held) = (*held + bytes, self.held + bytes);
+                *held += bytes;
+                self.held += bytes;
             }
             Some(Gate::Holding(..)) => self.set(client, Some(Gate::Shut)),
             Some(Gate::Shut) => {}

@@ -133,7 +133,10 @@ impl Lane {
                 QueuePolicy::DropOldest => {
                     dropped = self.drop_oldest(self.config.bytes - 1, push, missed);
                 }
-                QueuePolicy::Block => (blocked, self.is_blocking) = (true, true),
+                QueuePolicy::Block => {
+                    blocked = true;
+                    self.is_blocking = true;
+                }
             }
         }
         if push.copy && held.size().1 <= COPY_AT_ONCE_BYTES {

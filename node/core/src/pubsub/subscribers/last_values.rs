@@ -57,7 +57,8 @@ pub(super) fn put_new(
     place: Place,
     segment: &Segment,
 ) -> Vec<ClientLane> {
-    let (mut full, bytes) = (Vec::new(), &segment.bytes);
+    let mut full = Vec::new();
+    let bytes = &segment.bytes;
     let read = for_each_message(bytes, 0..bytes.len(), context.limits.frames, |span| {
         let ids = that_have_read(context, ids, place.partition, span.topic(bytes));
         let segment = Segment {

@@ -126,21 +126,21 @@ impl Queue {
         reports_drops: bool,
         now: Time,
     ) {
-        let (push, index) = (
-            self.next_push(reports_drops, now),
-            self.index_of(lane, config),
-        );
+        let push = self.next_push(reports_drops, now);
+        let index = self.index_of(lane, config);
         let lane = &mut self.lanes[index];
         let before = lane.len();
         lane.refuse(messages, 0, push);
-        (self.next, self.len) = (self.next + 1, self.len - before + lane.len());
+        self.next += 1;
+        self.len = self.len - before + lane.len();
     }
 
     /// Queues a last value that the subscriber has missed earlier, in a lane that drops nothing.
     pub(crate) fn refill(&mut self, held: &Held, now: Time) {
         let push = self.next_push(false, now);
         self.refills.push(held, push, &mut self.missed);
-        (self.next, self.len) = (self.next + 1, self.len + 1);
+        self.next += 1;
+        self.len += 1;
         self.refilled_until = self.next;
     }
 

@@ -167,8 +167,12 @@ impl Receiver {
         context: &mut Context,
         record: Routed<'_>,
     ) -> Result<(), FrameError> {
-        let (origin, header, chunk) = (record.origin, record.header, record.chunk);
-        let (stream, last, place) = (header.stream, header.last(), record.place());
+        let origin = record.origin;
+        let header = record.header;
+        let chunk = record.chunk;
+        let stream = header.stream;
+        let last = header.last();
+        let place = record.place();
         if stream != StreamId::DIRECT && !self.received.is_new_of(origin, stream, last) {
             context.stats.duplicate_records += 1;
             return Ok(());
@@ -228,7 +232,8 @@ impl Receiver {
         range: Range<usize>,
         full: &mut Vec<ClientLane>,
     ) -> Result<(), FrameError> {
-        let (mut at, mut last) = (range.start, None);
+        let mut at = range.start;
+        let mut last = None;
         let buffer = chunk.get(..range.end).ok_or(FrameError::BadFlags)?;
         let latest = &context.refresh.latest;
         let late = place.filter(|it| latest.may_supersede(it.partition, it.stamp));
@@ -355,7 +360,8 @@ impl Receiver {
     pub(crate) fn expire(&mut self, sessions: &mut Sessions, context: &mut Context) {
         if context.now >= self.next_expiry {
             self.next_expiry = context.now + CLEAN_UP_EVERY;
-            let (me, peers) = (context.me, &context.peers);
+            let me = context.me;
+            let peers = &context.peers;
             let is_here = |instance| instance == me || peers.find(instance).is_some();
             self.received.expire(is_here, context.now);
             context.clients.forget_old(is_here);

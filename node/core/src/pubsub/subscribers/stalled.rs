@@ -35,7 +35,8 @@ pub(super) fn over_budget<'a>(
         stalled.filter(|it| !it.2.is_empty()).collect();
     stalled.sort_unstable_by_key(|(since, id, _)| (*since, *id));
     let mut held = BTreeMap::new();
-    let (mut total, mut over) = (0, Vec::new());
+    let mut total = 0;
+    let mut over = Vec::new();
     for (_, id, messages) in stalled.into_iter().rev() {
         let messages = messages.iter().map(|it| (it.as_ptr(), it.len()));
         let new: BTreeMap<_, _> = messages.filter(|it| !held.contains_key(&it.0)).collect();

@@ -62,7 +62,8 @@ impl Drops {
         let known = recent.remove(queue);
         let has_room = recent.len() < MAX_QUEUES;
         if has_room {
-            let (last_at, tasks) = (now, tasks + known.as_ref().map_or(0, |it| it.tasks));
+            let last_at = now;
+            let tasks = tasks + known.as_ref().map_or(0, |it| it.tasks);
             recent.insert(queue.clone(), RecentDrops { last_at, tasks });
         }
         has_room && known.is_none()

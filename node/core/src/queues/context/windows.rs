@@ -109,9 +109,11 @@ impl Windows {
     /// Frees the room of an acked piece in its send window. The window grows if the ack came fast,
     /// and shrinks if it came slowly.
     pub(in crate::queues) fn ack(&mut self, permit: Permit, now: Time) {
-        let (max, time) = (self.max_bytes, now.saturating_sub(permit.sent_at));
+        let max = self.max_bytes;
+        let time = now.saturating_sub(permit.sent_at);
         let window = self.window(permit.route);
-        (window.fastest, window.acked_at) = (window.fastest.min(time), now);
+        window.fastest = window.fastest.min(time);
+        window.acked_at = now;
         window.size = match time <= 2 * window.fastest + WINDOW_TARGET_DELAY {
             true => (window.size + permit.weight.div_ceil(2)).min(max),
             false => window

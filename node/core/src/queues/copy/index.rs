@@ -55,7 +55,8 @@ impl<V: Copy> Index<V> {
     /// Adds an id, or replaces its value.
     pub(super) fn insert(&mut self, id: TaskId, value: V) {
         let chunks = self.origins.entry(id.origin).or_default();
-        let ([a, b, c, ..], high) = (id.number.to_le_bytes(), id.number & !LOW_BITS);
+        let [a, b, c, ..] = id.number.to_le_bytes();
+        let high = id.number & !LOW_BITS;
         let entry = Entry {
             low: [a, b, c],
             value,
@@ -178,7 +179,8 @@ fn find<V: Copy>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usi
         }
     };
     let found = &chunks[chunk];
-    let (entries, guess) = (&found.entries, number.wrapping_sub(found.first()) as usize);
+    let entries = &found.entries;
+    let guess = number.wrapping_sub(found.first()) as usize;
     let at = match entries.get(guess) {
         Some(it) if found.number(it) == number => Ok(guess),
         _ if found.last() < number => Err(entries.len()),

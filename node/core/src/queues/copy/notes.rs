@@ -81,7 +81,10 @@ impl Notes {
             Note::FreeMark(mark) => notes.free_mark = mark,
             // Forget which deliveries have exceeded the time limit, because their numbers (the
             // redelivery marks) start over when a dead letter is retried.
-            Note::Retries(count) => (notes.retries, notes.expired_below) = (count, 0),
+            Note::Retries(count) => {
+                notes.retries = count;
+                notes.expired_below = 0;
+            }
             Note::Reason(_) => {}
         }
         match notes == TaskNotes::default() {

@@ -66,8 +66,10 @@ impl Read {
         bytes: usize,
         now: Time,
     ) -> (Self, usize) {
-        let (mut piece, mut amount) = (Piece::default(), Amount::default());
-        let (mut weight, mut count) = (0, 0);
+        let mut piece = Piece::default();
+        let mut amount = Amount::default();
+        let mut weight = 0;
+        let mut count = 0;
         while weight < bytes
             && let Some(&id) = tasks.get(count)
         {
@@ -143,7 +145,8 @@ impl Reader {
     /// Makes the reader start over with the queue's finished ids and idempotency keys. It keeps its
     /// place among the tasks.
     pub(in crate::queues) fn rewind_ids(&mut self) {
-        (self.finished, self.keys) = (Some(LOWEST_ID), KeyCursor::default());
+        self.finished = Some(LOWEST_ID);
+        self.keys = KeyCursor::default();
     }
 
     /// Whether the reader has yet to read this task.
@@ -196,7 +199,9 @@ impl Reader {
         mut skips: impl FnMut(TaskId) -> bool,
         now: Time,
     ) -> Read {
-        let (mut piece, mut amount, mut weight) = (Piece::default(), Amount::default(), 0);
+        let mut piece = Piece::default();
+        let mut amount = Amount::default();
+        let mut weight = 0;
         if let Some(from) = self.finished {
             let most = bytes.div_ceil(RANGE_BYTES);
             (piece.finished, self.finished) = copy.finished.export_from(from, most, now);
@@ -230,7 +235,8 @@ impl Reader {
             if task.position() > self.keyed {
                 piece.message_ids.extend(copy.message_id_of(id, now));
             }
-            (amount.items, amount.bytes) = (amount.items + 1, amount.bytes + task.cost());
+            amount.items += 1;
+            amount.bytes += task.cost();
             weight += TASK_BYTES + task.body.len();
         }
 

@@ -71,10 +71,12 @@ impl Store {
     /// Continues to build the index of a group's messages by topic. Adds up to `most` messages, and
     /// returns how many. Once the index is complete, new messages enter it at once.
     pub(in crate::queues) fn index_topics(&mut self, most: usize) -> usize {
-        let (topics, mut count) = (self.topics.get_or_insert_default(), 0);
+        let topics = self.topics.get_or_insert_default();
+        let mut count = 0;
         for task in self.tasks.from(self.indexed.next()).take(most) {
             topics.change(task, State::Uncommitted, task.state());
-            (self.indexed, count) = (task.order, count + 1);
+            self.indexed = task.order;
+            count += 1;
         }
         if count < most {
             self.indexed = Order::MAX;
@@ -106,7 +108,8 @@ impl Store {
     }
 
     pub(in crate::queues) fn amount(&self) -> Amount {
-        let (items, bytes) = (self.len(), self.bytes);
+        let items = self.len();
+        let bytes = self.bytes;
         Amount { items, bytes }
     }
 

@@ -40,7 +40,8 @@ impl Erasures {
 
     /// Takes the tasks that a batch may erase beside those that it has `written`, by queue.
     pub(super) fn take(&mut self, written: Amount) -> BTreeMap<Bytes, Vec<TaskId>> {
-        let (mut left, mut taken) = (LEAST_PER_BATCH + written, BTreeMap::new());
+        let mut left = LEAST_PER_BATCH + written;
+        let mut taken = BTreeMap::new();
         let has_room = |left: Amount| left.items > 0 && left.bytes > 0;
         while has_room(left)
             && let Some(mut entry) = self.0.first_entry()

@@ -149,7 +149,8 @@ impl Journal {
     }
 
     fn note_piece(&mut self, queue: &Bytes, piece: &Piece, now: Time) {
-        let (stored, queues) = (&self.stored, &mut self.batches.next_mut().queues);
+        let stored = &self.stored;
+        let queues = &mut self.batches.next_mut().queues;
         let changed = queues.entry(queue.clone()).or_default();
         let ids = piece.ids().filter(|id| !stored.tasks.contains(id));
         changed.listed.reserve(piece.tasks.len());
@@ -279,7 +280,8 @@ impl Journal {
     ) {
         let mut next = std::mem::take(self.batches.next_mut());
         next.seq = seq;
-        let (mut removed, share) = (self.take_removed(&mut next), self.rewrites.share());
+        let mut removed = self.take_removed(&mut next);
+        let share = self.rewrites.share();
         for queue in self.rewrites.queues() {
             next.queues.entry(queue.clone()).or_default();
         }
@@ -389,7 +391,8 @@ impl Journal {
         let mut count = self.finished_rows.remove(queue).unwrap_or(0);
         let ranges: usize = copies.iter().map(|it| it.finished.len()).sum();
         if has_forgotten || may_replace && count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW {
-            (rows.replaces_finished, count) = (true, 0);
+            rows.replaces_finished = true;
+            count = 0;
             changed.finished = Finished::default();
             let all = copies.iter().flat_map(|it| it.finished.export(now));
             all.flatten()

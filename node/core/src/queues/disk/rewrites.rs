@@ -45,9 +45,10 @@ impl Rewrites {
         stores: &[&Store],
         mut bytes: usize,
     ) -> Vec<TaskId> {
-        let (Some(waiting), mut taken) = (self.0.get_mut(queue), Vec::new()) else {
+        let Some(waiting) = self.0.get_mut(queue) else {
             return Vec::new();
         };
+        let mut taken = Vec::new();
         while bytes > 0
             && let Some(id) = waiting.pop_first()
         {

@@ -16,7 +16,8 @@ pub(in crate::queues) fn task_row(
     position: u64,
     (clocks, now): (Clocks, Time),
 ) -> Option<TaskRow> {
-    let (task, notes) = (store.get(id)?, store.notes().of(id));
+    let task = store.get(id)?;
+    let notes = store.notes().of(id);
     let delay = notes.due_at.map(|at| millis_until(at, now));
     let retries = notes.retries;
     let notes = NotesRow {

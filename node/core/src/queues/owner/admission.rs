@@ -175,7 +175,8 @@ impl Admission {
     /// Updates the node's free bytes after a queue has committed tasks. `capacity` is what the
     /// queue has left unused.
     pub(super) fn note_left(&mut self, queue: &Bytes, capacity: Capacity) {
-        (self.free_bytes, self.reserve_bytes) = (capacity.free, capacity.reserve);
+        self.free_bytes = capacity.free;
+        self.reserve_bytes = capacity.reserve;
         self.new_bytes += capacity.taken;
         if let Some(bytes) = capacity.oversized {
             let before = self.oversized.insert(queue.clone(), bytes);
@@ -195,7 +196,8 @@ impl Admission {
             // follow.
             return Capacity::UNLIMITED;
         }
-        let (rule, limits) = (context.rule(queue), &context.limits);
+        let rule = context.rule(queue);
+        let limits = &context.limits;
         // Each queue is guaranteed an equal share of the node's byte budget. For the share of an
         // unrestricted queue, count all queues of a restricted client as one, so that such a client
         // cannot shrink that share by creating queues.
@@ -396,7 +398,8 @@ impl Admission {
     /// evicts from the queues with the most bytes of dead letters, and stops when all dead letters
     /// together fit into `all_dead_bytes`.
     pub(super) fn limit_dead_letters(&mut self, context: &mut Context, queues: &mut Registry) {
-        let (limits, new) = (context.limits, std::mem::take(&mut self.new_bytes));
+        let limits = context.limits;
+        let new = std::mem::take(&mut self.new_bytes);
         let stores = || queues.active().map(|it| it.store());
         let mut evictable = queues
             .usage()

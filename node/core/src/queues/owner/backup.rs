@@ -87,7 +87,8 @@ impl QueueOwner {
         if !context.owns(queue) || context.awaits_tasks(queue) {
             return None;
         }
-        let (copy, mut new) = (owned.map(|it| it.copy()), Vec::new());
+        let copy = owned.map(|it| it.copy());
+        let mut new = Vec::new();
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
         let mut open = copy.map_or(Amount::default(), |it| it.store.open());
         let has_slot = self.queues.get_active(queue).is_some()

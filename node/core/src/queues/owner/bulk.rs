@@ -66,7 +66,8 @@ fn select(
         BulkAction::RetryDead | BulkAction::DiscardDead => task.state() == State::Dead,
         BulkAction::RetryFailed => awaits_retry(store, id),
     };
-    let (mut ids, mut bytes) = (Vec::new(), 0);
+    let mut ids = Vec::new();
+    let mut bytes = 0;
     for (examined, (id, task)) in store.after(after).enumerate() {
         if examined == MAX_EXAMINED || ids.len() == BulkStep::MAX_TASKS || bytes >= most_bytes {
             return (ids, Some(after));

@@ -60,7 +60,8 @@ impl QueueOwner {
         if context.mesh.is_apart_from(from) {
             piece.mark();
         }
-        let (tasks, now) = (Vec::from_iter(piece.ids()), context.awake_time());
+        let tasks = Vec::from_iter(piece.ids());
+        let now = context.awake_time();
         if !last {
             self.expect_copy(context, from, queue, Amount::default());
             context.incoming.note_arrived(queue, from, &tasks);
@@ -240,7 +241,8 @@ impl QueueOwner {
         match self.queues.get_mut(queue).filter(|it| !it.has_handed_off()) {
             Some(owned) => owned.handle_ask(context, from),
             None => {
-                let (queue, seq) = (queue.clone(), context.next_seq());
+                let queue = queue.clone();
+                let seq = context.next_seq();
                 context.send(
                     from,
                     Message::Handoff {
@@ -326,7 +328,8 @@ impl QueueOwner {
         to: Instance,
         queue: &Bytes,
     ) {
-        let (owned, now) = (self.queues.get(queue).into_iter(), context.now);
+        let owned = self.queues.get(queue).into_iter();
+        let now = context.now;
         for ids in owned.flat_map(|it| it.copy().finished.export(now)) {
             let queue = queue.clone();
             context.send(to, Message::FinishedIds { queue, ids });

@@ -66,7 +66,9 @@ impl Search {
         }
         let credit = credit.filter(|_| self.moved_bytes < most_bytes);
 
-        let (mut messages, mut bytes, mut is_cut) = (Vec::new(), 0, false);
+        let mut messages = Vec::new();
+        let mut bytes = 0;
+        let mut is_cut = false;
         for (count, (id, task)) in owned.store().after(self.searched).enumerate() {
             if task.state() == State::Uncommitted {
                 break;
@@ -123,7 +125,8 @@ impl QueueOwner {
 
         let mut found = Vec::new();
         for owned in unattended.into_iter().filter(|it| it.store().len() > 0) {
-            let (name, absence_here) = (owned.name(), owned.activity().unattended_for(now));
+            let name = owned.name();
+            let absence_here = owned.activity().unattended_for(now);
             let absence = absence_here.max(self.presence.absence(name, now));
             // The prefix's members may yet return. Only a consumer that has started since they left
             // waits for them, because it may be their successor.

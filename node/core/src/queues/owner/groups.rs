@@ -285,7 +285,8 @@ impl Groups {
             let mut piece = Piece::default();
             for (id, task) in tasks {
                 self.last_moved += 1;
-                let (origin, number) = (origin_of_moved(context.me), self.last_moved);
+                let origin = origin_of_moved(context.me);
+                let number = self.last_moved;
                 let new = TaskId { origin, number };
                 let message_id = copy.deduplication.moved(id, new, context.now);
                 piece.message_ids.extend(message_id);
@@ -329,7 +330,8 @@ impl Review {
             if left == 0 {
                 break;
             }
-            (self.after, left) = (task.order, left.saturating_sub(task.cost()));
+            self.after = task.order;
+            left = left.saturating_sub(task.cost());
             waiting
                 .extend((!matches!(task.state(), State::Uncommitted | State::Dead)).then_some(id));
         }
@@ -376,7 +378,8 @@ pub(super) fn prefix_of(queue: &[u8]) -> &[u8] {
 /// Finds a new queue for each of these messages of a group. Among the group's other queues that
 /// have clients, it chooses the one with the longest prefix that matches the message's topic.
 fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallbacks {
-    let (queue, store) = (owned.name(), owned.store());
+    let queue = owned.name();
+    let store = owned.store();
     let all = name(parts(queue).unwrap_or_default().0, b"");
     let others = Vec::from_iter(attended_siblings(queues, queue));
     // Index the topic prefixes of the group's other queues, to avoid comparing each message with

@@ -161,7 +161,8 @@ impl QueueOwner {
             .map(|it| self.lane(context, &it.name, Some(it)));
         let mut lanes: Vec<Lane> = Option::from_iter(own.chain(inherited)).unwrap_or_default();
 
-        let (mut plan, most) = (Vec::new(), COMPARISONS.div_ceil(names.len()));
+        let mut plan = Vec::new();
+        let most = COMPARISONS.div_ceil(names.len());
         while plan.len() < most && !lanes.iter().any(|it| it.is_cut && it.head.is_none()) {
             let Some(index) = next_lane(context, &lanes).filter(|it| lanes[*it].credit > 0) else {
                 return (plan, false);
@@ -220,7 +221,10 @@ fn next_lane(context: &Context, lanes: &[Lane]) -> Option<usize> {
         let earlier = (0..).zip(lanes).filter(|it| it.0 != index);
         let earlier = earlier.filter(|(_, it)| it.has_earlier(head.id));
         match earlier.min_by_key(|(_, it)| it.head.map(|it| it.id.number)) {
-            Some((at, lane)) => (index, head) = (at, lane.head?),
+            Some((at, lane)) => {
+                head = lane.head?;
+                index = at;
+            }
             None => break,
         }
     }

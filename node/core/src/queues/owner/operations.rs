@@ -181,7 +181,8 @@ impl QueueOwner {
     /// Also counts the tasks that a former owner has announced, because that node no longer
     /// reports the queue. Their states are unknown until all due ones have arrived.
     fn stats_with_leftovers(&self, context: &Context, owned: &OwnedQueue) -> QueueStats {
-        let (mut stats, incoming) = (self.stats_of(context, owned), &context.incoming);
+        let mut stats = self.stats_of(context, owned);
+        let incoming = &context.incoming;
         let leftovers = incoming.reserved(owned.name()).items;
         if incoming.is_postponed(owned.name()) {
             stats.delayed += leftovers;

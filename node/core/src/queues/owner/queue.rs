@@ -219,7 +219,8 @@ impl OwnedQueue {
     /// Whether the owner's periodic checks may skip the queue, because nothing urgent can happen in
     /// it before the next input, or before a delayed task is due.
     pub(super) fn may_rest(&self, context: &Context) -> bool {
-        let (store, name) = (self.store(), self.name());
+        let store = self.store();
+        let name = self.name();
         let is_moving =
             self.arrival.has_unacked() || context.incoming.contains(name) || !context.owns(name);
         let has_work = store.given() > 0
@@ -253,7 +254,8 @@ impl OwnedQueue {
         (mut tasks, acked): (Vec<NewEntry>, &[AckedTask]),
     ) -> bool {
         self.note_push(context);
-        let (commits, copy) = (&mut self.commits, &mut self.copy);
+        let commits = &mut self.commits;
+        let copy = &mut self.copy;
         let queue = (&copy.name()[..], copy.content());
         commits.defer(queue, intake, (from, after), (&mut tasks, acked));
         commits.push(context, copy, from, after, (tasks, acked))
@@ -276,7 +278,8 @@ impl OwnedQueue {
             self.handoff.set_served(true);
         }
         self.fill_replica(context);
-        let (acked, before) = (self.feeds().acked_change(context), self.store().open());
+        let acked = self.feeds().acked_change(context);
+        let before = self.store().open();
         if context.mesh.needs_replica() && self.feeds().replica().is_none() {
             self.commits.release_stopping(context, &self.copy, acked);
         } else {
@@ -318,14 +321,16 @@ impl OwnedQueue {
     }
 
     fn handle_lost(&mut self, context: &mut Context, lost: Lost) {
-        let (copy, workers) = (&mut self.copy, self.consumers.pool_mut());
+        let copy = &mut self.copy;
+        let workers = self.consumers.pool_mut();
         self.redelivery.handle_lost(context, copy, workers, lost);
     }
 
     /// Finishes the tasks that worker `by` reports as done.
     pub(super) fn handle_done(&mut self, context: &mut Context, by: WorkerId, tasks: Vec<TaskId>) {
         self.consumers.take_from(&by, &tasks);
-        let (store, workers) = (self.copy.states(), self.consumers.pool_mut());
+        let store = self.copy.states();
+        let workers = self.consumers.pool_mut();
         workers.note_done(&by, store, &tasks);
         self.redelivery
             .note_done(store, workers, &tasks, context.now);
@@ -359,7 +364,8 @@ impl OwnedQueue {
         reported: &[ReportedTask],
         waiting: &[TaskId],
     ) {
-        let (copy, consumers) = (&mut self.copy, &mut self.consumers);
+        let copy = &mut self.copy;
+        let consumers = &mut self.consumers;
         reclaims::handle_working(context, copy, consumers, by, reported, waiting);
     }
 
@@ -370,7 +376,8 @@ impl OwnedQueue {
         tasks: &[ReportedTask],
         is_relayed: bool,
     ) {
-        let (copy, consumers) = (&mut self.copy, &mut self.consumers);
+        let copy = &mut self.copy;
+        let consumers = &mut self.consumers;
         reclaims::handle_holding(context, copy, consumers, by, tasks, is_relayed);
     }
 
@@ -382,7 +389,8 @@ impl OwnedQueue {
         task: ReportedTask,
         by: WorkerId,
     ) -> bool {
-        let (is_owner, copy) = (context.owns(self.name()), &mut self.copy);
+        let is_owner = context.owns(self.name());
+        let copy = &mut self.copy;
         let is_reclaimed =
             is_owner && reclaims::reclaim(context, copy, &mut self.consumers, task, by);
         reclaims::note_early_reclaim(context, copy, task);

@@ -291,7 +291,8 @@ impl Registry {
     /// ticks skip it until it changes or a delayed task is due.
     pub(super) fn end_visit(&mut self, context: &Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue).filter(|it| it.may_rest(context)) {
-            let (usage, until) = (usage_of(context, owned), owned.store().next_due());
+            let usage = usage_of(context, owned);
+            let until = owned.store().next_due();
             self.schedule.count(owned.watch().1, usage);
             self.schedule.rest(owned.watch(), until);
         }

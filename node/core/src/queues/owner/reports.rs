@@ -24,7 +24,8 @@ impl QueueOwner {
         if !context.mesh.is_awaited(node) {
             return;
         }
-        let (admission, queues) = (&mut self.admission, &mut self.queues);
+        let admission = &mut self.admission;
+        let queues = &mut self.queues;
         if admission.accepts_worker(context, queues, node, &registration) {
             let owned = queues.open(context, &registration.queue);
             owned.register(context, node, registration);

@@ -276,7 +276,8 @@ impl Budget {
         outcome: Outcome,
         fullness: usize,
     ) {
-        let (bytes, has_failed) = (push.cost(), outcome == Outcome::Unreplicated);
+        let bytes = push.cost();
+        let has_failed = outcome == Outcome::Unreplicated;
         self.tasks -= 1;
         self.reserved_bytes -= push.reserved_bytes();
         let client = match push.source {
@@ -319,7 +320,8 @@ impl Budget {
     }
 
     fn usage(&self, limits: &Limits) -> Usage {
-        let (bytes, limit) = (self.bytes, limits.uncommitted_bytes);
+        let bytes = self.bytes;
+        let limit = limits.uncommitted_bytes;
         Usage { bytes, limit }
     }
 

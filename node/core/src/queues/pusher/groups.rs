@@ -36,7 +36,8 @@ impl Pushes {
     ) {
         let mut queues = BTreeSet::new();
         for message in messages {
-            let (queue, receipt) = (&message.queue, message.receipt);
+            let queue = &message.queue;
+            let receipt = message.receipt;
             if is_patient || self.admit_grouped(context, message) {
                 let source = Source::Publisher {
                     receipt,
@@ -128,7 +129,8 @@ impl Pushes {
         from: Instance,
         queue: &Bytes,
     ) {
-        let (outgoing, now) = (self.queues.get_mut(queue), context.awake_time());
+        let outgoing = self.queues.get_mut(queue);
+        let now = context.awake_time();
         for receipt in outgoing.into_iter().flat_map(|it| it.note_full(from, now)) {
             self.budget.refuse(context, receipt);
         }

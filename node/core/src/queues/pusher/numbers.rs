@@ -43,7 +43,8 @@ impl Numbers {
     /// are committed.
     pub(super) fn note_idle(&mut self, queue: Bytes, newest: u64) {
         if self.idle.len() >= MAX_IDLE_QUEUES {
-            (self.idle, self.floor) = (HashMap::new(), self.last);
+            self.idle = HashMap::new();
+            self.floor = self.last;
         }
         self.idle.insert(queue, newest);
     }

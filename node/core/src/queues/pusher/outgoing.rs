@@ -262,7 +262,8 @@ impl Outgoing {
         let count = self.tasks.partition_point(|it| it.task.number <= number);
         let committed: Vec<Push> = self.tasks.drain(..count).collect();
         if count > 0 {
-            (self.is_full, self.progress_at) = (false, now);
+            self.is_full = false;
+            self.progress_at = now;
         }
         for push in &committed {
             if self.sent > 0 {
@@ -294,8 +295,10 @@ impl Outgoing {
         let mut tracked = Vec::new();
         for push in (self.tasks.iter_mut()).take_while(|it| it.task.number <= last) {
             if let Source::Acked(_, acked) = &mut push.source {
-                let (origin, number) = (me.0, push.task.number);
-                let (key, task) = (acked.key, TaskId { origin, number });
+                let origin = me.0;
+                let number = push.task.number;
+                let key = acked.key;
+                let task = TaskId { origin, number };
                 while let Some(at) = acked.waiters.iter().position(|it| it.is_tracked) {
                     tracked.push((acked.waiters.remove(at), Inquiry::Identify { key, task }));
                 }
@@ -346,7 +349,8 @@ impl Outgoing {
     pub(super) fn follow_owner(&mut self, context: &Context, queue: &Bytes) {
         let owner = context.owner_of(queue);
         if std::mem::replace(&mut self.owner, owner) != owner {
-            (self.is_full, self.progress_at) = (false, context.awake_time());
+            self.is_full = false;
+            self.progress_at = context.awake_time();
             self.rewind();
         }
     }
@@ -378,13 +382,16 @@ impl Outgoing {
     fn rewind(&mut self) {
         let sent = self.tasks.iter_mut().take(self.sent);
         sent.for_each(|push| push.task.again = true);
-        (self.sent, self.sent_bytes, self.last) = (0, 0, 0);
+        self.sent = 0;
+        self.sent_bytes = 0;
+        self.last = 0;
     }
 
     /// Returns the unsent tasks for the next message to the owner, and counts them as sent. The
     /// result is empty if none are left or too many are in flight.
     fn next_batch(&mut self, end: u64) -> Vec<NewEntry> {
-        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        let mut tasks = Vec::new();
+        let mut bytes = 0;
         while self.sent < WINDOW_TASKS
             && self.sent_bytes < WINDOW_BYTES
             && tasks.len() < BATCH_TASKS
@@ -396,7 +403,8 @@ impl Outgoing {
             self.sent_bytes += push.task.body.len();
             bytes += push.task.body.len();
             let previous = push.previous_at_edge();
-            let (previous, task) = (previous.unwrap_or(push.previous), push.task.clone());
+            let previous = previous.unwrap_or(push.previous);
+            let task = push.task.clone();
             tasks.push(NewEntry { previous, task });
         }
         tasks

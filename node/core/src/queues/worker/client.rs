@@ -237,8 +237,10 @@ impl Worker {
         in_flight.is_held = !is_silent && self.isolation.holds(&task);
         in_flight.times += u32::from(!in_flight.is_held);
         in_flight.note_mark(task.attempt.mark());
-        (in_flight.at, in_flight.given_at) = (now, now);
-        (in_flight.is_late, in_flight.reported) = (false, None);
+        in_flight.at = now;
+        in_flight.given_at = now;
+        in_flight.is_late = false;
+        in_flight.reported = None;
         if is_silent {
             return self.backlog.enqueue_plain(task, owner);
         }
@@ -270,7 +272,8 @@ impl Worker {
     pub(super) fn reclaim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
         self.in_flight.entry(task.id).or_insert_with(|| {
             let mut reclaimed = InFlight::new(queue, ArrivalSeq::RECLAIMED, now);
-            (reclaimed.times, reclaimed.reported) = (1, Some(task.mark));
+            reclaimed.times = 1;
+            reclaimed.reported = Some(task.mark);
             reclaimed.note_mark(task.mark);
             reclaimed
         });
@@ -393,10 +396,12 @@ impl Worker {
         if in_flight.is_held {
             // Drop the redelivery of the task that this node holds back. The worker is still
             // running the task from an earlier delivery, maybe over another connection.
-            (in_flight.is_held, in_flight.times) = (false, in_flight.times.max(1));
+            in_flight.is_held = false;
+            in_flight.times = in_flight.times.max(1);
             self.isolation.cancel(task.id);
         }
-        (in_flight.at, in_flight.is_late) = (context.now, false);
+        in_flight.at = context.now;
+        in_flight.is_late = false;
         if in_flight.reported != Some(task.mark) {
             in_flight.began_at = context.now;
         }

@@ -73,7 +73,8 @@ impl Workers {
         task: ReportedTask,
         outcome: Outcome,
     ) {
-        let (client, ended) = (by.at.1, (task, outcome));
+        let client = by.at.1;
+        let ended = (task, outcome);
         self.remember(&by, &ended);
         // Create the worker's state if it has none yet, because this report can be the first
         // command on its connection.
@@ -109,7 +110,8 @@ impl Workers {
         key: WorkerKey,
         tasks: Vec<TaskId>,
     ) {
-        let (queue, client) = (&key.queue, key.client);
+        let queue = &key.queue;
+        let client = key.client;
         for id in tasks {
             let Some((task, outcome)) = self.unmatched.take(client, id) else {
                 continue;

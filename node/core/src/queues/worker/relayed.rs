@@ -72,7 +72,8 @@ impl Relay {
     /// Tells the node at which a worker made its reports which of the reported tasks were found
     /// here, so that it stops searching for them.
     pub(super) fn confirm(&mut self, context: &mut Context, by: &Reporter) {
-        let ((node, worker), tasks) = (by.at, std::mem::take(&mut self.applied));
+        let (node, worker) = by.at;
+        let tasks = std::mem::take(&mut self.applied);
         if !tasks.is_empty() {
             context.send(node, Message::Job(Job::Applied { worker, tasks }));
         }
@@ -87,7 +88,8 @@ impl Relay {
     }
 
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
-        let (at, scope) = ((Instance(0), ClientId(0)), None);
+        let at = (Instance(0), ClientId(0));
+        let scope = None;
         let first = (to, Reporter { at, scope }, None);
         let (key, _) = self.waiting.range(first..).next()?;
         let key = (key.0 == to).then(|| key.clone())?;

@@ -53,7 +53,8 @@ impl Unmatched {
         (task, outcome): (ReportedTask, Outcome),
         at_sibling: bool,
     ) {
-        let (key, now) = ((by.at.1, task.id), context.now);
+        let key = (by.at.1, task.id);
+        let now = context.now;
         let is_full = self.0.len() >= MAX_REPORTS * (1 + usize::from(outcome == Outcome::Working));
         match self.0.get_mut(&key) {
             // Ignore the report if the worker has already reported this task as done or failed. The
@@ -92,7 +93,9 @@ impl Unmatched {
         for ((_, id), report) in self.0.iter_mut().filter(|it| it.1.ask_at <= now) {
             report.pause = MAX_SEARCH_PAUSE.min(2 * report.pause);
             report.ask_at = now + report.pause;
-            let (id, mark, is_done) = (*id, report.mark, report.outcome == Outcome::Done);
+            let id = *id;
+            let mark = report.mark;
+            let is_done = report.outcome == Outcome::Done;
             let tasks = due.entry(&report.by).or_default();
             tasks.push((ReportedTask { id, mark }, is_done));
         }

@@ -29,7 +29,8 @@ impl Asks {
             let reply = request.reply;
             return context.refuse(client, &Wrong { reply, text });
         }
-        let (body, may_retry) = (request.body.clone(), rule.idempotent);
+        let body = request.body.clone();
+        let may_retry = rule.idempotent;
         let (number, is_greedy) = self.add(context, client, request, may_retry);
         let ask = &self.open[&number];
         if ask.patient.is_some() && !self.is_withdrawn {

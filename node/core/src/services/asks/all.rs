@@ -147,7 +147,8 @@ impl Asks {
         let Some(survey) = survey.filter(|it| it.nodes.is_empty() && it.open == 0) else {
             return;
         };
-        let (replied, asked) = (survey.replied.to_string(), survey.asked.to_string());
+        let replied = survey.replied.to_string();
+        let asked = survey.asked.to_string();
         if let Some(ask) = self.remove(context, number) {
             let frames = ask.reply.named(b"$zmesh.replied", replied.as_bytes());
             context.write(ask.client, &frames, &last_frame(asked.as_bytes()));

@@ -69,7 +69,8 @@ impl Counts {
         self.count(failed, now);
         self.sample.add(failed, now);
         let Some(code) = failed else {
-            (self.unreplied, self.unsuccessful) = (None, None);
+            self.unreplied = None;
+            self.unsuccessful = None;
             return;
         };
         self.last_code = Some(code);

@@ -73,7 +73,8 @@ impl Patient {
     /// Forgets that the previous attempt may have been forwarded or run, because the request is
     /// sent anew.
     pub(super) fn note_sent(&mut self) {
-        (self.is_passed_on, self.may_have_run) = (false, false);
+        self.is_passed_on = false;
+        self.may_have_run = false;
     }
 }
 
@@ -178,7 +179,8 @@ impl Asks {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
-        (ask.owner, ask.worker) = (None, None);
+        ask.owner = None;
+        ask.worker = None;
         invariant("only requests without a deadline are pending", || {
             ask.patient.is_some()
         });
@@ -217,7 +219,8 @@ impl Asks {
                 }
             }
             let waits = !line.requests.is_empty() || !line.excess.is_empty();
-            let (requester, number) = (context.me.0, line.question);
+            let requester = context.me.0;
+            let number = line.question;
             let id = RequestId {
                 requester,
                 number,
@@ -339,7 +342,9 @@ impl Asks {
             return context.now < at + MAX_DEADLINE;
         }
         patient.reported_at = Some(context.now);
-        let (id, service, code) = (ask.id, ask.service.clone(), Code::WorkerLost);
+        let id = ask.id;
+        let service = ask.service.clone();
+        let code = Code::WorkerLost;
         if !self.retry(context, number) {
             let text = "a node has gone while it waited for a worker: it may get no reply".into();
             context.failed[code as usize] += 1;

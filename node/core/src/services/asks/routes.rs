@@ -206,7 +206,9 @@ impl Asks {
         body: Bytes,
     ) {
         let ask = self.open.get_mut(&number).expect("it has a route");
-        let (id, me, routes) = (ask.id, context.me, &mut self.routes);
+        let id = ask.id;
+        let me = context.me;
+        let routes = &mut self.routes;
         ask.sent = context.now;
         if let Some(host) = ask.host.take() {
             routes.shortcuts.release(&ask.service, host);
@@ -234,7 +236,8 @@ impl Asks {
                 context.send(owner, message);
             }
             Route::Worker(worker) => {
-                (ask.owner, ask.worker) = (Some(me), Some(me));
+                ask.owner = Some(me);
+                ask.worker = Some(me);
                 context.note(id, Step::Asked(me));
                 context.note(id, Step::Given(me));
                 let request = Queued::new(id, Some(caller), ask.until, ask.margin, body.into());
@@ -242,7 +245,8 @@ impl Asks {
             }
             Route::Host(node, series) => ask.send_direct(context, node, series, body),
             Route::Hub => {
-                (ask.owner, ask.worker) = (Some(me), Some(me));
+                ask.owner = Some(me);
+                ask.worker = Some(me);
                 ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
                 // An uplink carries only one time, after which the request must not begin.
                 let until = ask.patient.is_none().then(|| ask.margin.before(ask.until));
@@ -295,7 +299,8 @@ impl Asks {
         if let Some(ask) = self.open.get_mut(&id.number).filter(|it| it.id == id)
             && let Some(host) = ask.host.take()
         {
-            (ask.owner, ask.worker) = (None, None);
+            ask.owner = None;
+            ask.worker = None;
             self.routes.shortcuts.release(&ask.service, host);
             self.routes.shortcuts.close(context, &ask.service);
             self.routes.hold(&ask.service, id.number, body);
@@ -306,7 +311,8 @@ impl Asks {
     /// go through the service's owner instead. Those for an unreachable owner go to a local worker,
     /// if the service has one.
     pub(in crate::services) fn reroute(&mut self, context: &mut Context, workers: &Workers) {
-        let (mut links, mut direct) = (std::mem::take(&mut context.links), Vec::new());
+        let mut links = std::mem::take(&mut context.links);
+        let mut direct = Vec::new();
         for owner in Vec::from_iter(links.peers().filter(|it| !context.reaches(*it))) {
             links.remove(owner, |message| {
                 if let Message::Direct(it) = message {
@@ -327,7 +333,8 @@ impl Asks {
                 let Some(ask) = ask.filter(|it| it.id == *id && is_local) else {
                     return false;
                 };
-                (ask.owner, ask.worker) = (None, None);
+                ask.owner = None;
+                ask.worker = None;
                 self.send(id.number, body.0.clone());
                 true
             });
@@ -347,7 +354,9 @@ impl Ask {
         series: Option<u64>,
         body: Bytes,
     ) {
-        (self.owner, self.worker, self.host) = (Some(context.me), Some(node), Some(node));
+        self.owner = Some(context.me);
+        self.worker = Some(node);
+        self.host = Some(node);
         invariant(
             "only first attempts with a deadline take a shortcut",
             || self.patient.is_none() && self.id.attempt == 0,

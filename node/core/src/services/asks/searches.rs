@@ -68,7 +68,8 @@ impl Asks {
         // requester has disconnected, still permit the request, as plain ZeroMQ would run it. The
         // exception is a number up to `fence`, because such a request may have been resent.
         let ask = self.open.get(&id.number);
-        let (is_granted, fence) = (ask.map_or(id.number > *fence, |it| it.id == id), *fence);
+        let is_granted = ask.map_or(id.number > *fence, |it| it.id == id);
+        let fence = *fence;
         context.tell(
             from,
             Waiting::Clearance {
@@ -119,7 +120,8 @@ impl Asks {
         context: &mut Context,
         lost: &BTreeSet<Instance>,
     ) {
-        let (mesh, hosts) = (&context.mesh, &mut self.searches.hosts);
+        let mesh = &context.mesh;
+        let hosts = &mut self.searches.hosts;
         let open = std::mem::take(&mut self.searches.open).into_values();
         let mut numbers = BTreeSet::from_iter(open.flat_map(|it| it.missing).map(|it| it.number));
         for (number, ask) in &mut self.open {
@@ -165,10 +167,12 @@ impl Asks {
         }
         for service in services {
             self.last += 1;
-            let (fence, searches) = (self.last, &mut self.searches);
+            let fence = self.last;
+            let searches = &mut self.searches;
             invariant("each search raises the fence", || fence > searches.fence);
             let search = searches.open.entry(service.clone()).or_default();
-            (searches.fence, search.fence) = (fence, fence);
+            searches.fence = fence;
+            search.fence = fence;
             search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();
             // Besides the nodes that have asked for permission to run requests, ask this node,
             // whose workers need no permission. Also ask the service's owner, so that requests in

@@ -264,7 +264,8 @@ impl Shortcuts {
         timeout: Time,
     ) -> Wait {
         self.last += 1;
-        let (number, until) = (self.last, context.now + timeout);
+        let number = self.last;
+        let until = context.now + timeout;
         for &(first, next) in routes {
             let fence = Fence {
                 requester: context.me,
@@ -314,7 +315,8 @@ impl Paths {
         let hosts = self.hosts.iter_mut();
         let usable = hosts.filter(|it| it.open < it.room && takes(it.node));
         let host = usable.min_by_key(|it| it.sent / u64::from(it.room))?;
-        (host.open, host.sent) = (host.open + 1, host.sent + 1);
+        host.open += 1;
+        host.sent += 1;
         Some(host.node)
     }
 }

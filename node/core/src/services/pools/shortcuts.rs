@@ -25,7 +25,8 @@ pub(super) struct Granted {
 impl Granted {
     pub(super) fn revoke(&mut self, context: &mut Context, service: &Bytes) {
         for node in self.holders.drain(..) {
-            let (service, hosts) = (service.clone(), Vec::new());
+            let service = service.clone();
+            let hosts = Vec::new();
             context.send(node, Message::Shortcut(Shortcut { service, hosts }));
         }
     }
@@ -75,7 +76,8 @@ impl Pool {
         let mut nodes = BTreeMap::<Instance, (u32, u32)>::new();
         for ((node, _), worker) in self.workers.iter() {
             let (workers, credit) = nodes.entry(*node).or_default();
-            (*workers, *credit) = (*workers + 1, credit.saturating_add(worker.credit));
+            *workers += 1;
+            *credit = credit.saturating_add(worker.credit);
         }
         let is_only = nodes.len() == 1;
         let mut hosts = Vec::from_iter(nodes.into_iter().map(|(node, (workers, credit))| Host {

@@ -30,7 +30,8 @@ impl Pools {
     /// Removes the workers of nodes that are no longer live, and drops the waiting requests that
     /// came from those nodes.
     fn forget_gone(&mut self, context: &mut Context) {
-        let (me, live) = (context.me, context.mesh.live().clone());
+        let me = context.me;
+        let live = context.mesh.live().clone();
         let is_gone = |node: Instance| node != me && !live.contains(&node);
         self.keep_nodes(context, |node| !is_gone(node));
         for pool in self.pools.values_mut() {

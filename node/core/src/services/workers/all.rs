@@ -30,7 +30,8 @@ impl Workers {
         let Some(served) = self.service(worker, &service) else {
             return fail_gone(context, id);
         };
-        let (queue, now) = (&mut served.queue, context.now);
+        let queue = &mut served.queue;
+        let now = context.now;
         queue.retain(|it| !it.is_pinned || now < it.until);
         let bytes: usize = queue.iter().map(|it| it.body.len()).sum();
         if queue.len() >= MAX_WAITING || bytes >= context.limits.bytes {

@@ -112,7 +112,8 @@ impl Workers {
         let Some(scope) = self.scope_or_deny(context, client, id) else {
             return false;
         };
-        let (requester, number) = (Instance(id.requester), id.number);
+        let requester = Instance(id.requester);
+        let number = id.number;
         let body = match answer {
             Ok(body) => body.into(),
             Err(text) => {
@@ -194,7 +195,8 @@ impl Workers {
 
 /// Writes a request in the format that its worker expects.
 pub(super) fn write_request(context: &mut Context, worker: ClientId, request: &Queued) {
-    let (id, body) = (request.id, &request.body);
+    let id = request.id;
+    let body = &request.body;
     let Some(client) = context.clients.get_mut(&worker) else {
         return;
     };

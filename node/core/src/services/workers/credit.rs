@@ -36,7 +36,8 @@ impl FreeCredit {
         if state.direct.end_unreported(state.load()) {
             return;
         }
-        let (owner, served) = (state.owner, (state.owner, service.clone(), worker));
+        let owner = state.owner;
+        let served = (state.owner, service.clone(), worker);
         if owner == context.me {
             context.send(owner, message(served, 1));
         } else if context.mesh.live().contains(&owner) {

@@ -65,7 +65,8 @@ impl Dialed {
         invariant("a dialed connection serves one requester", || {
             connection.requester.is_none() || connection.requester == requester
         });
-        (connection.state, connection.requester) = (State::Busy(request.id), requester);
+        connection.state = State::Busy(request.id);
+        connection.requester = requester;
         Some(*client)
     }
 
@@ -74,7 +75,8 @@ impl Dialed {
     pub(super) fn abandon(&mut self, id: RequestId, now: Time) {
         let mut all = self.connections.values_mut();
         if let Some(connection) = all.find(|it| it.state == State::Busy(id)) {
-            (connection.state, connection.requester) = (State::IdleSince(now), None);
+            connection.state = State::IdleSince(now);
+            connection.requester = None;
         }
     }
 
@@ -94,7 +96,8 @@ impl Dialed {
     /// The idle connections to close: those that no requester may reuse, those that have been idle
     /// for too long, and the oldest beyond `MAX_IDLE`.
     fn surplus(&self, now: Time) -> Vec<ClientId> {
-        let (mut surplus, mut reusable) = (Vec::new(), Vec::new());
+        let mut surplus = Vec::new();
+        let mut reusable = Vec::new();
         for (client, connection) in &self.connections {
             if let State::IdleSince(since) = connection.state {
                 match connection.requester.is_some() && now < since + IDLE_CONNECTION_TIMEOUT {
@@ -225,7 +228,8 @@ impl Workers {
         let Some(dialed) = self.dialed.get(&worker) else {
             return;
         };
-        let (service, credit) = (dialed.service.clone(), dialed.credit);
+        let service = dialed.service.clone();
+        let credit = dialed.credit;
         if dialed.connections.values().any(|it| it.is_usable) {
             return self.serve(context, worker, service, credit);
         } else if dialed.connections.is_empty() {

@@ -49,7 +49,8 @@ impl Workers {
     /// Handles a request that has skipped the service's owner. Gives it to a local worker, or
     /// returns it to the requester's node if none can take it.
     pub(in crate::services) fn handle_direct(&mut self, context: &mut Context, direct: Direct) {
-        let (id, requester) = (direct.id, Instance(direct.id.requester));
+        let id = direct.id;
+        let requester = Instance(direct.id.requester);
         let Some((client, has_rivals)) = self.pick_for(context, &direct) else {
             if let Some((pool, series)) = self.pools.get_mut(&direct.service).zip(direct.series) {
                 pool.declined.insert(requester, series);
@@ -58,7 +59,8 @@ impl Workers {
             let body = direct.body;
             return context.send(requester, Message::Declined { id, body });
         };
-        let (service, until) = (direct.service, context.now + direct.patience.0);
+        let service = direct.service;
+        let until = context.now + direct.patience.0;
         let request = Queued::new(id, Some(direct.caller), until, direct.margin, direct.body);
         let served = self.service(client, &service).expect("it was picked");
         served.queue.push_back(request);
@@ -80,7 +82,8 @@ impl Workers {
     /// Picks a local worker for a request that came over a shortcut, or returns `None` to decline
     /// the request. The flag says whether the service has other workers, at any node.
     fn pick_for(&mut self, context: &Context, direct: &Direct) -> Option<(ClientId, bool)> {
-        let (service, requester) = (&direct.service, Instance(direct.id.requester));
+        let service = &direct.service;
+        let requester = Instance(direct.id.requester);
         // Decline the request if this node is about to stop, or if the service has an `in-flight`
         // limit, which only its owner can enforce. Also decline it if the requester's node is dead,
         // because the reply would be dropped.

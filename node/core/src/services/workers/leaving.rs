@@ -134,7 +134,8 @@ impl Workers {
         pause: Pause,
         needed: &BTreeSet<Bytes>,
     ) {
-        let (mut pausing, mut returning) = (Vec::new(), Vec::new());
+        let mut pausing = Vec::new();
+        let mut returning = Vec::new();
         for (client, worker) in self.pausable() {
             let services = worker.services.iter().filter(|it| !needed.contains(it.0));
             let due = services.filter(|it| pause.applies(worker, it.0, context.now));

@@ -72,7 +72,8 @@ impl Workers {
             self.release(context, holder, id);
             return;
         }
-        let (at, client) = ((context.me, client), context.clients.get(&client));
+        let at = (context.me, client);
+        let client = context.clients.get(&client);
         let scope = client.and_then(|it| it.scope.clone());
         let by = Reporter { at, scope };
         self.answered.note(&by, id);

@@ -52,11 +52,14 @@ impl Workers {
             return;
         };
         let mut overdue = worker.in_flight.values().filter(|it| it.is_overdue).count();
-        let (mut abandoned, mut freed, now) = (Vec::new(), Vec::new(), context.now);
+        let mut abandoned = Vec::new();
+        let mut freed = Vec::new();
+        let now = context.now;
         let mut questions: BTreeMap<Instance, Vec<RequestId>> = BTreeMap::new();
         let is_serial = is_serial(context, client);
         for (id, request) in BTreeMap::from_iter(&mut worker.in_flight) {
-            let (node, age) = (Instance(id.requester), now.saturating_sub(request.since));
+            let node = Instance(id.requester);
+            let age = now.saturating_sub(request.since);
             let is_due = age >= context.rule(&request.service).deadline;
             if context.mesh.is_live(node) {
                 request.requester_seen = now;
@@ -73,7 +76,8 @@ impl Workers {
             }
             questions.entry(node).or_default().push(*id);
             if is_due && !request.is_overdue && !is_serial && overdue < MAX_OVERDUE {
-                (request.is_overdue, overdue) = (true, overdue + 1);
+                request.is_overdue = true;
+                overdue += 1;
                 freed.push(request.service.clone());
             }
         }

@@ -34,7 +34,8 @@ pub(super) fn place(
     log: &Log,
 ) -> Option<(Record, Stamp)> {
     let (key, name) = key_of(record)?;
-    let (stated, now) = (WriteStamp::of_key(key), context.now);
+    let stated = WriteStamp::of_key(key);
+    let now = context.now;
     let written = stated.time.min(entered);
     let (last, _) = last_since(written, name, log, u32::MAX).max(values.last_of(name));
     let delay = entered.since(written);

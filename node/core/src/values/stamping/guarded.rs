@@ -32,8 +32,10 @@ pub(super) fn place(
     let (Mark::Acked(key), _) = marked(span.topic(&record.body))? else {
         return None;
     };
-    let (guard, first) = (Guard::of_key(key)?, plain(&record.body));
-    let (name, mut record) = (name_of(&first_in(&first)?, &first), record.clone());
+    let guard = Guard::of_key(key)?;
+    let first = plain(&record.body);
+    let name = name_of(&first_in(&first)?, &first);
+    let mut record = record.clone();
     let stored = values.entries(name, b"", now).last();
     let stored = stored.map(|it| (it.stamp, it.message.to_bytes()));
     let last = stored.max(last_unpublished(name, log));
@@ -46,7 +48,8 @@ pub(super) fn place(
         }
     }
     let body = Bytes::from([&first, &record.body[span.end as usize..]].concat());
-    (record.header.length, record.body) = (body.len() as u32, body.into());
+    record.header.length = body.len() as u32;
+    record.body = body.into();
     let last = values
         .last_of(name)
         .0
@@ -61,7 +64,8 @@ fn last_unpublished(name: &[u8], log: &Log) -> Option<(Stamp, Bytes)> {
     let mut entries = entries.take_while(|it| it.logged.first > log.stored);
     entries.find_map(|entry| {
         let body = unmarked_body(&entry.logged.record);
-        let (mut stamp, mut last) = (entry.stamp, None);
+        let mut stamp = entry.stamp;
+        let mut last = None;
         // Ignore a framing error in a peer's record: only the messages before it count.
         let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
             if name_of(&span, &body) == name {

@@ -110,7 +110,8 @@ impl Store {
         let is_replaced = |it: &&Entry| it.is_deletion() || is_restored(it.id(), it.stamp);
         let (replaced, newer) =
             own.split_at(own.iter().rposition(is_replaced).map_or(0, |at| at + 1));
-        let (last_replaced, next) = (replaced.last(), newer.first().map(|it| it.stamp));
+        let last_replaced = replaced.last();
+        let next = newer.first().map(|it| it.stamp);
 
         let restored = replaced.iter().filter(|it| !it.is_deletion());
         let restored = Vec::from_iter(restored.map(|it| StoredEntry::from(*it)));

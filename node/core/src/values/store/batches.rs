@@ -116,7 +116,8 @@ impl Store {
         }
         batch.room = share;
         let is_moving = std::mem::take(&mut changed.is_moving) && changed.has_left;
-        let (mut last, weight) = (None, if is_moving { MOVING_WEIGHT } else { 1 });
+        let mut last = None;
+        let weight = if is_moving { MOVING_WEIGHT } else { 1 };
         while batch.room > 0
             && let Some((partition, rest, name)) = changed.take_next()
         {
@@ -151,7 +152,8 @@ impl Store {
         mut rest: Unwritten,
         only: Option<&TopicName>,
     ) {
-        let (mut needs_seen, may_split) = (false, rest.bulk > SHARE_BYTES || !rest.is_awaited());
+        let mut needs_seen = false;
+        let may_split = rest.bulk > SHARE_BYTES || !rest.is_awaited();
         while (batch.room > 0 || !may_split)
             && let Some((name, written)) = match only {
                 Some(name) => rest.topics.remove_entry(name),
@@ -182,7 +184,8 @@ impl Store {
             let bytes = sizes.sum::<usize>().max(ROW_BYTES);
             batch.spend(bytes);
             rest.bulk = rest.bulk.saturating_sub(bytes);
-            let (all, name) = (batch.rows_of(partition), name.to_bytes());
+            let all = batch.rows_of(partition);
+            let name = name.to_bytes();
             all.new_topics
                 .extend((written == Written::Nothing).then(|| name.clone()));
             all.topics.insert(name, rows);
@@ -193,7 +196,8 @@ impl Store {
                 .get(&partition)
                 .map(|it| it.row(batch.clocks, batch.now));
             let all = batch.rows_of(partition);
-            (all.seen, all.keeps_seen) = (seen, false);
+            all.seen = seen;
+            all.keeps_seen = false;
         }
         if !rest.topics.is_empty() {
             return changed.put_back(partition, rest);
@@ -236,7 +240,8 @@ fn bytes_of(row: &EntryRow) -> usize {
 /// last remaining row, or `None` if no row was removed.
 fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<Stamp> {
     let last = rows.entries.windows(2).position(|pair| {
-        let (((stamp, ..), row), ((next, ..), _)) = (&pair[0], &pair[1]);
+        let ((stamp, ..), row) = &pair[0];
+        let ((next, ..), _) = &pair[1];
         bytes = bytes.saturating_sub(bytes_of(row));
         bytes == 0 && stamp < next && *stamp > row.forgotten
     })?;

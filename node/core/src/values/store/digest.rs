@@ -11,7 +11,9 @@ impl Store {
     /// The digest of this node's copy of a partition, and how many messages and idempotency keys it
     /// covers. The bytes of messages are not hashed, because an id and a stamp identify a message.
     pub(in crate::values) fn digest(&self, partition: PartitionId, now: Time) -> (Digest, usize) {
-        let (mut bytes, mut items, mut silent_ms) = (Vec::new(), 0, 0);
+        let mut bytes = Vec::new();
+        let mut items = 0;
+        let mut silent_ms = 0;
         put(&mut bytes, [self.topics_in(partition) as u64]);
         let copy = self.copies.get(&partition).into_iter();
         for topic in copy.flat_map(|it| it.topics.values()) {

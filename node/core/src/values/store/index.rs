@@ -74,7 +74,9 @@ impl Index {
             Some(topic) => topic,
             None => topics.add(name),
         };
-        let (was_void, messages, cost) = (topic.is_void(), topic.messages(), topic.cost());
+        let was_void = topic.is_void();
+        let messages = topic.messages();
+        let cost = topic.cost();
         let before = self.changed.is_some().then(|| topic.outline());
         let hidden = topic.hidden_cost();
         let fingerprint = topic.fingerprint;
@@ -87,7 +89,8 @@ impl Index {
         }
         self.note_hidden(topic, hidden);
         self.messages = self.messages + topic.messages() - messages;
-        let (was_live, is_live) = (messages > 0, topic.messages() > 0);
+        let was_live = messages > 0;
+        let is_live = topic.messages() > 0;
         let is_moved = was_void
             || topic.is_void()
             || was_live != is_live

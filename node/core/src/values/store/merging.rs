@@ -172,7 +172,8 @@ impl Store {
         }
         copy.latest = copy.latest.max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
-        (copy.merged_at, copy.is_lasting) = (now, false);
+        copy.merged_at = now;
+        copy.is_lasting = false;
         if self.rules.notifies_any() {
             copy.search_at(clock(now));
         }
@@ -207,7 +208,8 @@ impl Store {
             .index
             .change(partition, &mut copy.topics, &theirs.name, |topic| {
                 let shown = shown_resends(topic, theirs, resends);
-                let (own, other) = (History::of(topic), History::of_parts(parts));
+                let own = History::of(topic);
+                let other = History::of_parts(parts);
                 let is_changed = merge_topic(topic, parts, resends, length, keep_for, now);
                 let first_attempt = |id: &Id| Some(resends.get(id)?.1.id);
                 topic.fingerprint = kinship.merged(&own, &other, topic, first_attempt);
@@ -228,7 +230,8 @@ impl Store {
     /// Merges another copy's idempotency keys. Returns the messages that turn out to be resends,
     /// and whether any key is new.
     fn merge_keys(&mut self, partition: PartitionId, keys: &[Key], now: Time) -> (Resends, bool) {
-        let (mut resends, mut is_new) = (Vec::new(), false);
+        let mut resends = Vec::new();
+        let mut is_new = false;
         for it in keys {
             let attempt = Attempt {
                 stamp: it.stamp,
@@ -337,10 +340,8 @@ fn merge_topic(
         .max(hidden.min(MOST_HIDDEN));
     topic.set(united, length);
 
-    let (last, touched) = (
-        topic.entries().back().map(Entry::id),
-        since(other.silent_ms, now),
-    );
+    let last = topic.entries().back().map(Entry::id);
+    let touched = since(other.silent_ms, now);
     let is_replaced = last != before.last().map(|it| it.1) || last.is_none() && is_later;
     if is_replaced && !(other.entries.is_empty() && other.forgotten == Stamp::ZERO) {
         topic.touch(touched);

@@ -57,13 +57,15 @@ impl Store {
     ) -> (PartitionSet, usize) {
         // Compute where the names with the prefix end in the sorted index, so that the scan need
         // not compare each name with the prefix.
-        let (start, end) = (stem(prefix), end_of(stem(prefix)));
+        let start = stem(prefix);
+        let end = end_of(stem(prefix));
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut names = self
             .index
             .names
             .range::<[u8], _>((Bound::Included(start), end));
-        let (mut found, mut listed) = (PartitionSet::default(), 0);
+        let mut found = PartitionSet::default();
+        let mut listed = 0;
         for (_, partition) in names
             .by_ref()
             .take(MOST_LISTED.min(among.len() * NAMES_PER_TOPIC))

@@ -155,7 +155,8 @@ pub(super) fn topic_rows(
     };
     let rank = |it: &topic::Entry| (it.stamp, it.origin.0, it.number);
     let Some(first) = topic.all().next() else {
-        let (stay_from, entries) = (None, vec![((Stamp::ZERO, 0, MessageSeq::ZERO), row(None))]);
+        let stay_from = None;
+        let entries = vec![((Stamp::ZERO, 0, MessageSeq::ZERO), row(None))];
         return TopicRows { stay_from, entries };
     };
     let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
@@ -163,7 +164,8 @@ pub(super) fn topic_rows(
     let mut rest = topic.fingerprint;
     let mut entries = Vec::from_iter(new.map(|it| {
         let mut row = row(Some(it.message.to_bytes()));
-        (row.fingerprint, rest) = (rest, rest.without(it.id()));
+        row.fingerprint = rest;
+        rest = rest.without(it.id());
         (rank(it), row)
     }));
     entries.reverse();
@@ -188,7 +190,8 @@ pub(in crate::values) fn topic_entries(
     let fingerprint = Appended(last.map(|it| it.fingerprint).unwrap_or_default());
     let entries = rows.entries.into_iter();
     let entries = entries.filter_map(|((stamp, origin, number), row)| {
-        let (origin, message) = (Instance(origin), row.message?.into());
+        let origin = Instance(origin);
+        let message = row.message?.into();
         Some(StoredEntry {
             origin,
             number,

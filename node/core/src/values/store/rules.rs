@@ -15,7 +15,8 @@ impl Store {
     pub(crate) fn set_rules(&mut self, rules: &[TopicRule], limit: usize, now: Time) {
         let mut new = Orders::default();
         new.set_rules(rules);
-        (self.limit, self.taken_over) = (Some(limit), 0);
+        self.limit = Some(limit);
+        self.taken_over = 0;
         if new.rules() != self.rules.rules() {
             while self.drop_next(now).is_some() {}
             self.replace_rules(new, now);
@@ -41,7 +42,8 @@ impl Store {
                     // `keep` was lowered. Erase the surplus messages only after a grace period,
                     // because the change may be a mistake. Readers already get at most `keep`
                     // messages.
-                    (self.trim_at, self.untrimmed) = (Some(now + RULE_GRACE), Vec::new());
+                    self.trim_at = Some(now + RULE_GRACE);
+                    self.untrimmed = Vec::new();
                 }
             }
         }
@@ -50,7 +52,8 @@ impl Store {
         self.former = Some((before, dropped.iter().collect()));
         let expires_at = self.rules.notifies_any().then_some(clock(now));
         for copy in self.copies.values_mut() {
-            (copy.expires_at, copy.is_lasting) = (expires_at, false);
+            copy.expires_at = expires_at;
+            copy.is_lasting = false;
         }
     }
 

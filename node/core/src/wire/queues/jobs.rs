@@ -64,7 +64,8 @@ impl AckedTask {
     }
 
     pub(crate) fn own_id(self) -> Option<TaskId> {
-        let (origin, number) = ((self.key >> 64) as u64, self.key as u64);
+        let origin = (self.key >> 64) as u64;
+        let number = self.key as u64;
         (self.delay_ms >= Self::OF_EDGE).then_some(TaskId { origin, number })
     }
 }

@@ -93,7 +93,8 @@ impl CursorText {
     }
 
     pub(crate) fn write(&self, cursor: Cursor) -> [u8; CURSOR_BYTES] {
-        let (epoch, seen) = (cursor.epoch.0, cursor.seen.0);
+        let epoch = cursor.epoch.0;
+        let seen = cursor.seen.0;
         let words = [epoch, seen, mix(mix(mix(self.0) ^ epoch) ^ seen)];
         let mut text = [0; CURSOR_BYTES];
         let bytes = words.map(u64::to_be_bytes);
@@ -118,7 +119,8 @@ impl CursorText {
             b"" => Some(Start::Oldest),
             b"now" => Some(Start::End),
             _ => {
-                let (epoch, seen) = (Epoch(word(0)?), Fingerprint(word(16)?));
+                let epoch = Epoch(word(0)?);
+                let seen = Fingerprint(word(16)?);
                 let cursor = Cursor { epoch, seen };
                 (self.write(cursor) == text).then_some(Start::At(cursor))
             }

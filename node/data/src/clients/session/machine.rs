@@ -37,7 +37,8 @@ impl Session<'_> {
             return Ok(taken);
         }
 
-        let (driver, woken) = (self.driver, self.driver.woken_clients.get());
+        let driver = self.driver;
+        let woken = self.driver.woken_clients.get();
         taken.is_all = driver.input(|core, now| {
             let mut connection = self.connection.borrow_mut();
             let export = self.export.as_ref();

@@ -31,7 +31,8 @@ const MAX_WILDCARD_BYTES: usize = 128;
 impl Session<'_> {
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
         self.answer_upload();
-        let (driver, mut turn) = (self.driver, ReadTurn::begin(self.driver));
+        let driver = self.driver;
+        let mut turn = ReadTurn::begin(self.driver);
         loop {
             if !self.may_read() || !self.hold.may_grow()? {
                 return Ok(());
@@ -59,7 +60,8 @@ impl Session<'_> {
                 }
             }
             if self.pipe.is_drained() {
-                (self.drained, self.has_subscribed) = (true, true);
+                self.drained = true;
+                self.has_subscribed = true;
                 after_woken_tasks().await;
                 return Ok(());
             }
@@ -93,7 +95,9 @@ impl Session<'_> {
 
     /// Finds the messages in the received data, and executes ZMTP commands.
     pub(super) fn scan(&mut self, data: BytesMut) -> Result<(), CloseReason> {
-        let (mut requests, mut number, mut count) = (Vec::new(), None, 0);
+        let mut requests = Vec::new();
+        let mut number = None;
+        let mut count = 0;
         let Self {
             pipe,
             scanned,
@@ -118,7 +122,8 @@ impl Session<'_> {
     }
 
     pub(super) fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
-        let (mut spans, mut chunk) = (scanned.spans, scanned.chunk);
+        let mut spans = scanned.spans;
+        let mut chunk = scanned.chunk;
         if self.handle.received_messages.get() == 0 {
             if spans.first().is_some_and(|it| self.is_gossip(&chunk, it)) {
                 return Err(CloseReason::WrongPort);

@@ -77,12 +77,17 @@ pub(super) fn rows_in(
     memory: Limits,
 ) -> Result<(Rows, u64), FileError> {
     let mut memory = Estimate::new(memory);
-    let (checked, expected) = (checked_in(table)?, table.len()?);
-    let (mut rows, mut bytes, mut count) = (Rows::default(), 0, 0);
+    let checked = checked_in(table)?;
+    let expected = table.len()?;
+    let mut rows = Rows::default();
+    let mut bytes = 0;
+    let mut count = 0;
     for row in table.iter()? {
         let (key, value) = row?;
-        let (key, value) = (key.value(), value.value());
-        (bytes, count) = (bytes + (key.len() + value.len()) as u64, count + 1);
+        let key = key.value();
+        let value = value.value();
+        bytes += (key.len() + value.len()) as u64;
+        count += 1;
         memory.add(key, value);
         // Beyond the limit, rows are only counted.
         if key != FORMAT_KEY && memory.check().is_ok() {

@@ -24,7 +24,8 @@ impl Folder {
             name: name.into(),
             commits: 0,
         };
-        let (data, is_replicated) = (path.join(DATA), path.join(REPLICATED).exists());
+        let data = path.join(DATA);
+        let is_replicated = path.join(REPLICATED).exists();
         let lock = check_writable(path).and_then(|()| open_existing(&path.join(LOCK)));
         let lock = lock.map_err(|error| unusable(path, &error.into()))?;
         let file = open_existing(&data).map_err(|error| unusable(&data, &error.into()))?;

@@ -34,7 +34,8 @@ impl<'a> Ahead<'a> {
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
-        let (length, others) = (self.bytes.len(), self.used.get() - self.bytes.capacity());
+        let length = self.bytes.len();
+        let others = self.used.get() - self.bytes.capacity();
         self.bytes
             .reserve_exact((length + bytes.len()).next_power_of_two() - length);
         self.bytes.extend(bytes);

@@ -104,7 +104,9 @@ pub(super) async fn carry(
 
 impl Connection<'_> {
     async fn run(mut self, tunnel: &EndpointState, peer: Peer) {
-        let (driver, id, mut turn_bytes) = (self.driver, self.id, 0);
+        let driver = self.driver;
+        let id = self.id;
+        let mut turn_bytes = 0;
         let wake = driver.tunnels.register(id);
         let mut checks = interval_at(Instant::now() + CHECK_EVERY, CHECK_EVERY);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -118,10 +120,8 @@ impl Connection<'_> {
                 self.writing = Writing::Ended;
                 continue;
             }
-            let (reads, writes) = (
-                self.is_reading && status.room > 0,
-                !status.unwritten.is_empty(),
-            );
+            let reads = self.is_reading && status.room > 0;
+            let writes = !status.unwritten.is_empty();
             tokio::select! {
                 _ = self.stream.ready(Interest::READABLE), if reads && self.ahead.is_empty() => {
                     turn_bytes += self.read(&status);
@@ -202,7 +202,10 @@ impl Connection<'_> {
                 self.is_reading = false;
                 self.driver.tunnel(|it| it.handle_end(self.id));
             }
-            Err(_) => (self.is_reading, self.writing) = (false, Writing::Failed),
+            Err(_) => {
+                self.is_reading = false;
+                self.writing = Writing::Failed;
+            }
         }
         0
     }

@@ -94,20 +94,23 @@ async fn shake_hands(
     routes: &Routes,
     has_answered: &AtomicBool,
 ) -> Result<Opened, String> {
-    let (settings, limit) = (&routes.settings, routes.handshake_timeout);
+    let settings = &routes.settings;
+    let limit = routes.handshake_timeout;
     let is_websocket = stream.is_websocket();
     let keys = settings.server_key.map(|server| Keys {
         own: settings.key.clone().unwrap_or_else(KeyPair::generate),
         server,
     });
-    let (is_encrypted, properties) = (keys.is_some(), [(UPLINK, &b"1"[..])]);
+    let is_encrypted = keys.is_some();
+    let properties = [(UPLINK, &b"1"[..])];
     let (remote, cipher, metadata) = {
         let note = |bytes: &[u8]| _ = has_answered.fetch_or(!bytes.is_empty(), Relaxed);
         let io = stream.as_io().map_err(|error| error.to_string())?;
         let mut stream = InspectReader::new(io, note);
         let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
         let mut shaken = std::pin::pin!(shaken);
-        let (began, mut result) = (Instant::now(), timeout(limit, &mut shaken).await);
+        let began = Instant::now();
+        let mut result = timeout(limit, &mut shaken).await;
         if result.is_err() && has_answered.load(Relaxed) {
             // The handshake needs up to two more round trips.
             result = timeout(limit.saturating_mul(2), shaken).await;

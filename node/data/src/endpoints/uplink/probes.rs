@@ -133,7 +133,8 @@ pub(super) async fn keep_probing(driver: Rc<Driver>, probes: Rc<RefCell<Probes>>
     restart();
     while driver.drain_phase() == DrainPhase::Running {
         let is_online = holds(&driver) && driver.read(Core::is_last_uplink_up);
-        let (next, now) = (probes.borrow().next().filter(|_| is_online), Instant::now());
+        let next = probes.borrow().next().filter(|_| is_online);
+        let now = Instant::now();
         let Some((index, _)) = next.filter(|it| it.1 <= now) else {
             let until = next.map_or(now + OFFLINE_PAUSE, |it| it.1);
             if timeout_at(until, reloaded.notified()).await.is_ok() {

@@ -38,7 +38,9 @@ pub(super) async fn connect(
     let secured = timeout(patience, secured).await;
     let secured = secured.unwrap_or_else(|late| Err(late.into()));
     let mut stream = secured.map_err(|error| explain_tls(&error, settings.ca.is_some()))?;
-    let (key, path, host) = (generate_key(), &url.path, url.host());
+    let key = generate_key();
+    let path = &url.path;
+    let host = url.host();
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {host}\r\n{USER_AGENT}\r\n\
          Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\

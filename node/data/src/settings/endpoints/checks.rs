@@ -11,7 +11,8 @@ use crate::settings::{ConfigError, MAX_RULES, NodeConfig, RuleSubject};
 const MAX_TOPIC_BYTES: usize = 255;
 
 pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), ConfigError> {
-    let (setting, all) = ("endpoint", &config.endpoints);
+    let setting = "endpoint";
+    let all = &config.endpoints;
     if all.len() > MAX_ENDPOINTS {
         let problem = format!("at most {MAX_ENDPOINTS}");
         return Err(ConfigError { setting, problem });
@@ -24,7 +25,8 @@ pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), Co
         };
         let problem = endpoint.problem().or_else(conflict);
         if let Some(problem) = problem.or_else(|| endpoint.unknown_client(config)) {
-            let (setting, problem) = (endpoint.setting(), format!("{endpoint}: {problem}"));
+            let setting = endpoint.setting();
+            let problem = format!("{endpoint}: {problem}");
             return Err(ConfigError { setting, problem });
         }
     }
@@ -157,7 +159,8 @@ impl Endpoint {
     }
 
     fn unknown_client(&self, config: &NodeConfig) -> Option<String> {
-        let (name, rules) = (self.client.as_ref()?, &config.security.rules);
+        let name = self.client.as_ref()?;
+        let rules = &config.security.rules;
         let is_known = rules.iter().any(|rule| rule.name == *name);
         (!is_known).then(|| format!("no [[client]] rule has the name {name:?}: add one"))
     }

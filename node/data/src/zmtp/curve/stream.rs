@@ -101,7 +101,8 @@ impl Encrypted {
 
     /// Reads once, and begins to decrypt. Returns whether the stream has ended.
     fn receive(&mut self, read: impl FnOnce(&mut BytesMut) -> io::Result<usize>) -> bool {
-        let (most, opener) = (self.most, self.opener.get().expect("it is here"));
+        let most = self.most;
+        let opener = self.opener.get().expect("it is here");
         let need = opener.need(0, most).unwrap_or_default();
         let incoming = &mut opener.incoming;
         let missing = need.saturating_sub(incoming.len());
@@ -114,7 +115,8 @@ impl Encrypted {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.drained = true,
             Err(error) => opener.failed = Some(error),
         }
-        let (need, arrived) = (opener.need(0, most).ok(), opener.incoming.len());
+        let need = opener.need(0, most).ok();
+        let arrived = opener.incoming.len();
         if need.is_none_or(|need| (1..=arrived).contains(&need)) {
             self.lent_bytes = need.unwrap_or_default();
             let offloads = arrived >= self.offloads_from;

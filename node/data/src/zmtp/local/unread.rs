@@ -123,7 +123,8 @@ impl Account {
     }
 
     fn add(self: &Arc<Self>, identity: Identity, bytes: usize) -> Charge {
-        let (mut ledger, item) = (self.all.ledger(), Item { identity, bytes });
+        let mut ledger = self.all.ledger();
+        let item = Item { identity, bytes };
         let (_, items) = ledger.accounts.entry(self.id).or_insert_with(|| {
             self.note_progress();
             (Arc::clone(self), Vec::new())

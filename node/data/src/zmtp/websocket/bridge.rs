@@ -95,7 +95,8 @@ impl Bridge {
     }
 
     pub(crate) fn poll_ready(&self, interest: Interest, context: &mut Context<'_>) -> Poll<Ready> {
-        let (mut channels, mut ready) = (self.channels(), Ready::EMPTY);
+        let mut channels = self.channels();
+        let mut ready = Ready::EMPTY;
         if interest.is_readable() {
             ready |= match channels.poll_unread(context) {
                 Poll::Ready(true) => Ready::READABLE,
@@ -129,7 +130,9 @@ impl Bridge {
     }
 
     fn poll_read_buf(&self, context: &mut Context<'_>, buffer: &mut impl BufMut) -> Poll<usize> {
-        let (mut channels, room, mut count) = (self.channels(), buffer.chunk_mut().len(), 0);
+        let mut channels = self.channels();
+        let room = buffer.chunk_mut().len();
+        let mut count = 0;
         let mut has_more = ready!(channels.poll_unread(context));
         while has_more && count < room {
             let part = channels.unread.len().min(room - count);
@@ -141,7 +144,8 @@ impl Bridge {
     }
 
     fn poll_send(&self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let (frames, mut count) = (&mut self.channels().frames, 0);
+        let frames = &mut self.channels().frames;
+        let mut count = 0;
         for part in bytes.chunks(MESSAGE_BYTES) {
             let sent = match frames.poll_reserve(context) {
                 Poll::Pending if count == 0 => return Poll::Pending,

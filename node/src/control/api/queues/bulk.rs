@@ -120,7 +120,8 @@ async fn without_id(shared: &Shared, query: BulkQuery, action: Action) -> Answer
 
 async fn everywhere(shared: &Shared, mut query: BulkQuery, action: Action) -> Answer {
     query.action = action;
-    let (end, mut tasks) = (Instant::now() + TIMEOUT, 0);
+    let end = Instant::now() + TIMEOUT;
+    let mut tasks = 0;
     loop {
         let round = round(shared, &query).await.ok_or(Stopping)?;
         tasks += round.tasks;
@@ -151,17 +152,17 @@ async fn round(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
 
 /// This node counts as silent unless it has changed all tasks, and the change survives a crash.
 async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
-    let (queue, end) = (
-        Bytes::from(text::bytes(&query.queue)),
-        Instant::now() + NODE_TIME,
-    );
+    let queue = Bytes::from(text::bytes(&query.queue));
+    let end = Instant::now() + NODE_TIME;
     let me = |driver: &Driver| driver.read(|core| core.mesh().me().0);
     let process = format!("{:x}-", shared.data.ask(me).await?);
     let position = |text: &String| text.strip_prefix(&process)?.parse().ok();
-    let (mut after, mut tasks) = (query.after.as_ref().and_then(position).unwrap_or(0), 0);
+    let mut after = query.after.as_ref().and_then(position).unwrap_or(0);
+    let mut tasks = 0;
 
     while after != END && (after == 0 || is_stored(shared, &queue, Queues::is_acked, end).await?) {
-        let (name, bulk) = (queue.clone(), query.bulk());
+        let name = queue.clone();
+        let bulk = query.bulk();
         let step = move |driver: &Driver| {
             driver.input(|core, now| core.bulk_step(&name, &bulk, after, now))
         };
@@ -177,7 +178,8 @@ async fn run_at(shared: &Shared, query: &BulkQuery) -> Option<Retried> {
         }
     }
     if tasks > 0 {
-        let (queue, reason) = (&query.queue, &query.reason);
+        let queue = &query.queue;
+        let reason = &query.reason;
         let text = match query.action {
             Action::RetryDead => "dead letters are given to workers again",
             Action::DiscardDead => "dead letters are discarded",

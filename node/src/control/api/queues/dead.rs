@@ -73,10 +73,8 @@ pub(in crate::control) async fn list(
 async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks> {
     let name = text::bytes(&query.queue);
     let max = if query.ids { usize::MAX } else { query.limit() };
-    let (reason, range) = (
-        query.reason.clone(),
-        query.offset..query.offset.saturating_add(max),
-    );
+    let reason = query.reason.clone();
+    let range = query.offset..query.offset.saturating_add(max);
     let ask = move |driver: &Driver| {
         driver.read(|it| {
             it.queues()
@@ -150,17 +148,17 @@ async fn part_at(
     shared: &Shared,
     query: &PartQuery,
 ) -> Result<Option<report::DeadTaskPart>, Stopping> {
-    let (name, id) = (
-        text::bytes(&query.queue),
-        TaskId::parse(query.id.as_bytes()),
-    );
+    let name = text::bytes(&query.queue);
+    let id = TaskId::parse(query.id.as_bytes());
     let ask = move |driver: &Driver| driver.read(|core| core.queues().dead_task(&name, id?));
     let task = shared.data.ask(ask).await.ok_or(Stopping)?;
     Ok(task.map(|it| part_of(&it, query.offset)))
 }
 
 fn part_of(task: &DeadTask, offset: usize) -> report::DeadTaskPart {
-    let (frames, mut data, mut total) = (frames_of(&task.body), Vec::new(), 0);
+    let frames = frames_of(&task.body);
+    let mut data = Vec::new();
+    let mut total = 0;
     for frame in &frames {
         let rest = frame
             .get(offset.saturating_sub(total)..)

@@ -92,8 +92,10 @@ pub(in crate::control) async fn waiting(
 }
 
 async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::WaitingTasks> {
-    let (name, limit) = (text::bytes(&query.queue), query.limit());
-    let (delayed, without_delayed) = (query.delayed, query.without_delayed);
+    let name = text::bytes(&query.queue);
+    let limit = query.limit();
+    let delayed = query.delayed;
+    let without_delayed = query.without_delayed;
     let ask = move |driver: &Driver| {
         driver.read(|it| match delayed {
             true => it.queues().delayed_tasks(&name, limit, driver.now()),
@@ -151,7 +153,8 @@ pub(in crate::control) async fn running(
 }
 
 async fn running_at(shared: &Shared, query: &ListQuery) -> Option<report::RunningTasks> {
-    let (name, limit) = (text::bytes(&query.queue), query.limit());
+    let name = text::bytes(&query.queue);
+    let limit = query.limit();
     let ask = move |driver: &Driver| {
         driver.read(|it| it.queues().running_tasks(&name, limit, driver.now()))
     };

@@ -74,7 +74,8 @@ impl Page {
 
     /// Reads the answer of another node.
     pub(super) fn parse(mut body: Bytes, account: &Arc<Account>) -> Option<(Self, PartitionSet)> {
-        let (bytes, line) = (body.len(), body.iter().position(|it| *it == b'\n'));
+        let bytes = body.len();
+        let line = body.iter().position(|it| *it == b'\n');
         let head = body.split_to(line.map_or(bytes, |it| it + 1));
         let head: Head = serde_json::from_slice(&head).ok()?;
         let raw = |it: &String| Bytes::from(text::bytes(it));
@@ -110,7 +111,8 @@ impl Page {
     pub(super) fn merge(pages: Vec<Self>, limit: usize) -> Self {
         // A node that has more topics has listed all of its own up to here.
         let mut next = pages.iter().filter_map(|it| it.next.clone()).min();
-        let (mut topics, mut charges) = (Vec::new(), Vec::new());
+        let mut topics = Vec::new();
+        let mut charges = Vec::new();
         let mut ages = Ages::new();
         for page in pages {
             ages.extend(page.ages);
@@ -153,7 +155,8 @@ impl Page {
 
     /// The answer for a node of an earlier release.
     pub(super) fn for_older_node(self, partitions: &PartitionSet) -> Body {
-        let (partitions, next) = (json!(partitions), json!(self.next()));
+        let partitions = json!(partitions);
+        let next = json!(self.next());
         let start = format!(r#"{{"partitions":{partitions},"values":{{"next":{next},"values":["#);
         self.stream(start, false, || r#"],"silent":[]}}"#.into())
     }
@@ -185,7 +188,8 @@ impl Page {
         has_payloads: bool,
         end: impl FnOnce() -> String + Send + 'static,
     ) -> Body {
-        let (mut topics, mut end) = (self.topics.into_iter().enumerate(), Some(end));
+        let mut topics = self.topics.into_iter().enumerate();
+        let mut end = Some(end);
         let mut encoder = Encoder::default();
         encoder.raw(start);
         encoder.into_body(self.charges, move |encoder| {

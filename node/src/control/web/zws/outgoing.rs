@@ -97,7 +97,8 @@ impl Outgoing {
     }
 
     async fn write_message(&mut self, flags: u8, mut body: &[u8]) -> io::Result<()> {
-        let (mut start, mut kind) = (&[flags][..], Data::Binary);
+        let mut start = &[flags][..];
+        let mut kind = Data::Binary;
         loop {
             let fragment;
             (fragment, body) = body.split_at(self.fragment_bytes.min(body.len()));
@@ -109,7 +110,8 @@ impl Outgoing {
             if body.is_empty() {
                 return Ok(());
             }
-            (start, kind) = (&[], Data::Continue);
+            start = &[];
+            kind = Data::Continue;
         }
     }
 
@@ -134,7 +136,8 @@ impl Outgoing {
             is_final,
             ..FrameHeader::default()
         };
-        let (mut head, length) = (Vec::new(), (start.len() + data.len()) as u64);
+        let mut head = Vec::new();
+        let length = (start.len() + data.len()) as u64;
         header.format(length, &mut head).map_err(io::Error::other)?;
         head.extend_from_slice(start);
         self.is_open = false;

@@ -35,7 +35,8 @@ pub(super) struct Owners {
 impl Owners {
     fn partitions_of(&mut self, ring: &Arc<Ring>, node: Instance) -> &PartitionSet {
         if !self.ring.as_ref().is_some_and(|it| Arc::ptr_eq(it, ring)) {
-            (self.ring, self.owned) = (Some(Arc::clone(ring)), BTreeMap::new());
+            self.ring = Some(Arc::clone(ring));
+            self.owned = BTreeMap::new();
             for partition in Partition::all() {
                 let owned = self.owned.entry(ring.owner(partition)).or_default();
                 owned.insert(partition.into());
@@ -113,7 +114,8 @@ fn take_page(
     stale.extend(left_out.iter().filter(is_ahead));
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
-    let (is_complete, is_repeated) = (reader.pending.is_empty(), reading.is_repeated);
+    let is_complete = reader.pending.is_empty();
+    let is_repeated = reading.is_repeated;
     deliver_page(context, client, &prefix, page, &read, is_repeated)?;
     // If the page's sender does not own some of these partitions, schedule another read of them.
     // The sender may be a former owner that does not know of its successor's newer values.
@@ -237,7 +239,8 @@ fn deliver(
         .copied()
         .or(state.queue().missed.written(key));
     let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
-    let (is_watcher, last) = (context.snapshots.is_watcher(client), topic.spans.len() - 1);
+    let is_watcher = context.snapshots.is_watcher(client);
+    let last = topic.spans.len() - 1;
     // Send a watcher the topic's last message even if it has that message already, because a
     // watcher deletes the topics that its snapshot lacks.
     let first = match is_repeated || is_watcher && first > last {

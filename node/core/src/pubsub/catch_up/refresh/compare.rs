@@ -194,7 +194,8 @@ impl<'page> Topic<'page> {
     /// Whether to resend this topic's message at index `at` to a client. The client must subscribe
     /// to it, and must not be about to get it among the initial last values of a new subscription.
     fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
-        let (span, ids) = (&self.spans[at], self.subscribers(context, at));
+        let span = &self.spans[at];
+        let ids = self.subscribers(context, at);
         ids.binary_search(&client.0).is_ok()
             && !(self.is_notice && client.is_internal())
             && (deletes(span, self.chunk)
@@ -217,7 +218,8 @@ pub(crate) fn handle_page(
     from: Instance,
     page: &Page,
 ) -> Result<(), BadMessage> {
-    let (mut partitions, mut stamps) = (BTreeMap::new(), page.stamps.iter());
+    let mut partitions = BTreeMap::new();
+    let mut stamps = page.stamps.iter();
     page.batch.for_each_record(|header, chunk, range| {
         let partition = header.stream.partition();
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
@@ -240,10 +242,8 @@ pub(crate) fn handle_page(
         complete_at: page.is_complete.0.then_some(request.version),
         ..Pass::default()
     };
-    let (pruned, mut current) = (
-        BTreeSet::from_iter(page.pruned.iter()),
-        PartitionSet::default(),
-    );
+    let pruned = BTreeSet::from_iter(page.pruned.iter());
+    let mut current = PartitionSet::default();
     for partition in read.iter() {
         let stored = partitions.remove(&partition).unwrap_or_default();
         let place = (partition, pruned.contains(&partition));
@@ -313,7 +313,8 @@ impl Pass {
                     || it.subscribers(context, it.last()).is_empty()
             });
         for topic in all() {
-            let (mut clients, latest) = (waiting.clone(), &context.refresh.latest);
+            let mut clients = waiting.clone();
+            let latest = &context.refresh.latest;
             if self.counts(latest, &topic) {
                 let lacking = pass_on(context, &topic, None).into_iter();
                 let others = lacking.filter(|it| waiting.binary_search(it).is_err());
@@ -384,7 +385,9 @@ pub(super) fn pass_on(
     if ids.is_empty() {
         return Vec::new();
     }
-    let (latest, key, value) = (&mut context.refresh.latest, topic.key(), topic.value());
+    let latest = &mut context.refresh.latest;
+    let key = topic.key();
+    let value = topic.value();
     let has = latest.get(topic.name).map(|it| it.digest);
     let origin = latest.stamp_of(topic.name).origin.filter(|_| has == value);
     latest.set(
@@ -407,7 +410,8 @@ pub(super) fn pass_on(
             return false;
         }
         context.clients.get_mut(*id).is_some_and(|client| {
-            let (start, end) = (client.queue().start(), client.queue().end());
+            let start = client.queue().start();
+            let end = client.queue().end();
             let missed = client.missed_mut();
             // Cancel the resend if the subscriber already has this value. That happens when a merge
             // has undone the changes that the subscriber missed.
@@ -440,7 +444,8 @@ fn refill(
         let Some(client) = context.clients.get_mut(id) else {
             continue;
         };
-        let (start, missed) = (client.queue().start(), client.missed_mut());
+        let start = client.queue().start();
+        let missed = client.missed_mut();
         let first = match missed.take(key, start) {
             Some(start) => topic.first_of(start),
             None if missed.lacks_whole(topic.partition) && takes_whole(id) => topic.last(),
@@ -456,7 +461,8 @@ fn refill(
                 Held::new(segment, context.clients.memory(), false)
                     .of(Some(ValuesInfo::unknown(topic.partition)))
             });
-            let (stats, now) = (&mut context.stats, context.now);
+            let stats = &mut context.stats;
+            let now = context.now;
             let client = context.clients.get_mut(id);
             if client.is_some_and(|it| it.refill(held, stats, now)) {
                 context.outputs.push_back(Output::Client(id));

@@ -21,7 +21,8 @@ pub(crate) fn note_first_read(
     prefix: &[u8],
     topic: &Topic<'_>,
 ) {
-    let (name, latest) = (topic.name().bytes(), &context.refresh.latest);
+    let name = topic.name().bytes();
+    let latest = &context.refresh.latest;
     // Do not compare with the other subscribers' value if the subscribed prefix extends past the
     // topic's name into the payload. Such a prefix matches only some messages of the topic, and
     // maybe not the newest.

@@ -22,10 +22,12 @@ pub(super) fn values(
     prefix: &[u8],
     page: &PageTopics,
 ) -> ([PageTopics; 2], Vec<Vec<u8>>) {
-    let (latest, present) = (&context.refresh.latest, names_in(page));
+    let latest = &context.refresh.latest;
+    let present = names_in(page);
     let clock = context.clock_start.as_time() + context.now;
     let [mut lost, mut expired] = [(); 2].map(|()| (Vec::new(), Vec::new()));
-    let (names, mut evicted) = (latest.names_in(partition, prefix), Vec::new());
+    let names = latest.names_in(partition, prefix);
+    let mut evicted = Vec::new();
     for name in names.filter(|it| !present.contains(it)) {
         let stamp = latest.stamp_of(name).time;
         let add = |(messages, stamps): &mut (Vec<u8>, Vec<Stamp>)| {
@@ -67,7 +69,8 @@ pub(super) fn deletions(
     let waiting = waiting.filter(|it| it.1.partitions.contains(partition));
     let clients = waiting.filter_map(|it| context.clients.get(*it.0));
     let missed = clients.flat_map(|it| it.queue().missed.deletions_in(partition));
-    let (mut present, mut messages) = (None, Vec::new());
+    let mut present = None;
+    let mut messages = Vec::new();
     for deletion in BTreeSet::from_iter(missed) {
         let present = present.get_or_insert_with(|| names_in(page));
         for_each_topic(deletion, |name, _, _| {

@@ -29,7 +29,8 @@ impl Progress {
     pub(crate) fn begin_term(&mut self, clock: Stamp) {
         let number = clock.get().max(self.marked(TERMS).saturating_add(1));
         self.mark(TERMS, number);
-        (self.terms.number, self.terms.has_tenure) = (number, true);
+        self.terms.number = number;
+        self.terms.has_tenure = true;
     }
 
     /// Whether this node has the right to deliver to the client, even if it is still checking that

@@ -48,7 +48,10 @@ impl InFlight {
 
     pub(super) fn revise(&mut self, context: &mut Context, stream: StreamId) {
         let desired = desired(context, &self.hand_off, stream);
-        let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
+        let me = context.me;
+        let now = context.now;
+        let peers = &context.peers;
+        let mesh = &context.mesh;
         // Switch to the new owner at once if the old owner waits only for acks from dead nodes. If
         // those nodes have returned, let the old owner finish, so that they get the messages in the
         // same order as all other nodes.

@@ -169,7 +169,8 @@ impl Origin {
             taken_at: bucket.added_at(),
         };
         self.send_records(context, owner, receiver, records);
-        let (publishers, mut resumed) = (&mut context.publishers, Vec::new());
+        let publishers = &mut context.publishers;
+        let mut resumed = Vec::new();
         publishers.discharge_bytes(client, bucket.cost(), &mut resumed);
         context.wake(resumed);
     }
@@ -182,7 +183,8 @@ impl Origin {
         receiver: &mut Receiver,
         records: Records,
     ) {
-        let (chunk, limits) = (&records.buffer, context.limits.frames);
+        let chunk = &records.buffer;
+        let limits = context.limits.frames;
         for run in &records.runs {
             self.in_flight.prefetch(run.stream);
         }

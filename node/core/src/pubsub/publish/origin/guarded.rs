@@ -32,7 +32,9 @@ impl Origin {
         client: ClientId,
         run: &Guarded,
     ) -> bool {
-        let (chunk, first, count) = (&run.chunk, run.spans[0], run.spans.len() as u32);
+        let chunk = &run.chunk;
+        let first = run.spans[0];
+        let count = run.spans.len() as u32;
         let stream = Self::stream_of(context, first.topic(chunk));
         if !stream.is_values() {
             return false;

@@ -23,7 +23,8 @@ pub(super) fn name_publisher(context: &mut Context, client: ClientId, messages: 
 /// Whether a node of the group's consumers has the policy `block` for this message.
 fn is_blocking(context: &mut Context, message: &Grouped) -> bool {
     let topic = first_frame(&message.body);
-    let (matcher, peers) = (&mut context.clients.matcher, &context.peers);
+    let matcher = &mut context.clients.matcher;
+    let peers = &context.peers;
     context.nodes.ids_of(&message.queue).iter().any(|slot| {
         if *slot == SELF {
             let set = matcher.find(topic);

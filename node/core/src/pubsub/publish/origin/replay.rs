@@ -172,7 +172,8 @@ impl Origin {
     /// Gives the copies to the groups that peers have brought. Call it after each change of the
     /// peers' subscriptions, so that no later message overtakes them.
     pub(crate) fn replay_to_groups(&mut self, context: &mut Context) {
-        let (replay, version) = (&mut self.replay, context.nodes.changes());
+        let replay = &mut self.replay;
+        let version = context.nodes.changes();
         if replay.is_over || replay.version == version || replay.has_met_peers(context) {
             return;
         }

@@ -76,7 +76,8 @@ impl TopicCounts {
     /// Removes the counts of the topics that begin with one of `prefixes`, and returns their sum.
     /// Also includes each truncated topic whose full name could have begun with a prefix in `new`.
     pub(crate) fn take(&mut self, prefixes: &Prefixes, new: &Prefixes) -> Amount {
-        let (mut sum, longest) = (Amount::default(), self.longest());
+        let mut sum = Amount::default();
+        let longest = self.longest();
         self.topics.retain(|topic, amount| {
             let matches = prefixes.covers(topic) || topic.len() == longest && new.overlaps(topic);
             if matches {

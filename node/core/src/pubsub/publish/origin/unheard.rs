@@ -148,6 +148,7 @@ impl Unheard {
         self.had_hidden_group = had_hidden_group;
         self.acked.restore(acked);
         self.stored = None;
-        (self.known, self.version) = (known.iter().cloned().collect(), None);
+        self.known = known.iter().cloned().collect();
+        self.version = None;
     }
 }

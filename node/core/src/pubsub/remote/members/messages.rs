@@ -27,7 +27,8 @@ impl Members {
         slot: Slot,
     ) -> Option<(Message, OnAck)> {
         let peer = context.peers.get_mut(slot);
-        let (instance, due) = (peer.instance(), &mut peer.traffic.due);
+        let instance = peer.instance();
+        let due = &mut peer.traffic.due;
         let version = own.interest().version();
         if due.take_greeting() {
             let message = Message::Greeting {
@@ -89,7 +90,8 @@ impl Members {
         message: Message,
     ) -> Result<(), BadMessage> {
         let peer = context.peers.get_mut(slot);
-        let (instance, traffic) = (peer.instance(), &mut peer.traffic);
+        let instance = peer.instance();
+        let traffic = &mut peer.traffic;
         match message {
             Message::Greeting {
                 record,
@@ -164,7 +166,8 @@ impl Members {
                 continue;
             }
             let slot = self.meet(sessions, context, in_flight, instance);
-            let (peer, record) = (sessions.get_mut(slot), Bytes::from(member.record));
+            let peer = sessions.get_mut(slot);
+            let record = Bytes::from(member.record);
             peer.handle_record(record.clone());
             let silent = Time::from_millis(member.silent_ms.into());
             peer.note_progress(now.before(silent).unwrap_or_default());
@@ -185,7 +188,8 @@ impl Members {
         prefixes: &[Vec<u8>],
     ) {
         let peer = sessions.get_mut(slot);
-        let (instance, standing) = (peer.instance(), peer.state().standing());
+        let instance = peer.instance();
+        let standing = peer.state().standing();
         if standing == Standing::Unknown && peer.is_listed() && !record.is_empty() {
             let record = Bytes::from(record);
             peer.handle_record(record.clone());

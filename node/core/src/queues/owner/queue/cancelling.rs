@@ -33,7 +33,8 @@ impl Cancellation {
         if self.verdict == Verdict::Finished
             && let Some(first) = all.find(|it| it.task == self.task)
         {
-            (self.verdict, self.replica) = (first.verdict, first.replica);
+            self.verdict = first.verdict;
+            self.replica = first.replica;
         }
     }
 }

@@ -41,7 +41,8 @@ impl Chores {
 
     pub(super) fn mark(&mut self, range: IdRange) {
         let known = self.unmarked.entry(range.origin).or_insert(range);
-        (known.first, known.last) = (known.first.min(range.first), known.last.max(range.last));
+        known.first = known.first.min(range.first);
+        known.last = known.last.max(range.last);
     }
 
     pub(super) fn index_topics(&mut self) {
@@ -126,7 +127,8 @@ impl Chores {
     }
 
     pub(super) fn finish_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
-        let (mut left, mut done) = (context.steps.allowance(), Vec::new());
+        let mut left = context.steps.allowance();
+        let mut done = Vec::new();
         while left > 0
             && let Some(range) = self.finished.pop_front()
         {

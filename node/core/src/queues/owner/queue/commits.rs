@@ -180,14 +180,17 @@ impl Commits {
         let mut keys = HashSet::with_capacity_and_hasher(acked.len(), RandomState::default());
         let mut piece = Piece::of_message_ids(Vec::with_capacity(acked.len()));
         piece.tasks.reserve(tasks.len());
-        let (origin, first) = (from.0, self.unacked.len());
+        let origin = from.0;
+        let first = self.unacked.len();
         let is_stray = !context.owns(copy.name());
         copy.ids().messages.expire(context.now);
         for NewEntry { previous, task } in tasks {
-            let (copy, number) = (copy.content(), task.number);
+            let copy = copy.content();
+            let number = task.number;
             let at = acked.binary_search_by_key(&number, |it| it.number);
             let age = AckedTask::age_in(acked, number);
-            let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
+            let acked = at.ok().map(|at| acked[at]);
+            let pushed = TaskId { origin, number };
             let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
             let unacked = UnackedTask::new(pushed, id, is_stray);
             self.unacked.push_back(unacked);
@@ -273,7 +276,8 @@ impl Commits {
         });
         let has_moved = !self.unacked.is_empty() && !context.owns(copy.name());
         let store = copy.states();
-        let (origins, unacked) = (&mut self.origins, &mut self.unacked);
+        let origins = &mut self.origins;
+        let unacked = &mut self.unacked;
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
         let mut try_commit = |task: &UnackedTask, is_last: bool| {
             let UnackedTask { pushed, id, .. } = *task;
@@ -336,7 +340,8 @@ impl Commits {
             let is_new = origin.received > origin.committed.max(origin.released);
             if is_new && mesh.is_stopping(*node) {
                 origin.released = origin.received;
-                let (queue, number) = (copy.name().clone(), origin.received);
+                let queue = copy.name().clone();
+                let number = origin.received;
                 context.send(*node, Message::Unreplicated { queue, number });
             }
         }
@@ -382,10 +387,12 @@ impl Commits {
         self.origins.retain(|node, origin| {
             let next_at = context.now + COMMIT_CONFIRMED_AFTER;
             if context.mesh.is_apart_from(*node) {
-                (origin.next_confirmed, origin.confirm_at) = (origin.confirmed, next_at);
+                origin.next_confirmed = origin.confirmed;
+                origin.confirm_at = next_at;
             } else if origin.confirm_at <= context.now {
                 origin.confirmed = origin.next_confirmed;
-                (origin.next_confirmed, origin.confirm_at) = (origin.committed, next_at);
+                origin.next_confirmed = origin.committed;
+                origin.confirm_at = next_at;
             }
             let since = origin.gone_since.unwrap_or(context.now);
             origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);

@@ -74,7 +74,8 @@ impl Consumers {
     }
 
     pub(super) fn has(&self, worker_id: &WorkerId, id: TaskId) -> bool {
-        let (worker, leaving) = (self.pool.get(worker_id), self.leaving.get(worker_id));
+        let worker = self.pool.get(worker_id);
+        let leaving = self.leaving.get(worker_id);
         worker.is_some_and(|it| it.number(id).is_some())
             || leaving.is_some_and(|it| it.tasks.contains(&id))
     }
@@ -95,7 +96,8 @@ impl Consumers {
     /// Whether task `id` is assigned to this worker, and the worker does not ack tasks. The task
     /// then still waits to be written to the worker's socket, because that write would finish it.
     pub(super) fn is_unwritten(&self, worker_id: &WorkerId, id: TaskId) -> bool {
-        let (worker, leaving) = (self.pool.get(worker_id), self.leaving.get(worker_id));
+        let worker = self.pool.get(worker_id);
+        let leaving = self.leaving.get(worker_id);
         worker.is_some_and(|it| it.silent && it.number(id).is_some())
             || leaving.is_some_and(|it| it.is_silent && it.tasks.contains(&id))
     }
@@ -127,8 +129,10 @@ impl Consumers {
         node: Instance,
         registration: Registration,
     ) -> Lost {
-        let (is_owner, now) = (context.owns(copy.name()), context.now);
-        let (worker_id, credit) = ((node, registration.worker), registration.credit);
+        let is_owner = context.owns(copy.name());
+        let now = context.now;
+        let worker_id = (node, registration.worker);
+        let credit = registration.credit;
         let holding: HashSet<TaskId> = registration.holding.into_iter().collect();
         let had = self.leaving.remove(&worker_id).unwrap_or_default().tasks;
         if credit == 0 && is_owner && (registration.leaves || !holding.is_empty()) {

@@ -33,7 +33,8 @@ pub(super) fn displaced(
     capacity: &Capacity,
     before: Amount,
 ) -> usize {
-    let (limits, open) = (&context.limits, store.open());
+    let limits = &context.limits;
+    let open = store.open();
     let excess = |dead: usize, allowance: usize, limit: usize, open: usize| {
         let free = limit.saturating_sub(open);
         dead.saturating_sub(allowance).saturating_sub(free)

@@ -35,11 +35,10 @@ pub(super) fn give(
 ) -> usize {
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
-    let (attempts, max_age) = (
-        context.rule(copy.name()).attempts,
-        max_age::limit(context, copy),
-    );
-    let (mut dropped, is_arriving) = (0, context.incoming.precedes(copy.name()));
+    let attempts = context.rule(copy.name()).attempts;
+    let max_age = max_age::limit(context, copy);
+    let mut dropped = 0;
+    let is_arriving = context.incoming.precedes(copy.name());
     let mut count = 0;
     sticky.end_turn();
     while dropped < MAX_DROPPED
@@ -57,7 +56,8 @@ pub(super) fn give(
         // Give the delivery a sequence number that this node has never used. The worker's node
         // reports the last number that it has received. With a reused number, an old report would
         // suggest that this delivery has already arrived.
-        let (number, load) = (DeliverySeq(context.next_seq()), Load::of(copy.store(), id));
+        let number = DeliverySeq(context.next_seq());
+        let load = Load::of(copy.store(), id);
         invariant("only a ready task is delivered", || {
             copy.store().state(id) == Some(State::Ready)
         });

@@ -192,10 +192,8 @@ impl Feeds {
             if read.is_last {
                 self.complete(context, queue);
             }
-            let (change, permit) = (
-                self.last,
-                context.windows.take(route, read.weight, context.now),
-            );
+            let change = self.last;
+            let permit = context.windows.take(route, read.weight, context.now);
             let backfill = self.backfill_mut().expect("only an ack ends it");
             backfill.note_sent(change, read.amount, permit);
         }

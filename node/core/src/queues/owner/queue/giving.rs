@@ -27,7 +27,8 @@ impl OwnedQueue {
         if !self.has_deliveries(context) || !self.is_settled(context) {
             return 0;
         }
-        let (copy, outage) = (&mut self.copy, self.redelivery.outage());
+        let copy = &mut self.copy;
+        let outage = self.redelivery.outage();
         (self.consumers).give(context, copy, outage, &self.chores, &mut self.counts, most)
     }
 

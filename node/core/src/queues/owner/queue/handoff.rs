@@ -112,7 +112,8 @@ impl Handoff {
         arrival: &mut Arrival,
         is_ready: bool,
     ) {
-        let (to, now) = (context.cached_owner_of(copy.name()), context.now);
+        let to = context.cached_owner_of(copy.name());
+        let now = context.now;
         if let Some(transfer) = self.transfer_to(to).filter(|it| it.is_acked()) {
             arrival.abandon();
             if !transfer.forget_some(context, copy) {

@@ -32,9 +32,10 @@ impl Sweep {
     /// intervals, it also scans one more section of the queue for such tasks.
     pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         self.is_behind = false;
-        let (Some(max), now) = (limit(context, copy), context.now) else {
+        let Some(max) = limit(context, copy) else {
             return;
         };
+        let now = context.now;
         let is_old = |it: &(TaskId, &Task)| is_waiting(it.1.state()) && it.1.age(now) >= max;
         let front = copy.store().fresh().take_while(is_old).take(BATCH_IDS);
         let front = Vec::from_iter(front.map(|it| it.0));

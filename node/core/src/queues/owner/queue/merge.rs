@@ -34,8 +34,10 @@ pub(super) fn merge_piece(
         merge_finished(context, copy, chores, std::mem::take(&mut piece.finished));
         keys.extend(copy.content().deduplication.shared());
     }
-    let (mut arrived, mut known) = (Vec::new(), Vec::new());
-    let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
+    let mut arrived = Vec::new();
+    let mut known = Vec::new();
+    let retries = retries_of(&piece);
+    let mut revived = BTreeSet::new();
     let marks = marks_of(&piece);
     let mut outdated = due_too_early(copy.content(), &piece, &retries, context.now);
     for entry in std::mem::take(&mut piece.tasks) {
@@ -147,13 +149,16 @@ fn follow_retries(
     theirs: &mut Carried,
     retries: u8,
 ) -> bool {
-    let (id, own) = (theirs.id, copy.store().notes().of(theirs.id).retries);
+    let id = theirs.id;
+    let own = copy.store().notes().of(theirs.id).retries;
     if retries < own {
-        (theirs.attempt, theirs.standing) = (Attempts::NONE, Standing::Ready);
+        theirs.attempt = Attempts::NONE;
+        theirs.standing = Standing::Ready;
     }
     let is_revived = retries > own && copy.store().state(id) == Some(State::Dead);
     if retries > own {
-        let (attempt, dead) = (Attempts::NONE, false);
+        let attempt = Attempts::NONE;
+        let dead = false;
         copy.change(context, Change::Attempt { id, attempt, dead });
         copy.note(context, id, Note::Retries(retries));
     }
@@ -174,7 +179,8 @@ fn follow_job(
     theirs: &Carried,
     mark: Option<u8>,
 ) -> bool {
-    let (id, store) = (theirs.id, copy.store());
+    let id = theirs.id;
+    let store = copy.store();
     let is_running = theirs.standing == Standing::Given
         && mark.is_some_and(|it| !store.notes().of(id).has_expired(it));
     let has_missed_start = |task: &Task| {
@@ -236,7 +242,8 @@ fn take_over(
     let Some(task) = copy.store().get(id) else {
         return;
     };
-    let (mut state, attempt) = (task.state(), task.attempt);
+    let mut state = task.state();
+    let attempt = task.attempt;
     // Let a ready task take the other copy's state if the former owner has already given it to a
     // worker. It is only ready here because the pusher's node has resent it to this owner.
     let is_resent =
@@ -274,7 +281,8 @@ fn take_over(
         merged = merged.with_failures((merged.failures() + 1).min(Attempts::MAX_FAILURES));
     }
     if merged.failures() != attempt.failures() || next == State::Dead && state != State::Dead {
-        let (attempt, dead) = (merged, next == State::Dead);
+        let attempt = merged;
+        let dead = next == State::Dead;
         copy.change(context, Change::Attempt { id, attempt, dead });
     }
     // Set the merged attempts locally. If only the redelivery flag has changed, the replica is not
@@ -323,7 +331,8 @@ fn end_attempt(
 /// Keeps only one task for each of these idempotency keys. If any task with a key is done, all
 /// tasks with that key are finished.
 fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<u128>) {
-    let (mut done, mut duplicates) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut duplicates = Vec::new();
     for key in keys {
         let content = copy.content();
         let all = content.deduplication.tasks(key);
@@ -339,7 +348,8 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
         } else if here.len() > 1 {
             here.sort_by_key(|(_, task)| (precedence(task.state()), task.order));
             let is_marked = here[1..].iter().any(|(_, task)| task.may_be_delivered());
-            let (stays, attempt) = (here[0].0, here[0].1.attempt);
+            let stays = here[0].0;
+            let attempt = here[0].1.attempt;
             duplicates.extend(here[1..].iter().map(|(id, _)| *id));
             if is_marked {
                 copy.states().set_attempt(stays, attempt.flagged());
@@ -357,7 +367,8 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
 /// task also stands for the unused numbers since its origin's previous task in this queue, so that
 /// finished ranges have no gaps. `None` if `copy` already has the range.
 fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
-    let (origin, first) = (entry.task.id.origin, entry.first());
+    let origin = entry.task.id.origin;
+    let first = entry.first();
     let is_known = copy.finished.contains(TaskId {
         origin,
         number: first,

@@ -62,7 +62,8 @@ impl OwnedQueue {
         if !piece.ids().all(is_known) {
             self.handoff.set_served(false);
         }
-        let (copy, workers) = (&mut self.copy, self.consumers.pool());
+        let copy = &mut self.copy;
+        let workers = self.consumers.pool();
         merge_piece(
             context,
             copy,
@@ -244,7 +245,8 @@ impl OwnedQueue {
     /// Whether the replica can stay at its current node. It can if it belongs there, or if the
     /// queue is being handed off and the replica's node is still reachable and in the ring.
     pub(super) fn is_replica_in_place(&self, context: &Context) -> bool {
-        let (mesh, replica) = (&context.mesh, self.feeds().replica());
+        let mesh = &context.mesh;
+        let replica = self.feeds().replica();
         let stays = |node| mesh.is_reachable(node) && mesh.ring().members().any(|it| it == node);
         replica == context.replica_of(self.name())
             || replica.is_some_and(stays) && !context.owns(self.name())

@@ -29,7 +29,8 @@ struct Selection {
 impl Selection {
     /// The first of `tasks`, until they reach the number or the bytes of `most`.
     fn of<'a>(tasks: impl Iterator<Item = (TaskId, &'a Task)>, most: Amount) -> Self {
-        let (mut selection, mut bytes) = (Self::default(), 0);
+        let mut selection = Self::default();
+        let mut bytes = 0;
         for (id, task) in tasks {
             if selection.ids.len() >= most.items || bytes >= most.bytes {
                 selection.has_more = true;
@@ -49,7 +50,8 @@ impl OwnedQueue {
         operation: Operation,
     ) -> Operated {
         let Selection { ids, has_more } = select(self.store(), operation);
-        let (count, exists) = (ids.len(), !self.activity.is_dormant());
+        let count = ids.len();
+        let exists = !self.activity.is_dormant();
         match operation {
             Operation::Retry(id) if awaits_retry(self.store(), id) => {
                 self.end_delays(context, &ids);
@@ -193,7 +195,9 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
     let mut changed = Vec::new();
     for id in dead {
         copy.note_delay(context, *id, None);
-        let (id, attempt, dead) = (*id, Attempts::new(1), false);
+        let id = *id;
+        let attempt = Attempts::new(1);
+        let dead = false;
         copy.change(context, Change::Attempt { id, attempt, dead });
         copy.states().note_due(id, context.now);
         let notes = copy.store().notes().of(id);

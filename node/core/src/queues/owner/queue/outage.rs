@@ -220,7 +220,8 @@ impl Outage {
         invariant("an active outage has an episode and no streak", || {
             !self.is_active || self.episode.is_some() && self.streak.tasks.is_empty()
         });
-        let (rule, now) = (context.rule(copy.name()), context.now);
+        let rule = context.rule(copy.name());
+        let now = context.now;
         if copy.content().finished.is_paused() {
             // While an operator has paused the queue, keep moving the start of the outage to now.
             // An outage excuses failures only for a limited time, which the pause must not use up.
@@ -262,7 +263,8 @@ impl Outage {
         workers: &WorkerPool,
         is_urgent: bool,
     ) {
-        let (now, streak) = (context.now, &self.streak);
+        let now = context.now;
+        let streak = &self.streak;
         let is_early =
             || !streak.is_long(now) || workers.is_mostly_healthy(streak.began_at.unwrap_or(now));
         if streak.in_a_row.len() < MIN_TASKS || !is_urgent && is_early() {
@@ -346,7 +348,8 @@ impl Streak {
             }
             let counted = task.failures_before.max(min_failures(copy, id, is_doubted));
             let failures = failures_of(copy, id).min(counted);
-            let (attempt, dead) = (Attempts::new(failures).flagged(), false);
+            let attempt = Attempts::new(failures).flagged();
+            let dead = false;
             copy.change(context, Change::Attempt { id, attempt, dead });
         }
     }

@@ -90,7 +90,9 @@ impl Pieces {
     }
 
     pub(super) fn read(&mut self, context: &Context, copy: &ReplicatedCopy) -> Read {
-        let (content, bytes, now) = (copy.content(), context.limits.piece_bytes(), context.now);
+        let content = copy.content();
+        let bytes = context.limits.piece_bytes();
+        let now = context.now;
         if let Some(next) = &mut self.next {
             let (read, count) = Read::of_listed(content, &self.postponed[*next..], bytes, now);
             *next += count;

@@ -98,7 +98,8 @@ fn assign(
     task: ReportedTask,
     worker_id: WorkerId,
 ) {
-    let (id, store) = (task.id, copy.states());
+    let id = task.id;
+    let store = copy.states();
     store.set(id, State::Given(Some(worker_id), context.awake_time()));
     consumers.reclaim(worker_id, id, Load::of(store, id));
     copy.note_progress(context, id, Some(task.mark));

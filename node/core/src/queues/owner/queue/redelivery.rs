@@ -158,7 +158,9 @@ impl Redelivery {
         consumers: &mut Consumers,
         report: FailureReport<'_>,
     ) {
-        let (worker_id, mut tasks, failure) = (report.worker_id, report.tasks, report.failure);
+        let worker_id = report.worker_id;
+        let mut tasks = report.tasks;
+        let failure = report.failure;
         if failure.why == FailureKind::Expired {
             // These attempts have already been ended by `time-limit`, so just free the worker's
             // credit. Skip tasks that were delivered to the same worker again since, because the
@@ -219,7 +221,9 @@ impl Redelivery {
         workers: &mut WorkerPool,
         lost: Lost,
     ) {
-        let (worker_id, first, now) = (lost.worker_id, lost.first, context.awake_time());
+        let worker_id = lost.worker_id;
+        let first = lost.first;
+        let now = context.awake_time();
         // Treat the worker's oldest task as timed out, not just lost, if three quarters of its
         // timeout have passed. The worker's node drops an overdue task when the worker asks for
         // more tasks, and that can happen just before the owner's own timer expires.
@@ -369,11 +373,13 @@ impl Redelivery {
         failure: &Failure,
     ) {
         use FailureKind::{Crashed, CrashedAlone, Deferred, Failed, Rejected};
-        let (now, why) = (context.now, failure.why);
+        let now = context.now;
+        let why = failure.why;
         let Some(task) = copy.store().get(id) else {
             return;
         };
-        let (state, attempt) = (task.state(), task.attempt);
+        let state = task.state();
+        let attempt = task.attempt;
         let is_reported = why.is_reported();
         match state {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
@@ -458,7 +464,8 @@ impl Redelivery {
         id: TaskId,
         failure: &Failure,
     ) {
-        let (now, whole) = (context.now, &failure.reason);
+        let now = context.now;
+        let whole = &failure.reason;
         let is_postponed = matches!(failure.why, FailureKind::Deferred(_))
             && context.rule(copy.name()).jobs.expects_postponing();
         if failure.why.is_counted() && !is_postponed {

@@ -138,7 +138,8 @@ impl ReplicatedCopy {
         if let Some(journal) = &mut context.journal {
             journal.reserve_positions(&self.name);
         }
-        let (before, change) = (self.store().amount(), Change::Merge(piece));
+        let before = self.store().amount();
+        let change = Change::Merge(piece);
         self.merges += 1;
         self.apply(context, &change);
         let Change::Merge(mut piece) = change else {
@@ -313,7 +314,9 @@ impl ReplicatedCopy {
         let Some(to) = context.replica_of(&self.name) else {
             return self.release_former(context, releases);
         };
-        let (name, copy, feeds) = (&self.name, &self.copy, &mut self.feeds);
+        let name = &self.name;
+        let copy = &self.copy;
+        let feeds = &mut self.feeds;
         releases.cancel(to, name);
         feeds.begin(context, to);
         feeds.send(context, name, Change::Reset);

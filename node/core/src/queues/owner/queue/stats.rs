@@ -52,7 +52,8 @@ impl OwnedQueue {
         }
         // During a hand-off, leave out the tasks that the next owner has acked. That node counts
         // them in its own statistics, so they would appear twice.
-        let (acked, ready) = (self.handoff.acked(), self.store().ready());
+        let acked = self.handoff.acked();
+        let ready = self.store().ready();
         stats.ready += ready.saturating_sub(acked.items);
         stats.delayed += self
             .store()
@@ -76,7 +77,8 @@ impl OwnedQueue {
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
         let all = self.workers().iter();
         let broken = all.filter(|(_, it)| it.record.is_reported(context.now));
-        let (rule, failing) = (context.rule(self.name()), self.redelivery.failing());
+        let rule = context.rule(self.name());
+        let failing = self.redelivery.failing();
         QueueStats {
             name: self.copy.name().clone(),
             ready: self.store().ready(),

@@ -99,10 +99,8 @@ impl OwnedQueue {
         let jobs = jobs.filter(|(worker, (id, _))| is_running(worker, *id));
         let (worker, (id, since)) = jobs.min_by_key(|(_, (_, since))| *since)?;
 
-        let (rule, age) = (
-            context.rule(self.name()),
-            context.awake_time().since(*since),
-        );
+        let rule = context.rule(self.name());
+        let age = context.awake_time().since(*since);
         let permitted = match rule.jobs.time_limit {
             // The limit counts from the first report, which is due within `time`.
             Some(limit) => limit + rule.warn_after().min(rule.time.min(limit) + ABORT_TIME),

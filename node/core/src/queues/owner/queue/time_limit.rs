@@ -47,7 +47,8 @@ pub(super) fn expire(
 /// Remembers when the attempt's `time-limit` ends, because the limit still applies if that worker
 /// returns.
 pub(super) fn abandon(context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
-    let (notes, now) = (copy.store().notes().of(id), context.now);
+    let notes = copy.store().notes().of(id);
+    let now = context.now;
     let limit = context.rule(copy.name()).jobs.time_limit;
     if let Some((limit, mark)) = limit.zip(notes.progress) {
         let left = limit.saturating_sub(notes.running_for(now).unwrap_or_default());

@@ -170,7 +170,9 @@ impl Transfer {
     }
 
     fn send_piece(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
-        let (start, seq, now) = (self.pieces.place(), context.next_seq(), context.now);
+        let start = self.pieces.place();
+        let seq = context.next_seq();
+        let now = context.now;
         let had_sent_due = self.pieces.has_read_due();
         let mut read = self.pieces.read(context, copy);
         if !read.is_last && !self.is_announced {
@@ -194,7 +196,8 @@ impl Transfer {
                 permit,
             },
         );
-        (self.is_sent, self.progress_at) = (read.is_last, now);
+        self.is_sent = read.is_last;
+        self.progress_at = now;
         let message = Message::Handoff {
             queue: copy.name().clone(),
             seq,
@@ -225,7 +228,8 @@ impl Transfer {
         self.announced_at = context.now;
         let queue = copy.name().clone();
         let all = copy.store().open() + context.incoming.reserved(&queue);
-        let (tasks, bytes) = (all.items as u64, all.bytes as u64);
+        let tasks = all.items as u64;
+        let bytes = all.bytes as u64;
         context.send(
             self.to,
             Message::Announce {
@@ -244,7 +248,8 @@ impl Transfer {
             return false;
         };
         context.windows.ack(piece.permit, context.now);
-        (self.acked, self.progress_at) = (self.acked + piece.amount, context.now);
+        self.acked = self.acked + piece.amount;
+        self.progress_at = context.now;
         self.must_park |= context.parked.is_needed(&context.mesh);
         // If an earlier piece is still unacked, resend from that piece on. Acks come in order, so
         // its ack will never arrive.
@@ -258,7 +263,8 @@ impl Transfer {
     /// unacked, also asks the next owner which tasks it has finished, because dropping those makes
     /// room on full disks.
     pub(super) fn check(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
-        let (to, now) = (self.to, context.now);
+        let to = self.to;
+        let now = context.now;
         self.progress_at = self
             .progress_at
             .max(context.windows.acked_at(Route::Owner(to)));
@@ -292,7 +298,8 @@ impl Transfer {
     /// Moves the hand-off back to its first unacked piece, so that sending continues from there.
     /// Called when pieces or their acks may have been lost.
     pub(super) fn rewind(&mut self, context: &mut Context) {
-        (self.is_announced, self.held) = (false, Held::default());
+        self.is_announced = false;
+        self.held = Held::default();
         while let Some((_, piece)) = self.unacked.pop_last() {
             context.windows.release(piece.permit);
             self.pieces.rewind(piece.start);
@@ -309,7 +316,8 @@ impl Transfer {
         invariant("tasks stay until all pieces are acked", || self.is_acked());
         let reader = self.pieces.reader();
         let tasks = reader.behind(copy.store()).take(context.steps.allowance());
-        let (tasks, before) = (Vec::from_iter(tasks), copy.store().amount());
+        let tasks = Vec::from_iter(tasks);
+        let before = copy.store().amount();
         context.steps.spend(tasks.len());
         if self.must_park {
             context.park(

@@ -111,7 +111,9 @@ impl Isolation {
         }
         self.suspect = own.map(|wait| (next.id, wait)).or(self.suspect);
         if let Some(in_flight) = tasks.get_mut(&next.id) {
-            (in_flight.is_held, in_flight.at, in_flight.given_at) = (false, now, now);
+            in_flight.is_held = false;
+            in_flight.at = now;
+            in_flight.given_at = now;
             in_flight.times += 1;
         }
         self.held.pop_front()

@@ -95,7 +95,8 @@ pub(super) fn send_working(
     queue: &Bytes,
     restarted: Restarted,
 ) {
-    let (queue, (reported, waiting)) = (queue.clone(), restarted);
+    let queue = queue.clone();
+    let (reported, waiting) = restarted;
     let owner = context.owner_of(&queue);
     let working = Job::Working {
         queue,

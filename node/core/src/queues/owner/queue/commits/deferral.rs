@@ -56,7 +56,8 @@ impl Commits {
         if after > origin.received {
             return;
         }
-        let (received, last) = (origin.received, origin.last);
+        let received = origin.received;
+        let last = origin.last;
         let newest = tasks.last().map_or(0, |it| it.task.number);
         let resent = origin.deferred.take_if(|it| it.number <= newest);
         let Some(intake) = intake else {
@@ -105,7 +106,8 @@ impl Commits {
             if let Some(deferred) = waiting
                 && (has_room || takes_last && deferred.number <= origin.last)
             {
-                (deferred.asked_at, origin.is_asked) = (Some(now), true);
+                deferred.asked_at = Some(now);
+                origin.is_asked = true;
                 let queue = queue.clone();
                 context.send(*node, Message::PushAgain { queue });
             }
@@ -127,9 +129,11 @@ fn is_known(
     task: &Pushed,
     acked: &[AckedTask],
 ) -> bool {
-    let (origin, number) = (from.0, task.number);
+    let origin = from.0;
+    let number = task.number;
     let at = acked.binary_search_by_key(&number, |it| it.number);
-    let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
+    let acked = at.ok().map(|at| acked[at]);
+    let pushed = TaskId { origin, number };
     let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
     let key = holds_published_messages(queue).then(|| key_in(&task.body));
     let key = (key.flatten()).or(acked.filter(|_| id == pushed).map(|it| it.key));

@@ -57,7 +57,8 @@ impl Record {
     }
 
     pub(super) fn note_done(&mut self) {
-        (self.has_done, self.failing) = (true, None);
+        self.has_done = true;
+        self.failing = None;
     }
 
     pub(super) fn note_failure(&mut self, now: Time) {
@@ -81,7 +82,8 @@ impl Record {
     /// general outage of the queue's workers.
     pub(super) fn excuse(&mut self, now: Time) {
         if let Some(failing) = &mut self.failing {
-            (failing.since, failing.done_elsewhere) = (now, 0);
+            failing.since = now;
+            failing.done_elsewhere = 0;
         }
     }
 }
